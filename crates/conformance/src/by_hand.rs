@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold_core::{
     Aftermath, Claim, ClaimId, Cursor, Leave, LockName, Note, PLACE_LIFE, Release, Renew, Renewal, Result,
-    Share, State, Store, Tenure, Token, Turn,
+    Share, State, Store, Token, Turn,
 };
 
 /// What should happen has happened by then, however busy the machine is.
@@ -75,8 +75,7 @@ pub async fn waits(store: &dyn Store, claim: &Claim) -> Cursor {
 ///
 /// When it has no answer.
 pub async fn renewed(store: &dyn Store, claim: &Claim, token: Token) -> Result<Renewal> {
-    let tenure = Tenure { count: 1, token, note: Note::NONE };
-    store.renew(&[Renew { claim: Arc::new(claim.clone()), tenure }]).await.pop().unwrap()
+    store.renew(&[Renew::first(claim, token)]).await.pop().unwrap()
 }
 
 /// Gives a claim back, whatever it has.

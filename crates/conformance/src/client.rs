@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold_core::{
     Claim, Closure, Cursor, Error, Grant, Leave, LockName, Note, Release, Renew, Renewal, Snapshot, Standing,
-    State, Store, Tenure, Together, Token,
+    State, Store, Together, Token,
 };
 
 use crate::{Check, Failure, ensure};
@@ -128,7 +128,7 @@ impl Client {
     }
 
     pub(crate) async fn prolong(&self, claim: &Claim, token: Token) -> Check<Renewal> {
-        let mut answers = self.renew(&[renewal(claim, token)]).await;
+        let mut answers = self.renew(&[Renew::first(claim, token)]).await;
         ensure!(answers.len() == 1, "one renewal should have one answer: {answers:?}");
         match answers.pop() {
             Some(answer) => Ok(answer?),
@@ -158,10 +158,4 @@ impl Client {
 /// A claim, as failures call it: the how-manieth of its case.
 fn who(claim: &Claim) -> &str {
     &claim.owner.tag
-}
-
-/// The renewal of a claim in its first tenure.
-pub(crate) fn renewal(claim: &Claim, token: Token) -> Renew {
-    let tenure = Tenure { count: 1, token, note: claim.note.clone() };
-    Renew { claim: Arc::new(claim.clone()), tenure }
 }

@@ -317,6 +317,7 @@ impl<'a> Pair<'a> {
             let renew = |token| Renew {
                 claim: std::sync::Arc::new(claim.clone()),
                 tenure: Tenure { count: 1 + u32::from(at.is_multiple_of(2)), token, note: note.clone() },
+                renewals: 0,
             };
             one.push(renew(tokens.0));
             model.push(renew(tokens.1));

@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, Claim, Clock, Cursor, Leave, PLACE_LIFE, Queueing, Renewal, Share, Shares, State, Store,
+    BootTime, Claim, Clock, Cursor, Leave, PLACE_LIFE, Queueing, Renew, Renewal, Share, Shares, State, Store,
     Together, Token, Turn,
 };
 
 use crate::bench::{Bench, name};
 use crate::chaos::{Chaos, Odds};
-use crate::client::renewal;
 use crate::history::{Happened, Least, check_history};
 use crate::recorder::Recorder;
 use crate::{Check, Failure, drop_after, ensure};
@@ -292,7 +291,7 @@ impl Task<'_> {
             let until = self.clock.now().after(work(&mut self.dice, self.ttl));
             self.clock.sleep_until(until.min(valid_until)).await;
             let sent = self.clock.now();
-            let answers = self.store.renew(&[renewal(claim, token)]).await;
+            let answers = self.store.renew(&[Renew::first(claim, token)]).await;
             match answers.into_iter().next() {
                 Some(Ok(Renewal::Kept { ttl, .. })) if self.clock.now() < valid_until => {
                     valid_until = Self::valid_until(sent, ttl);

@@ -74,6 +74,17 @@ pub struct Renew {
     pub claim: Arc<Claim>,
     /// Which tenure of it runs now.
     pub tenure: Tenure,
+    /// How many renewals of it have succeeded before this one: what outlasts a lease by far need not be prolonged by each.
+    pub renewals: u32,
+}
+
+impl Renew {
+    /// The first renewal of a claim, in its first tenure.
+    #[must_use]
+    pub fn first(claim: &Claim, token: Token) -> Self {
+        let tenure = Tenure { count: 1, token, note: claim.note.clone() };
+        Self { claim: Arc::new(claim.clone()), tenure, renewals: 0 }
+    }
 }
 
 /// One holding of a lease; a lease that is handed on inside a process has several.

@@ -19,7 +19,7 @@ use crate::value::Value;
 
 impl EtcdStore {
     pub(crate) async fn renew_one(&self, renew: &Renew) -> StoreResult<Renewal> {
-        let Renew { claim, tenure } = renew;
+        let Renew { claim, tenure, .. } = renew;
         let fails = self.failed(Op::Renew, Some(&claim.name));
         let keys = self.keys(&claim.name);
         let own = keys.own(claim.id);
@@ -38,7 +38,7 @@ impl EtcdStore {
 
     /// For how long it then holds. `None` when it holds nothing.
     async fn prolong(&self, renew: &Renew, own: &Own) -> Result<Option<Duration>> {
-        let Renew { claim, tenure } = renew;
+        let Renew { claim, tenure, .. } = renew;
         let Shared { link, holds, clock, .. } = &*self.0;
         let sent = clock.now();
         let known = match holds.granted(claim.id) {
@@ -118,7 +118,7 @@ impl EtcdStore {
     /// Whether the key of this very tenure stands; writes, since old versions may answer from the past what only reads.
     async fn owns(&self, renew: &Renew, own: &Own, value: Vec<u8>, after: Vec<RequestOp>) -> Result<Done> {
         let Shared { link, spent, clock, .. } = &*self.0;
-        let Renew { claim, tenure } = renew;
+        let Renew { claim, tenure, .. } = renew;
         let compare = vec![created_at(&own.key, tenure.token.as_i64())];
         let mark = match spent.lease(link, clock, remembered(claim.ttl)).await {
             Ok(mark) => Some(mark),

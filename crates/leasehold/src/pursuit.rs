@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold_core::{
     Busy, Claim, ClaimId, Cursor, Error, Grant, Leave, Lost, LostReason, Op, PLACE_LIFE, Queueing, Result,
-    Standing, State, Tenure, Turn, fault,
+    Standing, State, Turn, fault,
 };
 use tokio::sync::oneshot;
 
@@ -260,26 +260,15 @@ impl Chase<'_> {
             // Granted, but the answer came too late: it is given back, and asked for again under a new id.
             return Ended::Unwanted;
         }
-        let mut tenancy = Tenancy {
-            claim: Arc::new(self.claim.clone()),
-            terms: self.head.terms.clone(),
-            first: token,
-            run: tokens,
-            tenure: Tenure { count: 1, token, note: self.head.terms.note.clone() },
-            since: sent,
-            granted: ttl,
-            sent,
-            until,
-            failures: 0,
-            party: self.party.alone.is_none().then(|| self.party.clone()),
-            given: false,
-        };
+        let claim = Arc::new(self.claim.clone());
         while let Some(waiter) = self.party.first_on(&self.head.terms) {
-            tenancy.terms = waiter.terms.clone();
+            let party = self.party.alone.is_none().then(|| self.party.clone());
+            let limits = waiter.terms.limits();
+            let mut tenancy = Tenancy { party, ..Tenancy::begun(claim.clone(), limits, grant, sent) };
             tenancy.tenure.note = waiter.terms.note.clone();
             let hold = tenancy.hold(engine);
             self.party.leave(waiter.seq);
-            engine.watchdog.add(hold.clone(), tenancy.clone());
+            engine.watchdog.add_for(hold.clone(), tenancy, &waiter.terms);
             self.party.turn_to(Stage::Held);
             if waiter.ticket.answer(Ok(hold.clone())).is_ok() {
                 let (name, remaining) = (hold.name.clone(), hold.remaining());

@@ -25,7 +25,18 @@ pub(crate) struct Terms {
     pub(crate) succeeds: Option<ClaimId>,
 }
 
+/// What a holder allows himself.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) grace: Duration,
+    pub(crate) max_hold: Option<Duration>,
+}
+
 impl Terms {
+    pub(crate) fn limits(&self) -> Limits {
+        Limits { grace: self.grace, max_hold: self.max_hold }
+    }
+
     /// Whether a lease that was claimed on these terms may be handed on to somebody with those.
     pub(crate) fn agree(&self, other: &Self) -> bool {
         let Self { name, share, turn, ttl, grace: _, max_hold: _, anchored, aftermath, note: _, succeeds } =

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use leasehold_core::{
-    BootTime, Busy, Claim, Closure, Error, Grant, Leave, LockName, Op, Result, State, Tenure, Together, fault,
+    BootTime, Busy, Claim, Closure, Error, Grant, Leave, LockName, Op, Result, State, Together, fault,
 };
 use tokio::sync::oneshot;
 
@@ -234,20 +234,7 @@ impl Step<'_> {
     fn hold(&self, sent: BootTime, grants: &[Grant]) -> Vec<Arc<Hold>> {
         let all = self.claims.iter().zip(&self.order.terms).zip(grants);
         let holds = all.map(|((claim, terms), grant)| {
-            let tenancy = Tenancy {
-                claim: Arc::new(claim.clone()),
-                terms: terms.clone(),
-                first: grant.token,
-                run: grant.tokens,
-                tenure: Tenure { count: 1, token: grant.token, note: terms.note.clone() },
-                since: sent,
-                granted: grant.ttl,
-                sent,
-                until: terms::valid_until(sent, grant.ttl),
-                failures: 0,
-                given: false,
-                party: None,
-            };
+            let tenancy = Tenancy::begun(Arc::new(claim.clone()), terms.limits(), *grant, sent);
             let hold = tenancy.hold(self.engine);
             self.engine.watchdog.add(hold.clone(), tenancy);
             hold

@@ -1,43 +1,35 @@
-//! One task that keeps all leases of a client: renews them in batches, and tells their holders when they are
-//! endangered and when they are lost.
+//! All leases of a client, and what is known of each; [`rounds`] has the one task that keeps them.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use leasehold_core::{
-    BootTime, Claim, Clock, Cohort, Error, LostReason, Op, Renew, Renewal, Result, Share, Tenure, Token,
-    fault,
-};
+use leasehold_core::{BootTime, Claim, Clock, Cohort, Error, Grant, Result, Share, Tenure, Token, fault};
 use tokio::sync::{Notify, oneshot};
 
 use crate::engine::Engine;
-use crate::event::Event;
 use crate::handover::LeaseTicket;
 use crate::hold::{Extended, Hold};
-use crate::local;
 use crate::party::{Baton, Party};
-use crate::terms::{self, Terms};
-use crate::timer::Timer;
+use crate::terms::{self, Limits, Terms};
 
 mod carried;
 mod doubts;
+mod rounds;
 
 pub(crate) use carried::{adopt, give};
 pub(crate) use doubts::doubts;
+pub(crate) use rounds::{lose, watch};
 
 /// Leases that are due within this are renewed together: one wake-up, one round trip.
 const TOGETHER: Duration = Duration::from_millis(10);
-/// At most so many in one request, so that a store is not blocked for long.
-const MOST_AT_ONCE: usize = 100;
 
 /// What keeps a lease going: the claim behind it, and how far its tenures have come.
 #[derive(Debug, Clone)]
 pub(crate) struct Tenancy {
     pub(crate) claim: Arc<Claim>,
-    pub(crate) terms: Arc<Terms>,
+    pub(crate) limits: Limits,
     /// The first token of the run.
     pub(crate) first: Token,
     /// How many tokens the run has.
@@ -50,6 +42,8 @@ pub(crate) struct Tenancy {
     /// When the request was sent that was answered last.
     pub(crate) sent: BootTime,
     pub(crate) until: BootTime,
+    /// How many renewals have succeeded.
+    pub(crate) renewals: u32,
     /// How many renewals have failed since the last good one.
     pub(crate) failures: u32,
     /// Who stands in line behind it in this process.
@@ -59,6 +53,26 @@ pub(crate) struct Tenancy {
 }
 
 impl Tenancy {
+    /// That of a claim that was asked for then, with nobody behind it.
+    pub(crate) fn begun(claim: Arc<Claim>, limits: Limits, grant: Grant, sent: BootTime) -> Self {
+        let Grant { token, tokens, ttl } = grant;
+        Self {
+            first: token,
+            run: tokens,
+            tenure: Tenure { count: 1, token, note: claim.note.clone() },
+            claim,
+            limits,
+            since: sent,
+            granted: ttl,
+            sent,
+            until: terms::valid_until(sent, ttl),
+            renewals: 0,
+            failures: 0,
+            party: None,
+            given: false,
+        }
+    }
+
     /// The hold of its present tenure.
     pub(crate) fn hold(&self, engine: &Engine) -> Arc<Hold> {
         let Self { claim, tenure, until, party, .. } = self;
@@ -67,8 +81,8 @@ impl Tenancy {
     }
 
     /// What the tasks of its party hand on among themselves.
-    fn baton(&self, hold: &Arc<Hold>) -> Baton {
-        let Self { terms, first, run, tenure, since, granted, failures, .. } = self;
+    fn baton(&self, hold: &Arc<Hold>, terms: &Arc<Terms>) -> Baton {
+        let Self { first, run, tenure, since, granted, failures, .. } = self;
         Baton {
             hold: hold.clone(),
             tenure: tenure.clone(),
@@ -88,8 +102,10 @@ struct Entry {
     tenancy: Tenancy,
     /// When it is to be renewed.
     renew_at: BootTime,
-    /// When to look at it next; `None` once it is lost.
+    /// When to look at it next.
     look_at: Option<BootTime>,
+    /// It was lost, and its holder has not given it back yet.
+    over: bool,
     in_flight: bool,
     /// Something spoke against the store while a renewal was under way, whose answer may be from before that.
     doubted: bool,
@@ -107,8 +123,25 @@ pub(crate) struct Watchdog {
 
 #[derive(Debug, Default)]
 struct Inner {
-    entries: BTreeMap<u64, Entry>,
-    looks: BTreeSet<(BootTime, u64)>,
+    /// In boxes, since half of what a tree has room for is not there.
+    entries: BTreeMap<u64, Box<Entry>>,
+    looks: Looks,
+}
+
+/// Which lease to look at next.
+#[derive(Debug, Default)]
+struct Looks(BTreeSet<(BootTime, u64)>);
+
+impl Looks {
+    fn plan(&mut self, id: u64, entry: &mut Entry, at: Option<BootTime>) {
+        if let Some(old) = entry.look_at {
+            self.0.remove(&(old, id));
+        }
+        entry.look_at = at;
+        if let Some(at) = at {
+            self.0.insert((at, id));
+        }
+    }
 }
 
 impl Entry {
@@ -118,8 +151,8 @@ impl Entry {
         let Some(party) = &tenancy.party else { return };
         party.with_baton(hold.watch, |baton| {
             if baton.hold.id != hold.id {
-                (*hold, tenancy.tenure, tenancy.terms) =
-                    (baton.hold.clone(), baton.tenure.clone(), baton.terms.clone());
+                (*hold, tenancy.tenure, tenancy.limits) =
+                    (baton.hold.clone(), baton.tenure.clone(), baton.terms.limits());
             }
         });
     }
@@ -128,7 +161,8 @@ impl Entry {
     fn settle(&mut self) -> Option<Arc<Party>> {
         let party = self.tenancy.party.take()?;
         if let Some(baton) = party.lay_down(self.hold.watch) {
-            (self.hold, self.tenancy.tenure, self.tenancy.terms) = (baton.hold, baton.tenure, baton.terms);
+            let limits = baton.terms.limits();
+            (self.hold, self.tenancy.tenure, self.tenancy.limits) = (baton.hold, baton.tenure, limits);
         }
         Some(party)
     }
@@ -149,9 +183,14 @@ impl Entry {
 impl Inner {
     /// A lease under watch, as it stands now.
     fn entry(&mut self, watch: u64) -> Option<&mut Entry> {
+        Some(self.entry_and_looks(watch)?.0)
+    }
+
+    /// The same, and where to say when to look at it next.
+    fn entry_and_looks(&mut self, watch: u64) -> Option<(&mut Entry, &mut Looks)> {
         let entry = self.entries.get_mut(&watch)?;
         entry.catch_up();
-        Some(entry)
+        Some((entry, &mut self.looks))
     }
 
     /// The same of this very tenure: what has gone on to somebody else is not its business any more.
@@ -160,13 +199,8 @@ impl Inner {
     }
 
     fn schedule(&mut self, id: u64, at: Option<BootTime>) {
-        let Some(entry) = self.entries.get_mut(&id) else { return };
-        if let Some(old) = entry.look_at {
-            self.looks.remove(&(old, id));
-        }
-        entry.look_at = at;
-        if let Some(at) = at {
-            self.looks.insert((at, id));
+        if let Some(entry) = self.entries.get_mut(&id) {
+            self.looks.plan(id, entry, at);
         }
     }
 }
@@ -176,22 +210,34 @@ impl Watchdog {
         Self { clock, inner: RefCell::default(), moved: Notify::new() }
     }
 
+    /// Begins to watch a lease that those of its party may hand on among themselves, if there are tokens for that.
+    pub(crate) fn add_for(&self, hold: Arc<Hold>, tenancy: Tenancy, terms: &Arc<Terms>) {
+        // With one token there is one tenure.
+        if let Some(party) = tenancy.party.as_ref().filter(|_| tenancy.run > 1) {
+            party.take_up(tenancy.baton(&hold, terms));
+        }
+        self.add(hold, tenancy);
+    }
+
     /// Begins to watch a lease.
     pub(crate) fn add(&self, hold: Arc<Hold>, tenancy: Tenancy) {
         let id = hold.watch;
-        // With one token there is one tenure.
-        if let Some(party) = tenancy.party.as_ref().filter(|_| tenancy.run > 1) {
-            party.take_up(tenancy.baton(&hold));
-        }
         let renew_at = tenancy.sent.after(terms::renew_after(tenancy.granted)).max(self.clock.now());
-        let look_at = too_long(&hold, &tenancy).map_or(renew_at, |end| renew_at.min(end));
-        let (look, ensuring) = (None, Vec::new());
-        let entry =
-            Entry { hold, tenancy, renew_at, look_at: look, in_flight: false, doubted: false, ensuring };
+        let look_at = rounds::too_long(&hold, &tenancy).map_or(renew_at, |end| renew_at.min(end));
+        let mut entry = Box::new(Entry {
+            hold,
+            tenancy,
+            renew_at,
+            look_at: None,
+            over: false,
+            in_flight: false,
+            doubted: false,
+            ensuring: Vec::new(),
+        });
         let mut inner = self.inner.borrow_mut();
-        let soonest = inner.looks.first().map(|(at, _)| *at);
+        let soonest = inner.looks.0.first().map(|(at, _)| *at);
+        inner.looks.plan(id, &mut entry, Some(look_at));
         inner.entries.insert(id, entry);
-        inner.schedule(id, Some(look_at));
         if soonest.is_none_or(|soonest| look_at < soonest) {
             self.moved.notify_one();
         }
@@ -202,7 +248,7 @@ impl Watchdog {
         let now = self.clock.now();
         let mut inner = self.inner.borrow_mut();
         for id in ids {
-            if inner.entries.get(id).is_some_and(|entry| entry.look_at.is_some()) {
+            if inner.entries.get(id).is_some_and(|entry| !entry.over) {
                 inner.schedule(*id, Some(now));
             }
         }
@@ -252,7 +298,7 @@ impl Watchdog {
     /// Every hold that stands, and how much it holds.
     pub(crate) fn holds(&self) -> Vec<(Arc<Hold>, Share)> {
         let mut inner = self.inner.borrow_mut();
-        inner.entries.values_mut().for_each(Entry::catch_up);
+        inner.entries.values_mut().for_each(|entry| entry.catch_up());
         let standing = inner.entries.values().filter(|entry| entry.hold.reason().is_none());
         standing.map(|entry| (entry.hold.clone(), entry.tenancy.claim.share)).collect()
     }
@@ -281,205 +327,18 @@ impl Watchdog {
         self.moved.notify_one();
     }
 
-    /// For how long the shortest of these was granted.
-    fn shortest<'a>(&self, ids: impl Iterator<Item = &'a u64>) -> Duration {
-        let inner = self.inner.borrow();
-        let granted = ids.filter_map(|id| {
-            let tenancy = &inner.entries.get(id)?.tenancy;
-            Some(if fault!("short_grant_forgotten") { tenancy.claim.ttl } else { tenancy.granted })
-        });
-        granted.min().unwrap_or_default()
-    }
-
     fn next_look(&self) -> Option<BootTime> {
-        self.inner.borrow().looks.first().map(|(at, _)| *at)
+        self.inner.borrow().looks.0.first().map(|(at, _)| *at)
     }
 
+    /// Takes those out that are to be looked at now, or so soon that one request may renew them all.
     fn due(&self, now: BootTime) -> Vec<u64> {
-        let soon = now.after(TOGETHER);
-        self.inner.borrow().looks.iter().take_while(|(at, _)| *at <= soon).map(|(_, id)| *id).collect()
-    }
-}
-
-/// When it has been held for as long as its holder allows himself.
-fn too_long(hold: &Hold, tenancy: &Tenancy) -> Option<BootTime> {
-    Some(hold.begun()?.after(tenancy.terms.max_hold?))
-}
-
-/// What is to be done with a lease right now.
-enum Due {
-    Renew(Renew),
-    Lost,
-    Nothing,
-}
-
-/// Watches until the engine ends.
-pub(crate) async fn watch(engine: Rc<Engine>) {
-    let timer = Timer::new(engine.clock.clone());
-    loop {
-        let next = engine.watchdog.next_look();
-        tokio::select! {
-            () = timer.until(next) => {}
-            () = engine.watchdog.moved.notified() => {}
+        let (soon, mut due) = (now.after(TOGETHER), Vec::new());
+        let Looks(looks) = &mut self.inner.borrow_mut().looks;
+        while let Some((_, id)) = looks.first().filter(|(at, _)| *at <= soon) {
+            due.push(*id);
+            looks.pop_first();
         }
-        let now = engine.clock.now();
-        let mut batch = Vec::new();
-        for id in engine.watchdog.due(now) {
-            match look(&engine, id, now) {
-                Due::Renew(renew) => batch.push((id, renew)),
-                Due::Lost => lose(&engine, id, LostReason::Expired),
-                Due::Nothing => {}
-            }
-        }
-        for chunk in batch.chunks(MOST_AT_ONCE) {
-            tokio::task::spawn_local(renew(engine.clone(), chunk.to_vec()));
-        }
+        due
     }
-}
-
-/// Looks at one lease, and says when to look at it again.
-fn look(engine: &Engine, id: u64, now: BootTime) -> Due {
-    let mut inner = engine.watchdog.inner.borrow_mut();
-    let Some(entry) = inner.entry(id) else { return Due::Nothing };
-    let until = entry.hold.until();
-    if now >= until {
-        return Due::Lost;
-    }
-    let terms = &entry.tenancy.terms;
-    let too_long = too_long(&entry.hold, &entry.tenancy);
-    if too_long.is_some_and(|end| now >= end) {
-        drop(inner);
-        lose(engine, id, LostReason::HeldTooLong);
-        return Due::Nothing;
-    }
-    let danger = until.before(terms.grace.min(entry.tenancy.granted / 2));
-    let failing = entry.tenancy.failures > 0;
-    if failing && now >= danger && entry.hold.endanger() {
-        let hold = &entry.hold;
-        engine.emit(&Event::Endangered {
-            name: hold.name.clone(),
-            token: hold.token(),
-            remaining: until.since(now),
-        });
-    }
-    let mut due = Due::Nothing;
-    if !entry.in_flight && entry.renew_at <= now.after(TOGETHER) && !fault!("renew_on_user_thread") {
-        if entry.hold.is_wanted(entry.tenancy.granted / 2) {
-            (entry.in_flight, entry.doubted) = (true, false);
-            let Tenancy { claim, tenure, .. } = &entry.tenancy;
-            due = Due::Renew(Renew { claim: claim.clone(), tenure: tenure.clone() });
-        } else {
-            // Nobody has taken it yet, or looks after it. A future that is never polled again must not keep others out for ever.
-            entry.renew_at = now.after((entry.tenancy.granted / 20).max(TOGETHER * 2));
-        }
-    }
-    let renew_at = if entry.in_flight { until } else { entry.renew_at };
-    let danger = if failing && now < danger { danger } else { until };
-    let next = [renew_at, danger, until, too_long.unwrap_or(until)].into_iter().min();
-    inner.schedule(id, next);
-    due
-}
-
-/// Ends a lease for this reason and tells everybody.
-pub(crate) fn lose(engine: &Engine, id: u64, reason: LostReason) {
-    let (hold, party, ensuring) = {
-        let mut inner = engine.watchdog.inner.borrow_mut();
-        inner.schedule(id, None);
-        let Some(entry) = inner.entries.get_mut(&id) else { return };
-        // Those behind it are gone on with below; whoever gives it back later finds nobody to go on with.
-        let party = entry.settle();
-        (entry.hold.clone(), party, std::mem::take(&mut entry.ensuring))
-    };
-    let stands = hold.end(reason);
-    // After the end: whoever hears "lost" here must not find that it holds.
-    for reply in ensuring {
-        drop(reply.send(Err(leasehold_core::Lost::new(reason).into())));
-    }
-    engine.emit(&Event::Lost { name: hold.name.clone(), token: hold.token(), reason: stands.reason });
-    if let Some((engine, party)) = engine.me.upgrade().zip(party) {
-        local::lost(&engine, &party);
-    }
-}
-
-async fn renew(engine: Rc<Engine>, batch: Vec<(u64, Renew)>) {
-    let sent = engine.clock.now();
-    // What was granted from the line is much shorter than what was asked for.
-    let shortest = engine.watchdog.shortest(batch.iter().map(|(id, _)| id));
-    let deadline = terms::renewal_deadline(shortest, engine.settings.timeout);
-    let asked: Vec<Renew> = batch.iter().map(|(_, renew)| renew.clone()).collect();
-    let answers = engine.clock.within(deadline, engine.store.renew(&asked)).await;
-    // The end of validity is counted from before the request was sent, whenever the reply comes.
-    let sent = if fault!("validity_from_reply") { engine.clock.now() } else { sent };
-    let answers = answers.unwrap_or_default();
-    let mut answers = answers.into_iter();
-    for (id, renew) in batch {
-        let name = &renew.claim.name;
-        let answer = answers.next().unwrap_or_else(|| Err(engine.no_answer(Op::Renew, Some(name), deadline)));
-        engine.asked(Op::Renew, Some(name), sent, answer.as_ref().err());
-        match answer {
-            Ok(Renewal::Kept { ttl, server_time }) => {
-                engine.tick(server_time);
-                kept(&engine, id, sent, ttl);
-            }
-            Ok(Renewal::Lost) => gone(&engine, id),
-            Err(error) => failed(&engine, id, error),
-        }
-    }
-    engine.watchdog.moved.notify_one();
-}
-
-/// The store knows it no longer.
-fn gone(engine: &Engine, id: u64) {
-    let given = engine.watchdog.inner.borrow().entries.get(&id).is_some_and(|entry| entry.tenancy.given);
-    lose(engine, id, if given { LostReason::Superseded } else { LostReason::StoreForgot });
-}
-
-fn kept(engine: &Engine, id: u64, sent: BootTime, ttl: Duration) {
-    let mut inner = engine.watchdog.inner.borrow_mut();
-    let Some(entry) = inner.entry(id) else { return };
-    entry.in_flight = false;
-    let until = terms::valid_until(sent, ttl);
-    let left = entry.hold.remaining();
-    let extended = entry.extend(until, ttl);
-    if !extended.holds {
-        // Its time ran out before the answer came: the holder may have acted on that.
-        drop(inner);
-        return lose(engine, id, LostReason::Expired);
-    }
-    let tenancy = &mut entry.tenancy;
-    (tenancy.failures, tenancy.granted, tenancy.sent, tenancy.until) = (0, ttl, sent, until);
-    entry.renew_at = if entry.doubted { engine.clock.now() } else { sent.after(terms::renew_after(ttl)) };
-    for reply in entry.ensuring.drain(..) {
-        drop(reply.send(Ok(())));
-    }
-    let hold = entry.hold.clone();
-    let next = entry.renew_at;
-    inner.schedule(id, Some(next));
-    drop(inner);
-    extended.tell();
-    let remaining = hold.remaining();
-    engine.emit(&Event::Renewed { name: hold.name.clone(), token: hold.token(), left, remaining });
-}
-
-fn failed(engine: &Engine, id: u64, error: Error) {
-    let now = engine.clock.now();
-    let mut inner = engine.watchdog.inner.borrow_mut();
-    let Some(entry) = inner.entry(id) else { return };
-    entry.in_flight = false;
-    let tenancy = &mut entry.tenancy;
-    if let Some(party) = &tenancy.party {
-        party.with_baton(id, |baton| baton.failing = true);
-    }
-    entry.renew_at = now.after(terms::retry_after(tenancy.granted, tenancy.failures));
-    tenancy.failures = tenancy.failures.saturating_add(1);
-    for reply in entry.ensuring.drain(..) {
-        drop(reply.send(Err(error.clone())));
-    }
-    let (hold, silent) = (entry.hold.clone(), now.since(tenancy.sent));
-    // At once: it may be in danger already.
-    inner.schedule(id, Some(now));
-    drop(inner);
-    let remaining = hold.remaining();
-    let (name, token) = (hold.name.clone(), hold.token());
-    engine.emit(&Event::RenewalFailed { name, token, error, silent, remaining });
 }

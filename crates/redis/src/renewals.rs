@@ -2,17 +2,18 @@
 //! one slot together, and all slots at once.
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold_core::{Op, Renew, Renewal, Result, ServerTime, StoreErrorKind, fault};
-use redis::Value;
+use leasehold_core::{Op, Renew, Renewal, Result, ServerTime, StoreErrorKind, Tenure, fault};
+use redis::{Cmd, RedisWrite as _, Value};
 use tokio::time::timeout;
 
 use crate::fail::{self, Fail};
-use crate::keys::hex;
+use crate::keys::{Hex, Keys, hex};
 use crate::link::Live;
-use crate::script::{Answer, RENEW, RENEW_ALONE, RENEW_LINE, Script, number};
+use crate::script::{Answer, RENEW, RENEW_ALONE, RENEW_LINE, Script};
 use crate::stated::{is_plain, millis};
 use crate::store::{RedisStore, too_few};
 
@@ -22,6 +23,9 @@ const MOST_AT_ONCE: usize = 100;
 /// are asked at once and answered for together: the leases at those that answer must not lapse because another does not.
 const PART_OF_TTL: u32 = 5;
 
+/// The tombstone of a plain lease is prolonged by one renewal in so many, until after the next that does; renew.lua has the
+/// same.
+const BURY_EVERY: u32 = 4;
 /// A tombstone outlives its lease by the ttl and this, less the grain of the server's clock.
 const TOMB: Duration = Duration::from_millis(9999);
 
@@ -101,15 +105,23 @@ impl RedisStore {
     }
 
     fn parts(&self, batch: &[Renew], which: &[usize], plain: bool) -> Vec<Part> {
+        let chunked = |group: &[usize]| -> Vec<Part> {
+            group.chunks(MOST_AT_ONCE).map(|chunk| Part { which: chunk.to_vec(), plain }).collect()
+        };
+        if !self.servers().is_cluster() {
+            return chunked(which);
+        }
         let mut groups: BTreeMap<Option<u16>, Vec<usize>> = BTreeMap::new();
         for at in which {
-            // One without keys is told so when it is asked for.
-            let keys = self.keys(&batch[*at].claim.name).ok();
-            let slot = keys.and_then(|keys| self.servers().slot(&keys.plain));
+            let slot = self.servers().slot(&self.plain_key(&batch[*at]));
             groups.entry(slot).or_default().push(*at);
         }
-        let chunks = groups.values().flat_map(|group| group.chunks(MOST_AT_ONCE));
-        chunks.map(|chunk| Part { which: chunk.to_vec(), plain }).collect()
+        groups.values().flat_map(|group| chunked(group)).collect()
+    }
+
+    /// Where a plain lease stands.
+    fn plain_key(&self, renew: &Renew) -> String {
+        [self.prefix(), renew.claim.name.as_str()].concat()
     }
 
     async fn renew_part(&self, renews: &[&Renew], plain: bool) -> Vec<fail::Result<Renewed>> {
@@ -125,26 +137,45 @@ impl RedisStore {
     }
 
     async fn renew_plain(&self, batch: &[&Renew]) -> fail::Result<Vec<Renewed>> {
-        let mut keys = Vec::with_capacity(2 * batch.len());
-        let mut args = Vec::with_capacity(3 * batch.len());
+        let mut tombstones = Vec::new();
+        let mut leases = String::with_capacity(43 * batch.len());
         for renew in batch {
-            let of = self.keys(&renew.claim.name).map_err(|_| Fail::garbled("a name without keys"))?;
-            let tombstone = of.tombstone(renew.claim.id);
-            keys.extend([of.plain, tombstone]);
-            args.extend(plain_args(renew));
+            let Renew { claim, renewals, .. } = renew;
+            let buried = renewals.is_multiple_of(BURY_EVERY);
+            let mark = if buried { '+' } else { '-' };
+            // Writing to a text cannot fail.
+            let _done = write!(leases, "{}|{mark}{:9}", Hex(claim.id), claim.ttl.as_millis());
+            if buried {
+                tombstones.push(self.keys_of(renew)?.tombstone(claim.id));
+            }
         }
-        self.renew_by(&RENEW, batch, &keys, &args).await
+        let mut call = RENEW.call(batch.len() + tombstones.len(), 80 * batch.len());
+        for renew in batch {
+            call.write_arg_fmt(format_args!("{}{}", self.prefix(), renew.claim.name));
+        }
+        call.arg(&tombstones).arg(leases);
+        if !batch.iter().all(|renew| is_as_granted(renew)) {
+            batch.iter().for_each(|renew| call.write_arg(tenure_of(renew).as_bytes()));
+        }
+        self.renew_by(&RENEW, batch, &call).await
+    }
+
+    fn keys_of(&self, renew: &Renew) -> fail::Result<Keys> {
+        self.keys(&renew.claim.name).map_err(|_| Fail::garbled("a name without keys"))
     }
 
     /// Renews one plain lease in two steps of one key each, which may be at two nodes for now. The tombstone comes first,
     /// so that it never ends before the lease.
     async fn renew_alone(&self, renew: &Renew) -> fail::Result<Renewed> {
-        let of = self.keys(&renew.claim.name).map_err(|_| Fail::garbled("a name without keys"))?;
-        let tombstone = of.tombstone(renew.claim.id);
+        let (id, ttl) = (renew.claim.id, renew.claim.ttl);
+        let keys = self.keys_of(renew)?;
+        let tombstone = keys.tombstone(id);
         let mut prolong = redis::cmd("PEXPIRE");
-        prolong.arg(&tombstone).arg(millis(2 * renew.claim.ttl + TOMB));
+        prolong.arg(&tombstone).arg(millis((BURY_EVERY + 1) * ttl + TOMB));
         self.servers().call(&tombstone, &prolong).await?;
-        let renewed = self.renew_by(&RENEW_ALONE, &[renew], &[of.plain], &plain_args(renew)).await?;
+        let mut call = RENEW_ALONE.call(1, keys.plain.len() + 60);
+        call.arg(keys.plain).arg(format!("{}|", Hex(id))).arg(millis(ttl)).arg(tenure_of(renew));
+        let renewed = self.renew_by(&RENEW_ALONE, &[renew], &call).await?;
         renewed.into_iter().next().ok_or_else(|| Fail::garbled("no answer to a renewal"))
     }
 
@@ -152,8 +183,9 @@ impl RedisStore {
         let mut keys = Vec::with_capacity(2 * batch.len());
         let mut args = Vec::with_capacity(4 * batch.len());
         let mut untold = Vec::new();
-        for Renew { claim, tenure } in batch {
-            let of = self.keys(&claim.name).map_err(|_| Fail::garbled("a name without keys"))?;
+        for renew in batch {
+            let Renew { claim, tenure, .. } = renew;
+            let of = self.keys_of(renew)?;
             untold.extend(self.untold(&of, &[claim.id]));
             keys.extend([of.plain.clone(), of.index()]);
             args.push(hex(claim.id).into_bytes());
@@ -162,49 +194,49 @@ impl RedisStore {
             args.push(tenure.note.text().unwrap_or("").as_bytes().to_vec());
         }
         keys.extend(untold);
-        self.renew_by(&RENEW_LINE, batch, &keys, &args).await
+        self.renew_by(&RENEW_LINE, batch, &RENEW_LINE.call_with(&keys, &args)).await
     }
 
     async fn renew_by(
         &self,
         script: &Script,
         batch: &[&Renew],
-        keys: &[String],
-        args: &[Vec<u8>],
+        call: &Cmd,
     ) -> fail::Result<Vec<Renewed>> {
-        let mut answer = Answer::new(self.run_renewals(script, keys, args).await?)?;
+        let mut answer = Answer::new(self.run_renewals(script, batch, call).await?)?;
         let server_time = Some(ServerTime::from_micros(answer.natural()?));
-        let told: Vec<Value> = answer.rest().collect();
+        let told = answer.text()?;
         if told.len() != batch.len() {
             return Err(Fail::garbled("another number of answers than of renewals"));
         }
-        let renewed = |(renew, told): (&&Renew, &Value)| {
-            Ok(match number(told)? {
-                1 => Renewed::Done(Renewal::Kept { ttl: renew.claim.ttl, server_time }),
-                2 => Renewed::Elsewhere,
-                _ if fault!("redis_ignores_lost") => {
+        let renewed = |(renew, told): (&&Renew, u8)| {
+            Ok(match told {
+                b'1' => Renewed::Done(Renewal::Kept { ttl: renew.claim.ttl, server_time }),
+                b'2' => Renewed::Elsewhere,
+                b'0' if fault!("redis_ignores_lost") => {
                     Renewed::Done(Renewal::Kept { ttl: renew.claim.ttl, server_time })
                 }
-                _ => Renewed::Done(Renewal::Lost),
+                b'0' => Renewed::Done(Renewal::Lost),
+                _ => return Err(Fail::garbled("an unknown outcome of a renewal")),
             })
         };
-        batch.iter().zip(&told).map(renewed).collect()
+        batch.iter().zip(told.bytes()).map(renewed).collect()
     }
 
-    async fn run_renewals(&self, script: &Script, keys: &[String], args: &[Vec<u8>]) -> fail::Result<Value> {
+    async fn run_renewals(&self, script: &Script, batch: &[&Renew], call: &Cmd) -> fail::Result<Value> {
         let plain = std::ptr::eq(script, &*RENEW) && !fault!("cluster_renews_two_keys");
-        let call = script.call_with(keys, args);
-        let mut route = self.servers().route(keys.first().map_or("", String::as_str));
+        let key = batch.first().map(|renew| self.plain_key(renew)).unwrap_or_default();
+        let mut route = self.servers().route(&key);
         loop {
             let visit = route.here().await?;
             let mut asking = Asking { live: &visit.live, answered: false };
-            let told = visit.run(script, &call).await;
+            let told = visit.run(script, call).await;
             asking.answered = !told.as_ref().is_err_and(Fail::outcome_unknown);
             drop(asking);
             let value = match told {
                 Ok(value) => value,
                 // There is another way to renew these.
-                Err(fail) if plain && keys.len() > 1 && fail.is("TRYAGAIN") => return Err(fail),
+                Err(fail) if plain && fail.is("TRYAGAIN") => return Err(fail),
                 Err(fail) => {
                     route.turn(&visit, fail).await?;
                     continue;
@@ -236,11 +268,15 @@ impl Drop for Asking<'_> {
     }
 }
 
-/// A renewal as the scripts for plain leases read it.
-fn plain_args(Renew { claim, tenure }: &Renew) -> [Vec<u8>; 3] {
-    let note = tenure.note.text().unwrap_or("");
-    let tenure = format!("{}|{}|{note}", tenure.token, tenure.count);
-    [hex(claim.id), millis(claim.ttl), tenure].map(String::into_bytes)
+/// Whether what the key says of the tenure is still so.
+fn is_as_granted(Renew { claim, tenure, .. }: &Renew) -> bool {
+    tenure.count == 1 && tenure.note == claim.note
+}
+
+/// A tenure as the scripts for plain leases read it.
+fn tenure_of(renew: &Renew) -> String {
+    let Tenure { token, count, note } = &renew.tenure;
+    if is_as_granted(renew) { String::new() } else { format!("{token}|{count}|{}", note.text().unwrap_or("")) }
 }
 
 fn too_late(limit: Duration) -> Fail {

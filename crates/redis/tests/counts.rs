@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use leasehold_core::{Claim, Clock, Leave, Note, Release, Renew, State, Store, Tenure, Turn};
+use leasehold_core::{Claim, Clock, Leave, Release, Renew, State, Store, Turn};
 use leasehold_redis::RedisStore;
 
 mod support;
@@ -73,8 +73,7 @@ async fn warm(clients: usize) -> Option<(Server, Vec<Arc<RedisStore>>)> {
 }
 
 fn renewal(claim: &Claim) -> Renew {
-    let token = leasehold_core::Token::new(1).unwrap();
-    Renew { claim: Arc::new(claim.clone()), tenure: Tenure { count: 1, token, note: Note::NONE } }
+    Renew::first(claim, leasehold_core::Token::new(1).unwrap())
 }
 
 #[tokio::test]
@@ -104,22 +103,23 @@ async fn a_lock_that_nobody_wants_costs_two_scripts_of_few_commands() {
 }
 
 #[tokio::test]
-async fn a_hundred_renewals_are_one_script_of_three_commands_each() {
+async fn a_hundred_renewals_are_one_script_of_two_commands_each_and_seldom_a_third() {
     let Some((server, stores)) = warm(1).await else { return };
     let claims: Vec<Claim> = (0..250).map(|at| claim(&format!("renewed:{at}"), Turn::Any)).collect();
     for claim in &claims {
         stores[0].claim(claim).await.unwrap();
     }
     let mut counts = Counts::new(&server);
-    let batch: Vec<Renew> = claims.iter().map(renewal).collect();
-    // The first writes the tenure that it was not granted with.
-    stores[0].renew(&batch).await;
-    counts.since();
-    stores[0].renew(&batch).await;
-    let renewed = counts.since();
-    assert_eq!(scripts(&renewed), 3, "{renewed:?}");
-    assert_eq!(all(&renewed), 3 + 3 + 3 * 250, "{renewed:?}");
-    println!("250 renewals: {renewed:?}");
+    let mut counted = Vec::new();
+    for renewals in 0..5 {
+        let batch: Vec<Renew> = claims.iter().map(|claim| Renew { renewals, ..renewal(claim) }).collect();
+        stores[0].renew(&batch).await;
+        let renewed = counts.since();
+        assert_eq!(scripts(&renewed), 3, "{renewed:?}");
+        counted.push(all(&renewed));
+    }
+    // Each script asks for the time, and the third command prolongs the tombstone.
+    assert_eq!(counted, [3, 2, 2, 2, 3].map(|each| 3 + 3 + each * 250));
 }
 
 /// So many processes wait for one name, and pass it on.

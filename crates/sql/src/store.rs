@@ -249,7 +249,7 @@ impl<D: Database> SqlStore<D> {
         names.dedup();
         let asked: Vec<Asked> = names.iter().map(|name| ((*name).clone(), None)).collect();
         let renewed = self.core().step(Haste::Urgent, &asked, |lines, at, _| {
-            let renew = |Renew { claim, tenure }: &Renew| {
+            let renew = |Renew { claim, tenure, .. }: &Renew| {
                 let line = names.binary_search(&&claim.name).ok().and_then(|index| lines.get_mut(index));
                 line.map_or(Renewal::Lost, |line| line.renew(at, claim.id, tenure))
             };

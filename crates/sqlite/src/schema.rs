@@ -185,8 +185,7 @@ mod tests {
     use std::time::Duration;
 
     use leasehold_core::{
-        Claim, ClaimId, Clock, Leave, LockName, Note, Renew, Renewal, Share, State, Store, StoreUrl, Tenure,
-        Turn,
+        Claim, ClaimId, Clock, Leave, LockName, Note, Renew, Renewal, Share, State, Store, StoreUrl, Turn,
     };
 
     use super::*;
@@ -245,10 +244,7 @@ mod tests {
         let new = open(&url, ADDITIVE).unwrap();
         let theirs = claim();
         assert!(!holds(&new, &theirs).await, "the old one holds it");
-        let renew = Renew {
-            claim: Arc::new(mine.clone()),
-            tenure: Tenure { count: 1, token: leasehold_core::Token::new(1).unwrap(), note: Note::NONE },
-        };
+        let renew = Renew::first(&mine, leasehold_core::Token::new(1).unwrap());
         assert!(matches!(old.renew(&[renew]).await[0], Ok(Renewal::Kept { .. })));
         old.release(&mine.name, mine.id, Leave::Open).await.unwrap();
         assert!(holds(&new, &theirs).await);

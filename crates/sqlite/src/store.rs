@@ -321,7 +321,7 @@ impl Store for SqliteStore {
                 .ask(Op::Renew, name, move |db, gone| {
                     let how = How::claiming(owned.iter().map(|renew| &*renew.claim));
                     db.write(how, gone, |round| {
-                        let renew = |Renew { claim, tenure }: &Renew| {
+                        let renew = |Renew { claim, tenure, .. }: &Renew| {
                             // Whoever renews need not be who lives behind it: `renew` in a script ends at once.
                             round.step(&claim.name, Some(claim.id), |line, at, _| {
                                 line.renew(at, claim.id, tenure)

@@ -30,7 +30,7 @@ impl ZooKeeperStore {
 
     /// For how long it then holds. `None` when it holds nothing.
     async fn prolong(&self, renew: &Renew) -> Result<Option<Duration>> {
-        let Renew { claim, tenure } = renew;
+        let Renew { claim, tenure, .. } = renew;
         let asked = self.0.clock.now();
         let (session, node, granted) = match self.0.holds.get(claim.id) {
             Some(Hold { session, node: Some(node), granted: Some(granted), .. }) => (session, node, granted),
@@ -105,7 +105,7 @@ impl ZooKeeperStore {
         asked: BootTime,
         never: Option<i64>,
     ) -> Result<Option<Duration>> {
-        let Renew { claim, tenure } = renew;
+        let Renew { claim, tenure, .. } = renew;
         let session = self.0.sessions.of(claim.id, claim.ttl).await?;
         let line = self.0.paths.line(&claim.name);
         for _ in 0..ROUNDS {

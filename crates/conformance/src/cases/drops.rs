@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Effect, Error, Leave, LockName, Note, Op, Release, Renewal, State, Store};
+use leasehold_core::{Claim, Effect, Error, Leave, LockName, Note, Op, Release, Renew, Renewal, State, Store};
 
 use crate::bench::{Bench, name};
 use crate::chaos::{Chaos, Mishap};
-use crate::client::{Client, renewal};
+use crate::client::Client;
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
@@ -178,7 +178,7 @@ async fn c11_a_lost_reply_to_a_renewal_is_cured_by_asking_again(bench: &Bench) -
     let token = client.granted(&claim).await?.token;
     for mishap in [Mishap::LosesReply, Mishap::LosesRequest] {
         chaos.order(Op::Renew, mishap);
-        let answers = client.renew(&[renewal(&claim, token)]).await;
+        let answers = client.renew(&[Renew::first(&claim, token)]).await;
         ensure!(answers.len() == 1, "one answer each, also when it is unknown: {answers:?}");
         for answer in answers {
             unknown(answer)?;

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Expiry, LockName, Note, PLACE_LIFE, Renewal, Tenure};
+use leasehold_core::{Claim, Expiry, LockName, Note, PLACE_LIFE, Renew, Renewal, Tenure};
 
 use crate::bench::{Bench, name};
-use crate::client::renewal;
 use crate::{Check, Failure, ensure};
 
 super::cases! {
@@ -81,7 +80,7 @@ async fn c15_a_renewal_may_change_tenure_and_note(bench: &Bench) -> Check {
         return Err(Failure::new("a run beyond the scale of tokens"));
     };
     let tenure = Tenure { count: 2, token, note: Note::parse("second")? };
-    let renew = leasehold_core::Renew { tenure, ..renewal(&claim, token) };
+    let renew = Renew { tenure, ..Renew::first(&claim, token) };
     for answer in bench.one.renew(&[renew]).await {
         ensure!(matches!(answer?, Renewal::Kept { .. }), "it is held");
     }

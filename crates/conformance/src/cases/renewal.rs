@@ -1,10 +1,9 @@
 //! Lines 7, 8 and 12: how long a grant holds, what a renewal answers for, and that only the owner has a say.
 
-use leasehold_core::{Claim, Leave, Release, Renewal, Token};
+use leasehold_core::{Claim, Leave, Release, Renew, Renewal, Token};
 
 use crate::asking::Asking;
 use crate::bench::{Bench, name};
-use crate::client::renewal;
 use crate::{Check, Failure, ensure};
 
 super::cases! {
@@ -181,11 +180,11 @@ async fn c08_a_batch_is_answered_in_its_order(bench: &Bench) -> Check {
     let never = bench.claim(&name("d")?);
     bench.one.give_back(&held[1]).await?;
     let batch = [
-        renewal(&never, tokens[0]),
-        renewal(&held[0], tokens[0]),
-        renewal(&held[1], tokens[1]),
-        renewal(&held[2], tokens[2]),
-        renewal(&held[0], tokens[0]),
+        Renew::first(&never, tokens[0]),
+        Renew::first(&held[0], tokens[0]),
+        Renew::first(&held[1], tokens[1]),
+        Renew::first(&held[2], tokens[2]),
+        Renew::first(&held[0], tokens[0]),
     ];
     let mut kept = Vec::new();
     for answer in bench.two.renew(&batch).await {

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use leasehold_core::{
-    BootTime, Claim, ClaimId, Clock, Leave, LockName, MemoryStore, Note, Renewal, Share, State, Store, Token,
+    BootTime, Claim, ClaimId, Clock, Leave, LockName, MemoryStore, Note, Renew, Renewal, Share, State, Store, Token,
     Turn,
 };
 
 use super::{Happened, Record};
-use crate::client::renewal;
 use crate::recorder::Recorder;
 
 const PROCESSES: u32 = 6;
@@ -109,7 +108,7 @@ fn act(
     if clock.now() < until && dice.bool() {
         let sent = clock.now();
         slow(dice);
-        let renewed = store.renew(&[renewal(&claim, token)]).now_or_never().unwrap().remove(0).unwrap();
+        let renewed = store.renew(&[Renew::first(&claim, token)]).now_or_never().unwrap().remove(0).unwrap();
         if let (Renewal::Kept { ttl, .. }, true) = (renewed, clock.now() < until) {
             let until = valid_until(sent, ttl);
             tell(Happened::Renewed { valid_until: until });

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold_core::{
     Aftermath, Claim, ClaimId, Clock, Leave, LockName, Note, Renew, Renewal, Result, Share, State, Store,
-    Tenure, Token, Turn,
+    Token, Turn,
 };
 use leasehold_etcd::EtcdStore;
 
@@ -52,8 +52,7 @@ async fn granted(store: &EtcdStore, claim: &Claim) -> (Token, Duration) {
 }
 
 async fn renewed(store: &EtcdStore, claim: &Claim, token: Token) -> Result<Renewal> {
-    let tenure = Tenure { count: 1, token, note: Note::NONE };
-    store.renew(&[Renew { claim: Arc::new(claim.clone()), tenure }]).await.pop().unwrap()
+    store.renew(&[Renew::first(claim, token)]).await.pop().unwrap()
 }
 
 /// Each keep-alive in one term, and the transaction after it in the next.

@@ -3,18 +3,18 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use leasehold_core::{Error, Lost, LostReason, Op, Renew, Renewal, Result, fault};
+use leasehold_core::{Error, Grant, Lost, LostReason, Op, Renew, Renewal, Result, fault};
 
 use super::Tenancy;
 use crate::engine::Engine;
 use crate::handover::LeaseTicket;
 use crate::hold::Hold;
-use crate::terms::{self, Terms};
+use crate::terms::{self, Limits};
 
 /// Takes over a lease that was claimed elsewhere: renews it at once, and watches it from then on.
 pub(crate) async fn adopt(engine: &Rc<Engine>, ticket: LeaseTicket) -> Result<Arc<Hold>> {
     let LeaseTicket { claim, tenure, given: _ } = ticket;
-    let renew = Renew { claim: Arc::new(claim), tenure: tenure.clone() };
+    let renew = Renew { claim: Arc::new(claim), tenure: tenure.clone(), renewals: 0 };
     let sent = engine.clock.now();
     let (name, deadline) = (renew.claim.name.clone(), engine.settings.timeout);
     let batch = [renew.clone()];
@@ -27,33 +27,9 @@ pub(crate) async fn adopt(engine: &Rc<Engine>, ticket: LeaseTicket) -> Result<Ar
     };
     engine.tick(server_time);
     engine.saw(tenure.token);
-    let until = terms::valid_until(sent, ttl);
-    let terms = Terms {
-        name,
-        share: renew.claim.share,
-        turn: renew.claim.turn,
-        ttl: renew.claim.ttl,
-        grace: terms::default_grace(ttl),
-        max_hold: None,
-        anchored: renew.claim.anchored,
-        aftermath: renew.claim.aftermath,
-        note: tenure.note.clone(),
-        succeeds: None,
-    };
-    let tenancy = Tenancy {
-        claim: renew.claim,
-        terms: Arc::new(terms),
-        first: tenure.token,
-        run: 1,
-        tenure,
-        since: sent,
-        granted: ttl,
-        sent,
-        until,
-        failures: 0,
-        party: None,
-        given: false,
-    };
+    let limits = Limits { grace: terms::default_grace(ttl), max_hold: None };
+    let grant = Grant { token: tenure.token, tokens: 1, ttl };
+    let tenancy = Tenancy { tenure, ..Tenancy::begun(renew.claim, limits, grant, sent) };
     let hold = tenancy.hold(engine);
     hold.take();
     engine.watchdog.add(hold.clone(), tenancy);

@@ -35,7 +35,7 @@ impl Watchdog {
         let mut inner = self.inner.borrow_mut();
         let mut warned = Vec::new();
         let mut due = Vec::new();
-        for (id, entry) in inner.entries.iter_mut().filter(|(_, entry)| entry.look_at.is_some()) {
+        for (id, entry) in inner.entries.iter_mut().filter(|(_, entry)| !entry.over) {
             entry.catch_up();
             if warn && entry.hold.endanger() {
                 warned.push(entry.hold.clone());

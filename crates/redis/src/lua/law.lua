@@ -294,6 +294,8 @@ function DO.less(c, v)
   redis.call('HSET', I, p.id, p.owner .. '|' .. p.note, 'g' .. p.id,
     num(p.first) .. '|' .. num(p.run) .. '|0|' .. num(p.token) .. '|' .. num(p.count))
   redis.call('SET', K, OCCUPIED, 'PX', ms(left * 1000))
+  -- In the line it tells how long the lease lasts, and that of a plain one may outlive it by more.
+  redis.call('PEXPIRE', c.x, ms(left * 1000 + p.ttl + TOMB))
   holders, plain, stands = {m}, nil, OCCUPIED
   keep(left * 1000)
   return repeated(1)

@@ -1,6 +1,6 @@
 -- Prolongs leases whose holders are in the line. KEYS: for each the plain key and what is known of its line; in a cluster
--- all others of these lines as well. ARGV: for each id, token, count, note.
-local answers = {now}
+-- all others of these lines as well. ARGV: for each id, token, count, note. Answers as renew.lua does.
+local became = {}
 for at = 1, #ARGV / 4 do
   local id, held, count, note = unpack(ARGV, 4 * at - 3, 4 * at)
   local no = begin(KEYS[2 * at - 1], KEYS[2 * at])
@@ -22,14 +22,14 @@ for at = 1, #ARGV / 4 do
       redis.pcall('HSET', I, id, owner .. '|' .. note, 'g' .. id, table.concat({first, run,
         num(math.min(tonumber(renewals) + 1, 4294967295)), token, count}, '|'))
     end
-    answers[at + 1] = 1
+    became[at] = 1
   elseif plain and not no and plain.id == id then
-    answers[at + 1] = 2
+    became[at] = 2
   else
     -- Whoever is told so holds nothing, whatever becomes of the mark.
     if holds then drop_holder(holds) end
-    answers[at + 1] = 0
+    became[at] = 0
   end
   if freed then wake() end
 end
-return answers
+return {now, table.concat(became)}

@@ -1,12 +1,10 @@
 //! What a cluster does to locks: slots that go elsewhere, nodes that fail, and requests that meet the wrong one.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    Claim, Cursor, Doubt, Error, Leave, Note, Release, Renew, Renewal, State, Store, Tenure, Together, Token,
-    Turn,
+    Claim, Cursor, Doubt, Error, Leave, Release, Renew, Renewal, State, Store, Together, Token, Turn,
 };
 use leasehold_harness::servers::cluster::{Cluster, Shape};
 use leasehold_harness::servers::redis::ask;
@@ -55,12 +53,8 @@ async fn granted(store: &RedisStore, claim: &Claim) -> Token {
     }
 }
 
-fn renewal(claim: &Claim, token: Token) -> Renew {
-    Renew { claim: Arc::new(claim.clone()), tenure: Tenure { count: 1, token, note: Note::NONE } }
-}
-
 async fn renew(store: &RedisStore, claim: &Claim, token: Token) -> leasehold_core::Result<Renewal> {
-    store.renew(&[renewal(claim, token)]).await.pop().unwrap()
+    store.renew(&[Renew::first(claim, token)]).await.pop().unwrap()
 }
 
 async fn is_kept(store: &RedisStore, claim: &Claim, token: Token) {

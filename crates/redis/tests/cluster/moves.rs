@@ -14,7 +14,7 @@ async fn locks_of_all_nodes_are_taken_renewed_and_given_back() {
         let token = granted(&store, &claim).await;
         held.push((claim, token));
     }
-    let batch: Vec<Renew> = held.iter().map(|(claim, token)| renewal(claim, *token)).collect();
+    let batch: Vec<Renew> = held.iter().map(|(claim, token)| Renew::first(claim, *token)).collect();
     for renewed in store.renew(&batch).await {
         assert!(matches!(renewed, Ok(Renewal::Kept { .. })), "{renewed:?}");
     }

@@ -30,7 +30,7 @@ async fn a_node_that_hangs_holds_up_no_renewal_at_another() {
     for text in one_each(&cluster) {
         let claim = Claim { ttl: Duration::from_secs(2), ..claim(&text) };
         let token = granted(&store, &claim).await;
-        batch.push(renewal(&claim, token));
+        batch.push(Renew::first(&claim, token));
     }
     cluster.servers[1].signal(Signal::STOP).unwrap();
     // So long an engine waits for the answers to all.
@@ -112,7 +112,7 @@ async fn a_replica_that_takes_over_is_a_doubt_and_renews_what_it_has() {
     let token = granted(&store, &claim).await;
     let replica = cluster.replicas_of(1).unwrap()[0];
     cluster.servers[1].kill();
-    let renew = renewal(&claim, token);
+    let renew = Renew::first(&claim, token);
     let lost = async {
         loop {
             if store.doubt().await == Doubt::Replaced {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Code, Note, Release, Renewal, Share, Store, Tenure};
+use leasehold_core::{Claim, Code, Note, Release, Renew, Renewal, Share, Store, Tenure};
 
 use crate::*;
 
@@ -24,7 +24,7 @@ async fn at_maxmemory_leases_are_renewed_and_given_back_and_none_is_granted() {
     for (claim, token) in &tokens {
         is_kept(&store, claim, *token).await;
         // A new tenure is renewed even though it cannot be written down.
-        let mut next = renewal(claim, *token);
+        let mut next = Renew::first(claim, *token);
         next.tenure = Tenure { count: 2, token: token.after(1).unwrap(), note: Note::parse("next").unwrap() };
         assert!(matches!(store.renew(&[next]).await.pop().unwrap().unwrap(), Renewal::Kept { .. }));
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use leasehold_conformance::by_hand::{end, granted, renewed as renew, waits};
-use leasehold_core::{Claim, LockName, Note, Owner, Release, Renew, Renewal, Share, Tenure, Token, Turn};
+use leasehold_core::{Claim, LockName, Owner, Release, Renewal, Share, Token, Turn};
 use leasehold_redis::RedisStore;
 
 /// Starts a server, or says why the test is skipped.
@@ -54,10 +54,6 @@ fn shared(text: &str) -> Claim {
 
 fn attempt(claim: Claim) -> Claim {
     Claim { turn: Turn::Now, ..claim }
-}
-
-fn renewal(claim: &Claim, token: Token) -> Renew {
-    Renew { claim: std::sync::Arc::new(claim.clone()), tenure: Tenure { count: 1, token, note: Note::NONE } }
 }
 
 async fn is_kept(store: &RedisStore, claim: &Claim, token: Token) {

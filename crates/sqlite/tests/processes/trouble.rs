@@ -5,24 +5,19 @@ use std::time::Duration;
 
 use leasehold_core::{
     Claim, Clock, Code, Leave, Ledger, Mark, MarkKind, MarkOutcome, Note, Release, Renew, Renewal, State,
-    Store, StoreErrorKind, Tenure, Token, Turn,
+    Store, StoreErrorKind, Token, Turn,
 };
 use leasehold_sqlite::SqliteStore;
 
 use crate::opening::Mount;
 use crate::stage::{Player, claim, granted, name, open, sql, url};
 
-fn renew(claim: &Claim, token: Token) -> Renew {
-    let tenure = Tenure { count: 1, token, note: Note::NONE };
-    Renew { claim: std::sync::Arc::new(claim.clone()), tenure }
-}
-
 pub(crate) async fn renewed(
     store: &SqliteStore,
     claim: &Claim,
     token: Token,
 ) -> leasehold_core::Result<Renewal> {
-    store.renew(&[renew(claim, token)]).await.remove(0)
+    store.renew(&[Renew::first(claim, token)]).await.remove(0)
 }
 
 fn mark() -> Mark {

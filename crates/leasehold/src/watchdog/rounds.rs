@@ -1,0 +1,228 @@
+//! The one task that keeps all leases of a client: renews them in batches, and tells their holders when they are
+//! endangered and when they are lost.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use leasehold_core::{BootTime, Error, LostReason, Op, Renew, Renewal, fault};
+
+use super::{TOGETHER, Tenancy};
+use crate::engine::Engine;
+use crate::event::Event;
+use crate::hold::Hold;
+use crate::local;
+use crate::terms;
+use crate::timer::Timer;
+
+/// At most so many in one request, so that a store is not blocked for long.
+const MOST_AT_ONCE: usize = 100;
+
+/// Leases that one request renews.
+#[derive(Default)]
+struct Batch {
+    ids: Vec<u64>,
+    renews: Vec<Renew>,
+    /// For how long the shortest of them was granted.
+    shortest: Duration,
+}
+
+impl Batch {
+    fn add(&mut self, id: u64, renew: Renew, granted: Duration) {
+        self.shortest = if self.ids.is_empty() { granted } else { self.shortest.min(granted) };
+        self.ids.push(id);
+        self.renews.push(renew);
+    }
+}
+
+/// What is to be done with a lease right now.
+enum Due {
+    /// With for how long it was granted.
+    Renew(Renew, Duration),
+    Lost,
+    Nothing,
+}
+
+/// Watches until the engine ends.
+pub(crate) async fn watch(engine: Rc<Engine>) {
+    let timer = Timer::new(engine.clock.clone());
+    loop {
+        let next = engine.watchdog.next_look();
+        tokio::select! {
+            () = timer.until(next) => {}
+            () = engine.watchdog.moved.notified() => {}
+        }
+        let now = engine.clock.now();
+        let mut batch = Batch::default();
+        for id in engine.watchdog.due(now) {
+            match look(&engine, id, now) {
+                Due::Renew(renewal, granted) => {
+                    batch.add(id, renewal, granted);
+                    if batch.ids.len() == MOST_AT_ONCE {
+                        tokio::task::spawn_local(renew(engine.clone(), std::mem::take(&mut batch)));
+                    }
+                }
+                Due::Lost => lose(&engine, id, LostReason::Expired),
+                Due::Nothing => {}
+            }
+        }
+        if !batch.ids.is_empty() {
+            tokio::task::spawn_local(renew(engine.clone(), batch));
+        }
+    }
+}
+
+/// When it has been held for as long as its holder allows himself.
+pub(super) fn too_long(hold: &Hold, tenancy: &Tenancy) -> Option<BootTime> {
+    Some(hold.begun()?.after(tenancy.limits.max_hold?))
+}
+
+/// Looks at one lease, and says when to look at it again.
+fn look(engine: &Engine, id: u64, now: BootTime) -> Due {
+    let mut inner = engine.watchdog.inner.borrow_mut();
+    let Some((entry, looks)) = inner.entry_and_looks(id) else { return Due::Nothing };
+    let until = entry.hold.until();
+    if now >= until {
+        return Due::Lost;
+    }
+    let too_long = too_long(&entry.hold, &entry.tenancy);
+    if too_long.is_some_and(|end| now >= end) {
+        drop(inner);
+        lose(engine, id, LostReason::HeldTooLong);
+        return Due::Nothing;
+    }
+    let granted = entry.tenancy.granted;
+    let danger = until.before(entry.tenancy.limits.grace.min(granted / 2));
+    let failing = entry.tenancy.failures > 0;
+    if failing && now >= danger && entry.hold.endanger() {
+        let hold = &entry.hold;
+        engine.emit(&Event::Endangered {
+            name: hold.name.clone(),
+            token: hold.token(),
+            remaining: until.since(now),
+        });
+    }
+    let mut due = Due::Nothing;
+    if !entry.in_flight && entry.renew_at <= now.after(TOGETHER) && !fault!("renew_on_user_thread") {
+        if entry.hold.is_wanted(granted / 2) {
+            (entry.in_flight, entry.doubted) = (true, false);
+            let Tenancy { claim, tenure, renewals, .. } = &entry.tenancy;
+            let renew = Renew { claim: claim.clone(), tenure: tenure.clone(), renewals: *renewals };
+            due = Due::Renew(renew, if fault!("short_grant_forgotten") { claim.ttl } else { granted });
+        } else {
+            // Nobody has taken it yet, or looks after it. A future that is never polled again must not keep others out for ever.
+            entry.renew_at = now.after((granted / 20).max(TOGETHER * 2));
+        }
+    }
+    let renew_at = if entry.in_flight { until } else { entry.renew_at };
+    let danger = if failing && now < danger { danger } else { until };
+    let next = renew_at.min(danger).min(too_long.unwrap_or(until));
+    // What is asked for now is answered or given up before that, and then planned anew.
+    let answered = now.after(2 * terms::renewal_deadline(granted, engine.settings.timeout));
+    let planned = (!matches!(due, Due::Renew(..)) || next <= answered).then_some(next);
+    looks.plan(id, entry, planned);
+    due
+}
+
+/// Ends a lease for this reason and tells everybody.
+pub(crate) fn lose(engine: &Engine, id: u64, reason: LostReason) {
+    let (hold, party, ensuring) = {
+        let mut inner = engine.watchdog.inner.borrow_mut();
+        inner.schedule(id, None);
+        let Some(entry) = inner.entries.get_mut(&id) else { return };
+        entry.over = true;
+        // Those behind it are gone on with below; whoever gives it back later finds nobody to go on with.
+        let party = entry.settle();
+        (entry.hold.clone(), party, std::mem::take(&mut entry.ensuring))
+    };
+    let stands = hold.end(reason);
+    // After the end: whoever hears "lost" here must not find that it holds.
+    for reply in ensuring {
+        drop(reply.send(Err(leasehold_core::Lost::new(reason).into())));
+    }
+    engine.emit(&Event::Lost { name: hold.name.clone(), token: hold.token(), reason: stands.reason });
+    if let Some((engine, party)) = engine.me.upgrade().zip(party) {
+        local::lost(&engine, &party);
+    }
+}
+
+async fn renew(engine: Rc<Engine>, batch: Batch) {
+    let Batch { ids, renews, shortest } = batch;
+    let sent = engine.clock.now();
+    // What was granted from the line is much shorter than what was asked for.
+    let deadline = terms::renewal_deadline(shortest, engine.settings.timeout);
+    let answers = engine.clock.within(deadline, engine.store.renew(&renews)).await;
+    // The end of validity is counted from before the request was sent, whenever the reply comes.
+    let sent = if fault!("validity_from_reply") { engine.clock.now() } else { sent };
+    let mut answers = answers.unwrap_or_default().into_iter();
+    for (id, renew) in ids.into_iter().zip(&renews) {
+        let name = &renew.claim.name;
+        let answer = answers.next().unwrap_or_else(|| Err(engine.no_answer(Op::Renew, Some(name), deadline)));
+        engine.asked(Op::Renew, Some(name), sent, answer.as_ref().err());
+        match answer {
+            Ok(Renewal::Kept { ttl, server_time }) => {
+                engine.tick(server_time);
+                kept(&engine, id, sent, ttl);
+            }
+            Ok(Renewal::Lost) => gone(&engine, id),
+            Err(error) => failed(&engine, id, error),
+        }
+    }
+    engine.watchdog.moved.notify_one();
+}
+
+/// The store knows it no longer.
+fn gone(engine: &Engine, id: u64) {
+    let given = engine.watchdog.inner.borrow().entries.get(&id).is_some_and(|entry| entry.tenancy.given);
+    lose(engine, id, if given { LostReason::Superseded } else { LostReason::StoreForgot });
+}
+
+fn kept(engine: &Engine, id: u64, sent: BootTime, ttl: Duration) {
+    let mut inner = engine.watchdog.inner.borrow_mut();
+    let Some((entry, looks)) = inner.entry_and_looks(id) else { return };
+    entry.in_flight = false;
+    let until = terms::valid_until(sent, ttl);
+    let left = entry.hold.remaining();
+    let extended = entry.extend(until, ttl);
+    if !extended.holds {
+        // Its time ran out before the answer came: the holder may have acted on that.
+        drop(inner);
+        return lose(engine, id, LostReason::Expired);
+    }
+    let tenancy = &mut entry.tenancy;
+    (tenancy.failures, tenancy.granted, tenancy.sent, tenancy.until) = (0, ttl, sent, until);
+    tenancy.renewals = tenancy.renewals.wrapping_add(1);
+    entry.renew_at = if entry.doubted { engine.clock.now() } else { sent.after(terms::renew_after(ttl)) };
+    for reply in entry.ensuring.drain(..) {
+        drop(reply.send(Ok(())));
+    }
+    let hold = entry.hold.clone();
+    let next = too_long(&hold, &entry.tenancy).map_or(entry.renew_at, |end| end.min(entry.renew_at));
+    looks.plan(id, entry, Some(next));
+    drop(inner);
+    extended.tell();
+    let remaining = hold.remaining();
+    engine.emit(&Event::Renewed { name: hold.name.clone(), token: hold.token(), left, remaining });
+}
+
+fn failed(engine: &Engine, id: u64, error: Error) {
+    let now = engine.clock.now();
+    let mut inner = engine.watchdog.inner.borrow_mut();
+    let Some((entry, looks)) = inner.entry_and_looks(id) else { return };
+    entry.in_flight = false;
+    let tenancy = &mut entry.tenancy;
+    if let Some(party) = &tenancy.party {
+        party.with_baton(id, |baton| baton.failing = true);
+    }
+    entry.renew_at = now.after(terms::retry_after(tenancy.granted, tenancy.failures));
+    tenancy.failures = tenancy.failures.saturating_add(1);
+    for reply in entry.ensuring.drain(..) {
+        drop(reply.send(Err(error.clone())));
+    }
+    let (hold, silent) = (entry.hold.clone(), now.since(tenancy.sent));
+    // At once: it may be in danger already.
+    looks.plan(id, entry, Some(now));
+    drop(inner);
+    let remaining = hold.remaining();
+    let (name, token) = (hold.name.clone(), hold.token());
+    engine.emit(&Event::RenewalFailed { name, token, error, silent, remaining });
+}
