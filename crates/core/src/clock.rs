@@ -249,11 +249,12 @@ impl Clock {
     ///
     /// `future` is dropped with it.
     pub async fn within<T>(&self, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+        let mut future = pin!(future);
         if self.0.runs() {
             return tokio::time::timeout(limit, future).await.ok();
         }
-        let mut future = pin!(future);
-        let mut late = pin!(self.sleep_until(self.now().after(limit)));
+        // On the heap: each request of a real client would have room for it.
+        let mut late = Box::pin(self.sleep_until(self.now().after(limit)));
         poll_fn(|context| match future.as_mut().poll(context) {
             Poll::Ready(value) => Poll::Ready(Some(value)),
             Poll::Pending => late.as_mut().poll(context).map(|()| None),
@@ -319,10 +320,13 @@ fn boot_nanos() -> u64 {
     seconds * 1_000_000_000 + u64::try_from(time.tv_nsec).unwrap_or(0)
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the one place; and by the C library, so that a test can step the clock of a program as it ships"
+)]
 fn wall_micros() -> u64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Realtime);
-    let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
-    seconds * 1_000_000 + u64::try_from(time.tv_nsec).unwrap_or(0) / 1000
+    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    since.map_or(0, |since| nanos(since) / 1000)
 }
 
 #[cfg(test)]

@@ -66,6 +66,15 @@ pub enum Unfought {
     Broken(Failure),
 }
 
+impl From<NoServer> for Unfought {
+    fn from(error: NoServer) -> Self {
+        match error {
+            NoServer::Missing(tool) => Self::Missing(tool),
+            error => Self::Broken(error.into()),
+        }
+    }
+}
+
 /// Fights under one fault for so long, and judges it.
 ///
 /// # Errors
@@ -132,11 +141,7 @@ fn once(
     stage: Result<impl Staged, NoServer>,
 ) -> Result<Check<Fought>, Unfought> {
     let broken = |failure: Failure| Unfought::Broken(failure);
-    let mut stage = match stage {
-        Ok(stage) => stage,
-        Err(NoServer::Missing(tool)) => return Err(Unfought::Missing(tool)),
-        Err(error) => return Err(broken(error.into())),
-    };
+    let mut stage = stage?;
     let clock = Clock::system();
     let ground = Ground::new(&NAMES, KEEPERS, fault.ttl);
     let fighters: Vec<Arc<Fighter>> = (0..clients)

@@ -10,6 +10,7 @@ pub mod cancelled;
 pub mod fight;
 pub mod foreign;
 pub mod foreign_release;
+pub mod hardship;
 pub mod once;
 pub mod primitives;
 pub mod proxy;

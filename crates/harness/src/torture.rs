@@ -14,8 +14,8 @@ use leasehold_witness::handover::after_deaths;
 
 use crate::beside;
 use crate::campaign::{Fault, Tally, Unfought, campaign};
-use crate::fight::fight_in;
-use crate::servers::NoServer;
+use crate::fight::fight_from;
+use crate::hardship::{Hardship, Quarters};
 use crate::site::{Kind, Site};
 
 /// Each fault strikes for so long before the next has its turn ..
@@ -32,6 +32,8 @@ pub enum Ordeal {
     Fault(&'static Fault),
     /// Processes that hold or wait, which are killed and frozen.
     Clients(Kind),
+    /// The host of half of these processes.
+    Host(Kind, Hardship),
 }
 
 impl Ordeal {
@@ -41,20 +43,22 @@ impl Ordeal {
         match self {
             Self::Fault(fault) => fault.name,
             Self::Clients(_) => "clients_killed_or_frozen",
+            Self::Host(_, hardship) => hardship.name(),
         }
     }
 
     fn excludes(self) -> bool {
         match self {
             Self::Fault(fault) => fault.exclusion,
-            Self::Clients(_) => true,
+            Self::Clients(_) | Self::Host(..) => true,
         }
     }
 
     fn endure(self, lasting: Duration, seed: u64) -> Result<Tally, Unfought> {
         match self {
             Self::Fault(fault) => campaign(fault, lasting, seed).map(|fought| Tally::from(&fought)),
-            Self::Clients(kind) => clients(kind, lasting, seed),
+            Self::Clients(kind) => clients(kind, None, lasting, seed),
+            Self::Host(kind, hardship) => clients(kind, Some(hardship), lasting, seed),
         }
     }
 }
@@ -181,14 +185,11 @@ impl fmt::Display for Page {
     }
 }
 
-/// Processes that fight in a store of their own.
-fn clients(kind: Kind, lasting: Duration, seed: u64) -> Result<Tally, Unfought> {
+/// Processes that fight in a store of their own: under this hardship, or else killed and stopped.
+fn clients(kind: Kind, hardship: Option<Hardship>, lasting: Duration, seed: u64) -> Result<Tally, Unfought> {
     let broken = |trouble: Trouble| Unfought::Broken(Failure::new(trouble.to_string()));
-    let site = match Site::open(kind, PROCESSES) {
-        Ok(site) => site,
-        Err(NoServer::Missing(tool)) => return Err(Unfought::Missing(tool)),
-        Err(error) => return Err(broken(error.into())),
-    };
+    let site = Site::open(kind, PROCESSES)?;
+    let quarters = hardship.map(Quarters::open).transpose()?;
     let ttl = Duration::from_secs(2);
     let plan = Fight {
         name: "fight".to_owned(),
@@ -198,7 +199,7 @@ fn clients(kind: Kind, lasting: Duration, seed: u64) -> Result<Tally, Unfought> 
         hold: Duration::from_millis(20),
         rest: ttl / 5,
         fair: false,
-        disturbed: true,
+        disturbed: hardship.is_none(),
         patient: true,
         // Each death costs the others a ttl: what is dead most of the time says nothing.
         calm: ttl * 3,
@@ -211,7 +212,8 @@ fn clients(kind: Kind, lasting: Duration, seed: u64) -> Result<Tally, Unfought> 
         tries += 1;
         let folder = tempfile::tempdir().map_err(|error| broken(error.into()))?;
         let contender = beside("contender").map_err(broken)?;
-        let fought = runtime.block_on(fight_in(Some(&site.url()), &plan, &contender, folder.path()));
+        let fought =
+            runtime.block_on(fight_from(quarters.as_slice(), &site.url(), &plan, &contender, folder.path()));
         let fought = fought.map_err(broken)?;
         let report = check_history(&fought.history);
         match fought.judge(&report, &plan) {
@@ -219,7 +221,8 @@ fn clients(kind: Kind, lasting: Duration, seed: u64) -> Result<Tally, Unfought> 
                 let lost = fought.history.iter().filter(|record| record.what == Happened::Lost).count();
                 let followed = after_deaths(&fought.history).pop().unwrap_or_default();
                 return Ok(Tally {
-                    struck: u64::from(fought.kills + fought.freezes),
+                    // That a stopped one goes on is a record, too, and no stroke.
+                    struck: hardship.map_or(u64::from(fought.kills + fought.freezes), |_| report.faults),
                     grants: report.grants,
                     contended: report.contended,
                     renewals: report.renewals,
@@ -230,7 +233,7 @@ fn clients(kind: Kind, lasting: Duration, seed: u64) -> Result<Tally, Unfought> 
             }
             // Too little happened, or whoever watched was starved, and cannot tell who was late.
             Err(trouble) if report.violations.is_empty() && fought.orphans == 0 && tries < 3 => {
-                println!("clients killed or frozen: once more ({trouble})");
+                println!("a fight of processes: once more ({trouble})");
             }
             Err(trouble) => return Err(broken(trouble)),
         }

@@ -7,6 +7,7 @@ use leasehold_conformance::{Check, ensure};
 use leasehold_harness::campaign::{
     CLUSTER, ETCD, FAULTS, Fault, MYSQL, POSTGRES, QUORUM, SENTINEL, SPLIT, ZOOKEEPER,
 };
+use leasehold_harness::hardship::Hardship;
 use leasehold_harness::site::Kind;
 use leasehold_harness::torture::{Ordeal, torture};
 
@@ -58,7 +59,8 @@ impl Whose {
         let splits =
             SPLIT.iter().filter(|fault| network.is_some_and(|network| fault.name.starts_with(network)));
         let faults = faults.iter().chain(splits).map(Ordeal::Fault);
-        faults.chain(clients.map(Ordeal::Clients)).collect()
+        let hosts = clients.map(|kind| Hardship::ALL.map(|hardship| Ordeal::Host(kind, hardship)));
+        faults.chain(clients.map(Ordeal::Clients)).chain(hosts.into_iter().flatten()).collect()
     }
 }
 

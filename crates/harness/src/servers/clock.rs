@@ -1,4 +1,4 @@
-//! A clock that a test sets and moves, for servers that ask the C library what time it is: a preloaded library tells
+//! A clock that a test sets and moves, for programs that ask the C library what time it is: a preloaded library tells
 //! them what stands in a file of their folder.
 
 use std::fs::File;
@@ -32,6 +32,13 @@ impl ToldClock {
         Ok(Self(File::options().write(true).open(file_in(server.folder()))?))
     }
 
+    /// That of whoever is started with this folder; the machine's until it is told otherwise.
+    pub(crate) fn in_folder(folder: &Path) -> io::Result<Self> {
+        let file = File::options().create(true).truncate(false).write(true).open(file_in(folder))?;
+        file.set_len(SIZE)?;
+        Ok(Self(file))
+    }
+
     /// Says what time it is, in microseconds since 1970; it stands still there.
     ///
     /// # Errors
@@ -58,10 +65,14 @@ impl ToldClock {
 
 /// Has this server go by a clock in its folder. A server that is started again there goes on with the same.
 pub(super) fn give(command: &mut Command, library: &Path, folder: &Path) -> io::Result<()> {
-    let file = file_in(folder);
-    File::options().create(true).truncate(false).write(true).open(&file)?.set_len(SIZE)?;
-    command.env("LD_PRELOAD", library).env(VARIABLE, file);
+    ToldClock::in_folder(folder)?;
+    preload(command, library, folder);
     Ok(())
+}
+
+/// Has this program go by the clock that is in this folder.
+pub(crate) fn preload(command: &mut Command, library: &Path, folder: &Path) {
+    command.env("LD_PRELOAD", library).env(VARIABLE, file_in(folder));
 }
 
 fn file_in(folder: &Path) -> PathBuf {

@@ -29,6 +29,8 @@ pub struct Redis {
     pub certificates: Option<PathBuf>,
     /// On which host of a network it runs, instead of this machine.
     pub host: Option<Host>,
+    /// What it runs under, such as a profiler with its flags.
+    pub under: Vec<String>,
 }
 
 impl Redis {
@@ -195,8 +197,9 @@ impl Recipe for Redis {
         lines.extend(self.lines.iter().cloned());
         let file = folder.join("redis.conf");
         std::fs::write(&file, lines.join("\n") + "\n")?;
-        let mut command = Host::command_on(self.host.as_ref(), program);
-        command.arg(file).current_dir(folder);
+        let words: Vec<&Path> = self.under.iter().map(Path::new).chain([program]).collect();
+        let mut command = Host::command_on(self.host.as_ref(), words[0]);
+        command.args(&words[1..]).arg(file).current_dir(folder);
         if let Some(library) = &self.clock {
             clock::give(&mut command, library, folder)?;
         }
