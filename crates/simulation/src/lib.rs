@@ -10,6 +10,7 @@
     reason = "here the time is tokio's, which passes only when nobody has anything to do"
 )]
 
+pub mod buggify;
 pub mod host;
 pub mod misfortune;
 pub mod network;

@@ -13,8 +13,12 @@ use std::time::Duration;
 
 use clap::Parser;
 use leasehold_core::{BootTime, Clock};
+use leasehold_simulation::buggify::Point;
 use leasehold_simulation::story::Story;
 use serde::{Deserialize, Serialize};
+
+/// In so many stories every buggify point fires, or it is no point any more.
+const ALL_POINTS_IN: usize = 500;
 
 /// Simulated hosts fight for locks in a simulated Redis, whatever befalls them.
 #[derive(Debug, Parser)]
@@ -47,6 +51,7 @@ struct Summary {
     renewals: u64,
     refused: u64,
     misfortunes: Vec<String>,
+    fired: BTreeMap<Point, u64>,
     /// Of all that happened, to the nanosecond.
     digest: String,
 }
@@ -83,6 +88,7 @@ fn tell(seed: u64, json: bool) -> ExitCode {
         renewals: report.renewals,
         refused: told.books.refused,
         misfortunes: told.strokes.iter().map(|stroke| format!("{:?}", stroke.what)).collect(),
+        fired: told.fired.clone(),
         digest: format!("{:016x}", hasher.finish()),
         wrong,
     };
@@ -186,12 +192,17 @@ fn report(told: &[Result<Summary, (u64, String)>]) -> ExitCode {
     }
     let kinds: Vec<_> = kinds.iter().map(|(kind, times)| format!("{kind} {times}")).collect();
     println!("what befell them: {}", kinds.join(", "));
+    let times = |point| told.iter().flatten().filter_map(|story| story.fired.get(&point)).sum::<u64>();
+    let fired = Point::ALL.map(|point| format!("{point:?} {}", times(point)));
+    println!("buggify points: {}", fired.join(", "));
+    let points = Point::ALL.into_iter().filter(|point| times(*point) > 0).count();
     println!(
-        "in all: {} stories, {:.1} simulated hours, {} kinds of misfortune: {grants} grants, {contended} contended, {renewals} \
-         renewals, {refused} late writes refused; {bad} went wrong",
+        "in all: {} stories, {:.1} simulated hours, {} kinds of misfortune, {points} buggify points: {grants} grants, \
+         {contended} contended, {renewals} renewals, {refused} late writes refused; {bad} went wrong",
         told.len(),
         seconds / 3600.0,
         kinds.len(),
     );
-    if bad == 0 && contended > 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let enough = contended > 0 && (points == Point::ALL.len() || told.len() < ALL_POINTS_IN);
+    if bad == 0 && enough { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

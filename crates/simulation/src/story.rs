@@ -15,6 +15,7 @@ use leasehold_witness::{Fighter, Ground, Pen};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::buggify::{Buggified, Points};
 use crate::host::{Life, Switch};
 use crate::misfortune::{Misfortune, STRANGER, Scene};
 use crate::network::Road;
@@ -40,6 +41,7 @@ pub struct Story {
     /// Whether a server that was just started grants nothing for one ttl.
     delays: bool,
     turns: Vec<Turn>,
+    points: Points,
 }
 
 /// A misfortune, when it strikes, and whom.
@@ -95,7 +97,8 @@ impl Story {
         });
         let turns = turns.collect();
         // No more than six in all, or somebody's turn comes late though all is well.
-        Self { seed, ttl, hosts, tasks: dice.usize(1..=(6 / hosts)), names, latency, delays, turns }
+        let tasks = dice.usize(1..=(6 / hosts));
+        Self { seed, ttl, hosts, tasks, names, latency, delays, turns, points: Points::of(seed) }
     }
 
     /// Tells it on a thread of its own, where nothing is left of what was before.
@@ -122,7 +125,7 @@ impl Story {
             self.settle(number, home, &ground, &time, &troubles);
         }
         let strokes = self.strike(&server, &homes, &ground, &time, &troubles).await;
-        let healed = time.now();
+        let (healed, fired) = (time.now(), self.points.end());
         let recovered = self.recover(&homes, healed).await;
         ground.stop.send_replace(true);
         for life in homes.iter().flat_map(|home| home.lives.take()) {
@@ -138,6 +141,7 @@ impl Story {
             ttl: self.ttl,
             lasted: start.elapsed(),
             strokes,
+            fired,
             books: ground.fence.books(),
             recovered,
             left,
@@ -169,6 +173,7 @@ impl Story {
         let url = format!("redis://server?restart_delay={}ms", delay.as_millis());
         let (clock, road, ttl, troubles) =
             (home.clock.clone(), home.road.clone(), self.ttl, troubles.clone());
+        let points = self.points.clone();
         let program = async move {
             let fought: Check = async {
                 let store =
@@ -177,7 +182,7 @@ impl Story {
                 for fighter in &tasks {
                     builder = builder.observer(fighter.pen.clone());
                 }
-                let client = builder.store(Arc::new(store));
+                let client = builder.store(Arc::new(Buggified::new(store, points, ttl)));
                 let fights = tasks.iter().map(|fighter| fighter.fight(&client));
                 let fought = futures_util::future::try_join_all(fights).await;
                 // Whatever is left under way is not waited for: the server may have gone.

@@ -1,11 +1,13 @@
 //! What came of a story, held to what is promised whatever befalls.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use leasehold_conformance::{ClaimKey, Happened, Record, Report, Violation, check_history};
 use leasehold_core::BootTime;
 use leasehold_witness::Books;
 
+use crate::buggify::Point;
 use crate::misfortune::Misfortune;
 use crate::story::HOSTS;
 
@@ -35,6 +37,8 @@ pub struct Told {
     pub lasted: Duration,
     /// What befell them.
     pub strokes: Vec<Stroke>,
+    /// How often each buggify point fired.
+    pub fired: BTreeMap<Point, u64>,
     /// What was written.
     pub books: Books,
     /// After how long each host had got a lock when all was over; `None` for one that did not.

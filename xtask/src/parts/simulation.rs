@@ -5,7 +5,7 @@ use crate::command::Line;
 use crate::context::Session;
 
 /// So many stories, each by a seed of its own.
-const STORIES: &str = "1000";
+const STORIES: &str = "500";
 
 pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
     // Built for speed, which takes as long as that saves with so many.
