@@ -53,14 +53,17 @@ pub(crate) const PROVEN: &[Proven] = &[
 /// What the page of `cargo xtask bench` is about, and where that page is.
 pub(crate) const MEASURED: &[&str] = &[
     "crates/bench/src/",
+    "crates/leasehold/src/bell.rs",
     "crates/leasehold/src/engine.rs",
     "crates/leasehold/src/janitor.rs",
     "crates/leasehold/src/lines.rs",
     "crates/leasehold/src/local.rs",
     "crates/leasehold/src/party",
     "crates/leasehold/src/pursuit.rs",
+    "crates/leasehold/src/watchdog",
     "crates/redis/src/link.rs",
     "crates/redis/src/lua/",
+    "crates/redis/src/renewals.rs",
     "crates/redis/src/stated.rs",
     "crates/redis/src/store.rs",
 ];

@@ -10,7 +10,7 @@ import time
 
 import redis.asyncio
 
-TTL_SECONDS = 30
+import laps
 
 
 async def lap(connection, order):
@@ -18,27 +18,17 @@ async def lap(connection, order):
     until = begun + order["millis"] / 1000
 
     async def task(number):
-        name = order["name"] or f"bench-{number:06}"
+        name = laps.name(order, number)
         took = []
         while (since := time.monotonic()) < until:
-            lock = connection.lock(name, timeout=TTL_SECONDS)
+            lock = connection.lock(name, timeout=laps.TTL_SECONDS)
             assert await lock.acquire()
             await lock.release()
             took.append((time.monotonic() - since) * 1e6)
         return took
 
     each = await asyncio.gather(*map(task, range(order["tasks"])))
-    spent = time.monotonic() - begun
-    times = sorted(took for task in each for took in task)
-    counts = list(map(len, each))
-    return {
-        "pairs": len(times),
-        "least": min(counts),
-        "most": max(counts),
-        "spent_us": round(spent * 1e6),
-        "p50_us": times[len(times) // 2],
-        "p99_us": times[len(times) * 99 // 100],
-    }
+    laps.tell(each, time.monotonic() - begun)
 
 
 async def main():
@@ -46,7 +36,7 @@ async def main():
     await connection.ping()
     print("ready", flush=True)
     while line := await asyncio.to_thread(sys.stdin.readline):
-        print(json.dumps(await lap(connection, json.loads(line))), flush=True)
+        await lap(connection, json.loads(line))
 
 
 asyncio.run(main())

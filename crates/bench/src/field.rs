@@ -1,21 +1,23 @@
 //! The field: those who are measured, each in processes of its own, and the server that they ask, in turns.
 
 use std::process::Command;
-use std::time::Duration;
 
 use leasehold_harness::puppet::Trouble;
 use leasehold_harness::servers::Server;
+use leasehold_harness::servers::redis::{ask, url};
 
 use crate::figures::Figures;
+use crate::meter::Used;
 use crate::order::{Order, Told};
-use crate::player::{Player, worked};
+use crate::player::Player;
 use crate::subjects::Subject;
 
 /// Everybody who takes part in a measurement.
 #[derive(Debug)]
-pub struct Field {
+pub struct Field<'a> {
     subjects: Vec<(Subject, Vec<Player>)>,
-    servers: Vec<u32>,
+    /// The server, if it is a Redis: of others nothing is read.
+    redis: Option<&'a Server>,
 }
 
 /// How much is measured.
@@ -27,21 +29,13 @@ pub struct Effort {
     pub millis: u64,
 }
 
-impl Field {
+impl<'a> Field<'a> {
     /// Starts so many processes of each.
     ///
     /// # Errors
     ///
     /// When one cannot be started, but for clients of others that are not on this machine: they are left out, and said so.
-    pub fn open(
-        subjects: &[Subject],
-        processes: usize,
-        servers: &[&Server],
-        url: &str,
-    ) -> Result<Self, Trouble> {
-        let pids =
-            servers.iter().map(|server| server.pid().map(|pid| pid.as_raw_nonzero().get().cast_unsigned()));
-        let pids = pids.collect::<Option<_>>().ok_or("a server does not run")?;
+    pub fn open(subjects: &[Subject], processes: usize, url: &str) -> Result<Self, Trouble> {
         let mut all = Vec::new();
         for subject in subjects {
             let Some(mut command) = subject.command(url)? else {
@@ -51,7 +45,16 @@ impl Field {
             let start = |_| Player::start(subject.name, &mut command);
             all.push((*subject, (0..processes).map(start).collect::<Result<_, _>>()?));
         }
-        Ok(Self { subjects: all, servers: pids })
+        Ok(Self { subjects: all, redis: None })
+    }
+
+    /// The same at a Redis.
+    ///
+    /// # Errors
+    ///
+    /// As [`open`](Self::open).
+    pub fn at(redis: &'a Server, subjects: &[Subject], processes: usize) -> Result<Self, Trouble> {
+        Ok(Self { redis: Some(redis), ..Self::open(subjects, processes, &url(redis))? })
     }
 
     /// One lap of one of them, and how much memory its processes have after it.
@@ -62,7 +65,7 @@ impl Field {
     pub fn once(&mut self, subject: Subject, order: &Order) -> Result<(Figures, u64), Trouble> {
         let players = self.subjects.iter_mut().find(|(other, _)| *other == subject);
         let (_, players) = players.ok_or("it does not take part")?;
-        let figures = lap(players, &self.servers, order)?;
+        let figures = lap(players, self.redis, order)?;
         Ok((figures, players.iter().map(Player::memory).sum::<std::io::Result<u64>>()?))
     }
 
@@ -77,7 +80,9 @@ impl Field {
         for round in 0..=effort.rounds {
             let millis = if round == 0 { effort.millis / 4 } else { effort.millis };
             for ((_, players), laps) in self.subjects.iter_mut().zip(&mut laps) {
-                let lap = lap(players, &self.servers, &Order { millis, ..order.clone() })?;
+                // What one has left would run out at the cost of the next.
+                self.redis.map(|redis| ask(redis, &["FLUSHALL"])).transpose()?;
+                let lap = lap(players, self.redis, &Order { millis, ..order.clone() })?;
                 if round > 0 {
                     laps.push(lap);
                 }
@@ -89,15 +94,11 @@ impl Field {
 }
 
 /// One lap of all processes of a subject at once.
-fn lap(players: &mut [Player], servers: &[u32], order: &Order) -> Result<Figures, Trouble> {
-    let clients = |players: &[Player]| -> Result<Duration, Trouble> {
-        Ok(players.iter().map(Player::worked).sum::<std::io::Result<Duration>>()?)
-    };
-    let served = || servers.iter().map(|pid| worked(*pid)).sum::<std::io::Result<Duration>>();
-    let before = (clients(players)?, served()?);
+fn lap(players: &mut [Player], redis: Option<&Server>, order: &Order) -> Result<Figures, Trouble> {
+    let before = Used::by(players, redis)?;
     players.iter_mut().try_for_each(|player| player.go(order))?;
     let told = players.iter_mut().map(Player::told).collect::<Result<Vec<Told>, _>>()?;
-    let after = (clients(players)?, served()?);
+    let after = Used::by(players, redis)?;
     let sum = |figure: fn(&Told) -> u64| told.iter().map(figure).sum::<u64>() as f64;
     let pairs = sum(|told| told.pairs).max(1.0);
     let seconds = told.iter().map(|told| told.spent_us).max().unwrap_or_default().max(1) as f64 / 1e6;
@@ -108,12 +109,18 @@ fn lap(players: &mut [Player], servers: &[u32], order: &Order) -> Result<Figures
     };
     let most = told.iter().map(|told| told.most).max().unwrap_or_default() as f64;
     let least = told.iter().map(|told| told.least).min().unwrap_or_default() as f64;
+    let each = |figure: fn(&Used) -> f64| (figure(&after) - figure(&before)) / pairs;
     Ok(Figures {
         rate: pairs / seconds,
         p50: middle(|told| told.p50_us),
         p99: middle(|told| told.p99_us),
-        client: (after.0 - before.0).as_secs_f64() * 1e6 / pairs,
-        server: (after.1 - before.1).as_secs_f64() * 1e6 / pairs,
+        client: each(|used| used.client),
+        server: each(|used| used.server),
+        wake_ups: each(|used| used.wake_ups),
+        scripts: each(|used| used.scripts),
+        pushes: each(|used| used.pushes),
+        bytes: each(|used| used.bytes),
+        hand_off: middle(|told| told.hand_off_us),
         changes: sum(|told| told.changes) / seconds,
         spread: most / least.max(0.5),
         allocations: sum(|told| told.allocations) / pairs,

@@ -21,6 +21,16 @@ pub struct Figures {
     pub spread: f64,
     /// Allocations for one.
     pub allocations: f64,
+    /// How often a thread of the client was put on a processor for one.
+    pub wake_ups: f64,
+    /// Scripts that a Redis was asked to run for one,
+    pub scripts: f64,
+    /// .. what it published,
+    pub pushes: f64,
+    /// .. and the bytes that it read.
+    pub bytes: f64,
+    /// In microseconds, half of all changes of the owner took less than this.
+    pub hand_off: f64,
 }
 
 impl Figures {
@@ -41,6 +51,11 @@ impl Figures {
             changes: of(|lap| lap.changes),
             spread: of(|lap| lap.spread),
             allocations: of(|lap| lap.allocations),
+            wake_ups: of(|lap| lap.wake_ups),
+            scripts: of(|lap| lap.scripts),
+            pushes: of(|lap| lap.pushes),
+            bytes: of(|lap| lap.bytes),
+            hand_off: of(|lap| lap.hand_off),
         }
     }
 }
@@ -66,13 +81,37 @@ pub enum Bound {
 }
 
 impl Aim {
-    /// Whether it is reached.
+    /// It is to be no lower.
     #[must_use]
-    pub fn is_reached(&self) -> bool {
-        match self.wanted {
+    pub fn least(wanted: f64, what: &'static str, is: f64) -> Self {
+        Self { what, is, wanted: Bound::Least(wanted) }
+    }
+
+    /// It is to be no higher.
+    #[must_use]
+    pub fn most(wanted: f64, what: &'static str, is: f64) -> Self {
+        Self { what, is, wanted: Bound::Most(wanted) }
+    }
+
+    /// Whether it is reached; nobody knows where whom it is held against was not there.
+    #[must_use]
+    pub fn is_reached(&self) -> Option<bool> {
+        self.is.is_finite().then_some(match self.wanted {
             Bound::Least(least) => self.is >= least,
             Bound::Most(most) => self.is <= most,
-        }
+        })
+    }
+}
+
+/// As a row of a table.
+impl fmt::Display for Aim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let reached = match self.is_reached() {
+            Some(true) => "yes",
+            Some(false) => "**no**",
+            None => "**not measured**",
+        };
+        write!(f, "| {} | {} | {} | {reached} |", self.what, self.wanted, short(self.is))
     }
 }
 
@@ -89,10 +128,12 @@ impl fmt::Display for Bound {
 #[must_use]
 pub fn short(figure: f64) -> String {
     match figure.abs() {
+        size if !size.is_finite() => "-".to_owned(),
         size if size >= 100_000.0 => format!("{:.0} k", figure / 1000.0),
         size if size >= 10_000.0 => format!("{:.1} k", figure / 1000.0),
         size if size >= 100.0 => format!("{figure:.0}"),
         size if size >= 10.0 => format!("{figure:.1}"),
+        size if size > 0.0 && size < 0.1 => format!("{figure:.3}"),
         _ => format!("{figure:.2}"),
     }
 }
@@ -115,7 +156,8 @@ mod tests {
             [0.456, 12.34, 345.6, 12_345.0, 1_234_567.0].map(short),
             ["0.46", "12.3", "346", "12.3 k", "1235 k"]
         );
-        let aim = |wanted| Aim { what: "x", is: 1.0, wanted }.is_reached();
+        let aim = |wanted| Aim { what: "x", is: 1.0, wanted }.is_reached().unwrap();
+        assert_eq!(Aim::least(1.0, "over nobody", f64::INFINITY).is_reached(), None);
         assert!(aim(Bound::Least(1.0)) && aim(Bound::Most(1.0)));
         assert!(!aim(Bound::Least(1.1)) && !aim(Bound::Most(0.9)));
     }

@@ -48,8 +48,8 @@ pub async fn lap<L: Locks>(locks: Arc<L>, order: Order) -> Result<Told, Trouble>
         let name = order.name.clone().unwrap_or_else(|| spoken::name(task));
         tasks.spawn(async move {
             let lock = locks.lock(&name);
-            let me = (u64::from(std::process::id()) << 32 | task as u64).to_ne_bytes();
-            let (mut took, mut changes) = (Vec::with_capacity(1 << 16), 0);
+            let me = u64::from(std::process::id()) << 32 | task as u64;
+            let (mut took, mut changes) = (Vec::with_capacity(1 << 12), Vec::new());
             loop {
                 let begun = clock.now();
                 if begun >= until {
@@ -57,10 +57,7 @@ pub async fn lap<L: Locks>(locks: Arc<L>, order: Order) -> Result<Told, Trouble>
                 }
                 let held = locks.take(&lock).await?;
                 if let Some(baton) = &baton {
-                    let mut last = [0; 8];
-                    let read = baton.read_at(&mut last, 0)?;
-                    changes += u64::from(read < last.len() || last != me);
-                    baton.write_all_at(&me, 0)?;
+                    changes.extend(take_baton(baton, me, &clock)?);
                 }
                 locks.give(&lock, held).await?;
                 took.push(clock.now().since(begun).as_nanos() as u64);
@@ -68,11 +65,12 @@ pub async fn lap<L: Locks>(locks: Arc<L>, order: Order) -> Result<Told, Trouble>
         });
     }
     let (mut all, mut told) = (Vec::new(), Told { least: u64::MAX, ..Told::default() });
+    let mut hand_offs = Vec::new();
     while let Some(done) = tasks.join_next().await {
         let (took, changes) = done??;
         let pairs = took.len() as u64;
         told.pairs += pairs;
-        told.changes += changes;
+        hand_offs.extend(changes);
         (told.least, told.most) = (told.least.min(pairs), told.most.max(pairs));
         all.extend(took);
     }
@@ -81,7 +79,18 @@ pub async fn lap<L: Locks>(locks: Arc<L>, order: Order) -> Result<Told, Trouble>
     heap::count(false);
     told.allocations = after.allocations - before.allocations;
     told.bytes = after.bytes - before.bytes;
+    told.changes = hand_offs.len() as u64;
+    told.hand_off_us = Told::default().lasting(hand_offs).p50_us;
     Ok(told.lasting(all))
+}
+
+/// Writes down who has it, and when. If somebody else had it before, says how many nanoseconds ago.
+fn take_baton(baton: &File, me: u64, clock: &Clock) -> std::io::Result<Option<u64>> {
+    let (mut last, now) = ([[0; 8]; 2], clock.now().as_nanos());
+    baton.read_at(last.as_flattened_mut(), 0)?;
+    baton.write_all_at([me, now].map(u64::to_ne_bytes).as_flattened(), 0)?;
+    let [who, when] = last.map(u64::from_ne_bytes);
+    Ok((who != me).then(|| now.saturating_sub(when)))
 }
 
 impl Told {

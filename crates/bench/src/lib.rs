@@ -8,6 +8,7 @@ pub mod field;
 pub mod figures;
 pub mod heap;
 pub mod lap;
+mod meter;
 pub mod order;
 pub mod page;
 pub mod parts;

@@ -1,5 +1,7 @@
 //! What a process that is measured is told, and what it tells: a line of JSON each, whatever language it is written in.
 
+use std::path::Path;
+
 use serde::{Deserialize, Serialize};
 
 /// One lap.
@@ -15,6 +17,26 @@ pub struct Order {
     pub baton: Option<String>,
     /// Whether allocations are counted, which takes time.
     pub counts: bool,
+}
+
+impl Order {
+    /// So many tasks, each with a lock of its own, for a second.
+    #[must_use]
+    pub fn apart(tasks: usize) -> Self {
+        Self { tasks, millis: 1000, name: None, baton: None, counts: false }
+    }
+
+    /// So many tasks that all want one lock.
+    #[must_use]
+    pub fn together(tasks: usize) -> Self {
+        Self { name: Some("bench-wanted".to_owned()), ..Self::apart(tasks) }
+    }
+
+    /// One task in each process, all of which want one lock and tell in this file who had it last.
+    #[must_use]
+    pub fn passing(baton: &Path) -> Self {
+        Self { baton: Some(baton.display().to_string()), ..Self::together(1) }
+    }
 }
 
 /// What came of it.
@@ -35,6 +57,8 @@ pub struct Told {
     pub p50_us: f64,
     /// .. and all but one in a hundred.
     pub p99_us: f64,
+    /// How long it took from the call of somebody else's release until it was had: half of all less, in microseconds.
+    pub hand_off_us: f64,
     /// Allocations, where they were counted.
     pub allocations: u64,
     /// .. and their bytes.

@@ -15,17 +15,21 @@ const HEAD: &str = "\
 How fast locks are taken and given back: by Leasehold, by others, and by a bare socket, which no client can beat. All run
 side by side, in turns, since a figure of another day or machine says nothing: **compare only inside a table**.
 
-Written by `cargo xtask bench`.
+Written by `cargo xtask bench`. Why an aim is not reached, and what it would take, stands in
+[design/speed.md](../design/speed.md#what-is-not-reached). What `leasehold run` adds to a command is measured by
+`cargo xtask prove overhead`.
 ";
 const METHOD: &str = "\
 ## How it is measured
 
-- Whoever is measured is a process of its own that takes locks and gives them back for a second, then waits while the
-  others do. There are five such rounds after one to get warm; each figure is the median of its five.
+- Whoever is measured is a process of its own that takes locks and gives them back for a second (three, where one lock of
+  another store than Redis is waited for), then waits while the others do. There are five such rounds after one to get warm; each figure is the median of its five.
 - A *bare socket* has as many commands under way as others have tasks, all written beforehand, and only counts the replies.
 - *Our scripts* are recorded from our own client while it takes one lock, and said again without it.
 - Processor time is read from the kernel, for all threads of a process. It says more than seconds where the machine has
   other work.
+- A Redis is emptied before each lap, so nobody pays for dropping our tombstones, which outlive a lock by 10 s.
+- A *wake-up* is counted whenever the kernel puts a thread of the client on a processor.
 - All clients are optimised for speed (`--profile quick`), and on the same machine as the server, over TCP.
 ";
 
@@ -39,8 +43,7 @@ pub fn write(folder: &Path, about: &str, tables: &[Table]) -> Result<(), Trouble
     let mut page =
         format!("{HEAD}\n{about}\n\n## What is aimed at\n\n| | aim | now | |\n|---|---|---:|---|\n");
     for aim in tables.iter().flat_map(|table| &table.aims) {
-        let reached = if aim.is_reached() { "yes" } else { "**not yet**" };
-        page.push_str(&format!("| {} | {} | {} | {reached} |\n", aim.what, aim.wanted, short(aim.is)));
+        page.push_str(&format!("{aim}\n"));
     }
     for table in tables {
         let picture = format!("{}.svg", table.file);

@@ -2,7 +2,6 @@
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
-use std::time::Duration;
 
 use leasehold_harness::puppet::Trouble;
 
@@ -72,13 +71,20 @@ impl Player {
         Ok(kilobytes.and_then(|kilobytes| kilobytes.parse::<u64>().ok()).unwrap_or_default() * 1024)
     }
 
-    /// How long it has had a processor, in all its threads.
+    /// The number of its process.
+    #[must_use]
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Lets it end by itself.
     ///
     /// # Errors
     ///
-    /// When it has ended.
-    pub fn worked(&self) -> io::Result<Duration> {
-        worked(self.child.id())
+    /// When it has ended before.
+    pub fn end(mut self) -> io::Result<()> {
+        writeln!(self.stdin)?;
+        self.child.wait().map(drop)
     }
 }
 
@@ -87,18 +93,4 @@ impl Drop for Player {
         drop(self.child.kill());
         drop(self.child.wait());
     }
-}
-
-/// How long the threads of a process have had a processor, those that have ended left out.
-///
-/// # Errors
-///
-/// When there is no such process.
-pub fn worked(pid: u32) -> io::Result<Duration> {
-    let mut nanos = 0;
-    for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
-        let said = std::fs::read_to_string(thread?.path().join("schedstat")).unwrap_or_default();
-        nanos += said.split(' ').next().and_then(|nanos| nanos.parse().ok()).unwrap_or(0);
-    }
-    Ok(Duration::from_nanos(nanos))
 }

@@ -12,6 +12,7 @@ use leasehold::{Clock, Leasehold};
 use leasehold_core::StoreUrl;
 use leasehold_harness::puppet::Trouble;
 use leasehold_redis::{Dial, RedisStore, Wire};
+use redis::Cmd;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -25,8 +26,12 @@ const AN_HOUR: u64 = 3_600_000_000;
 /// One command, whose lock and claim can be filled in.
 #[derive(Debug, Clone)]
 pub struct Template {
-    words: Vec<Vec<u8>>,
-    id: Vec<u8>,
+    /// All words, one behind the other, and where each ends.
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
+    /// Where the name stands in them, and the id.
+    names: Vec<usize>,
+    ids: Vec<usize>,
 }
 
 /// Both commands.
@@ -39,14 +44,37 @@ pub struct Spoken {
 }
 
 impl Template {
-    /// The words for this lock and claim.
+    /// Of words in which this id stands.
+    fn new(words: &[impl AsRef<[u8]>], id: &[u8]) -> Self {
+        let (mut bytes, mut ends) = (Vec::new(), Vec::new());
+        for word in words {
+            bytes.extend_from_slice(word.as_ref());
+            ends.push(bytes.len());
+        }
+        let all = |part: &[u8]| (0..bytes.len()).filter(|at| bytes[*at..].starts_with(part)).collect();
+        Self { names: all(NAME.as_bytes()), ids: all(id), bytes, ends }
+    }
+
+    /// Of a line in which `$name` and `$id` stand for these.
     #[must_use]
-    pub fn words(&self, lock: usize, claim: u64) -> Vec<Vec<u8>> {
-        let (name, id) = (name(lock), id(claim));
-        let fill = |word: &Vec<u8>| {
-            replaced(&replaced(word, NAME.as_bytes(), name.as_bytes()), &self.id, id.as_bytes())
-        };
-        self.words.iter().map(fill).collect()
+    pub fn written(line: &str) -> Self {
+        const ID: &str = "<------------------------------>";
+        let line = line.replace("$name", NAME).replace("$id", ID);
+        Self::new(&line.split(' ').collect::<Vec<_>>(), ID.as_bytes())
+    }
+
+    /// The command for this lock and claim, for as little work as somebody would have who wrote it by hand.
+    #[must_use]
+    pub fn command(&self, name: &str, claim: u64) -> Cmd {
+        let (mut bytes, id) = (self.bytes.clone(), format!("{claim:032x}"));
+        for (places, part) in [(&self.names, name), (&self.ids, &id)] {
+            places.iter().for_each(|at| bytes[*at..][..part.len()].copy_from_slice(part.as_bytes()));
+        }
+        let (mut command, mut begins) = (Cmd::with_capacity(self.ends.len(), bytes.len()), 0);
+        for end in &self.ends {
+            command.arg(&bytes[std::mem::replace(&mut begins, *end)..*end]);
+        }
+        command
     }
 }
 
@@ -54,21 +82,6 @@ impl Template {
 #[must_use]
 pub fn name(lock: usize) -> String {
     format!("bench-{lock:06}")
-}
-
-fn id(claim: u64) -> String {
-    format!("{claim:032x}")
-}
-
-fn replaced(word: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
-    let mut word = word.to_vec();
-    let mut at = 0;
-    while let Some(found) = word[at..].windows(old.len()).position(|part| part == old) {
-        at += found;
-        word.splice(at..at + old.len(), new.iter().copied());
-        at += new.len();
-    }
-    word
 }
 
 /// Listens to our client while it takes a lock and gives it back.
@@ -97,9 +110,8 @@ pub async fn listen(url: &str) -> Result<Spoken, Trouble> {
     let id = give.iter().find(|word| word.len() == 32 && word.iter().all(u8::is_ascii_hexdigit));
     let id = id.ok_or("no claim has an id any more")?.clone();
     let now = Clock::system().wall_micros();
-    let take = take.into_iter().map(|word| lasting(word, now)).collect();
-    let take = Template { words: take, id: id.clone() };
-    Ok(Spoken { take, give: Template { words: give, id } })
+    let take: Vec<_> = take.into_iter().map(|word| lasting(word, now)).collect();
+    Ok(Spoken { take: Template::new(&take, &id), give: Template::new(&give, &id) })
 }
 
 /// With a day more for each moment soon after now that it tells: until then a claim may be executed.

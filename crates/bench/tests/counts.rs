@@ -4,22 +4,22 @@ use std::process::Command;
 
 use leasehold_bench::order::Order;
 use leasehold_bench::player::Player;
-use leasehold_bench::spoken;
+use leasehold_bench::spoken::{self, Template};
 use leasehold_harness::servers::redis::{Redis, url};
 use leasehold_harness::servers::there;
 
 /// For a lock that is taken and given back, by 16 tasks on one client. Fewer are wanted: whoever gets there lowers it.
 const MOST_ALLOCATIONS: f64 = 30.0;
-/// What goes to the server for it, of which a name of 12 characters is said eight times.
-const MOST_BYTES: usize = 750;
+/// What goes to the server for it, of which a name of 12 characters is said eight times; 135 of them frame its 20 words.
+const MOST_BYTES: usize = 885;
 
 #[tokio::test]
 async fn a_lock_is_two_commands_of_few_bytes() {
     let Some(server) = there(Redis::default().start()) else { return };
     // It fails unless there are two.
     let said = spoken::listen(&url(&server)).await.unwrap();
-    let bytes = |words: Vec<Vec<u8>>| words.iter().map(Vec::len).sum::<usize>();
-    let bytes = bytes(said.take.words(1, 1)) + bytes(said.give.words(1, 1));
+    let bytes = |template: &Template| template.command(&spoken::name(1), 1).get_packed_command().len();
+    let bytes = bytes(&said.take) + bytes(&said.give);
     assert!(bytes <= MOST_BYTES, "{bytes} bytes");
     println!("{bytes} bytes in two commands");
 }
@@ -30,7 +30,7 @@ fn a_lock_asks_the_heap_for_little() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold-bench"));
     command.args(["play", "ours", &url(&server), "--one-thread"]);
     let mut player = Player::start("ours", &mut command).unwrap();
-    let order = |millis| Order { tasks: 16, millis, name: None, baton: None, counts: true };
+    let order = |millis| Order { millis, counts: true, ..Order::apart(16) };
     // The first lap fills what is kept.
     let [_, told] = [300, 500].map(|millis| {
         player.go(&order(millis)).unwrap();

@@ -3,6 +3,7 @@
 mod hand_on;
 mod held;
 mod pairs;
+mod profile;
 mod stores;
 
 use leasehold_harness::puppet::Trouble;
@@ -40,7 +41,12 @@ const PARTS: &[Part] = &[
     Part { name: "pairs", measure: pairs::measure },
     Part { name: "hand-on", measure: hand_on::measure },
     Part { name: "held", measure: held::measure },
-    Part { name: "stores", measure: stores::measure },
+    Part { name: "sqlite", measure: stores::sqlite },
+    Part { name: "etcd", measure: stores::etcd },
+    Part { name: "zookeeper", measure: stores::zookeeper },
+    Part { name: "postgres", measure: stores::postgres },
+    Part { name: "mariadb", measure: stores::mariadb },
+    Part { name: "profile", measure: profile::measure },
 ];
 
 /// Asks all questions, or only these, and prints what comes of each.
@@ -58,6 +64,7 @@ pub fn measure(effort: Effort, only: &[String]) -> Result<Vec<Table>, Trouble> {
     for part in PARTS.iter().filter(|part| only.is_empty() || only.iter().any(|name| name == part.name)) {
         for table in (part.measure)(effort)? {
             println!("{}", table.markdown());
+            table.aims.iter().for_each(|aim| println!("{aim}"));
             tables.push(table);
         }
     }
@@ -78,8 +85,21 @@ impl Table {
     }
 }
 
+/// The figures of all who took part.
+type All = [(Subject, Figures)];
+
+/// A row for each.
+fn rows(all: &All, cells: impl Fn(Subject, &Figures) -> Vec<String>) -> Vec<(&'static str, Vec<String>)> {
+    all.iter().map(|(subject, figures)| (subject.name, cells(*subject, figures))).collect()
+}
+
+/// A bar for each.
+fn bars(all: &All, figure: fn(&Figures) -> f64) -> Vec<(&'static str, f64)> {
+    all.iter().map(|(subject, figures)| (subject.name, figure(figures))).collect()
+}
+
 /// The figures of one of them, all zero where it was not on this machine.
-fn of(all: &[(Subject, Figures)], subject: Subject) -> Figures {
+fn of(all: &All, subject: Subject) -> Figures {
     all.iter().find(|(other, _)| *other == subject).map(|(_, figures)| *figures).unwrap_or_default()
 }
 

@@ -1,105 +1,158 @@
 //! Locks that nobody else wants, taken and given back in a Redis: by one task, and by many on one client.
 
 use leasehold_harness::puppet::Trouble;
-use leasehold_harness::servers::redis::{Redis, url};
+use leasehold_harness::servers::redis::Redis;
 
-use super::{Table, beside, of};
+use super::{All, Table, bars, beside, of, rows};
 use crate::field::{Effort, Field};
-use crate::figures::{Aim, Bound, Figures, short};
+use crate::figures::{Aim, Figures, short};
 use crate::order::Order;
 use crate::subjects::{
-    BY_HAND, BY_HAND_ONE, OURS, OURS_ONE, RAW, RAW_SPEAKING, REDIS_PY, REDLOCK, RSLOCK, Subject,
+    BY_HAND, BY_HAND_ONE, DISTRIBUTED_LOCK, OURS, OURS_ONE, OURS_TRYING, RAW, RAW_REENTRANT, RAW_SPEAKING,
+    REDIS_LOCK, REDIS_PY, REDLOCK, RSLOCK, Subject,
 };
 
-const ALL: [Subject; 9] =
-    [RAW, RAW_SPEAKING, OURS, OURS_ONE, BY_HAND, BY_HAND_ONE, RSLOCK, REDLOCK, REDIS_PY];
+const ALL: &[Subject] = &[
+    RAW,
+    RAW_REENTRANT,
+    RAW_SPEAKING,
+    OURS,
+    OURS_TRYING,
+    OURS_ONE,
+    BY_HAND,
+    BY_HAND_ONE,
+    RSLOCK,
+    DISTRIBUTED_LOCK,
+    REDLOCK,
+    REDIS_PY,
+    REDIS_LOCK,
+];
+/// Who is measured a second time, to see how far a figure can be trusted.
+const AGAIN: &[Subject] = &[OURS, BY_HAND, RSLOCK];
 /// So many tasks keep a connection busy.
 const MANY: usize = 256;
 
 pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
     let server = Redis::default().start()?;
-    let mut field = Field::open(&ALL, 1, &[&server], &url(&server))?;
-    let order = |tasks, counts| Order { tasks, millis: effort.millis, name: None, baton: None, counts };
-    let one = field.measure(&order(1, false), effort)?;
-    let some = field.measure(&order(16, false), effort)?;
-    let many = field.measure(&order(MANY, false), effort)?;
-    let counted = field.measure(&order(MANY, true), Effort { rounds: 1, millis: effort.millis / 2 })?;
-    let raw = [of(&one, RAW), of(&some, RAW), of(&many, RAW)];
-    let row = |(subject, figures): &(Subject, Figures)| {
-        let (one, some) = (of(&one, *subject), of(&some, *subject));
-        let allocations = of(&counted, *subject).allocations;
-        let cells = vec![
-            beside(one.p50, raw[0].p50),
-            beside(some.rate, raw[1].rate),
-            beside(figures.rate, raw[2].rate),
-            short(figures.p99 / 1000.0),
-            short(figures.client),
-            short(figures.server),
-            if allocations > 0.0 { short(allocations) } else { "-".to_owned() },
-        ];
-        (subject.name, cells)
-    };
-    let ours = of(&many, OURS);
-    let times = |subject| ours.rate / of(&many, subject).rate;
-    let aims = vec![
-        aim(
-            "one task: p50 over that of a bare socket that says the same",
-            of(&one, OURS).p50 / of(&one, RAW_SPEAKING).p50,
-            Bound::Most(1.2),
-        ),
-        aim(
-            "256 tasks: rate over that of `redis` by hand with our scripts",
-            times(BY_HAND),
-            Bound::Least(1.3),
-        ),
-        aim(
-            "256 tasks: rate over that of a bare socket with our scripts",
-            times(RAW_SPEAKING),
-            Bound::Least(0.75),
-        ),
-        aim("256 tasks: rate over that of rslock, which has no tokens", times(RSLOCK), Bound::Least(1.5)),
-        aim("256 tasks: rate over that of node redlock", times(REDLOCK), Bound::Least(4.0)),
-        aim("256 tasks: rate over that of redis-py", times(REDIS_PY), Bound::Least(30.0)),
-        aim(
-            "256 tasks: processor time of the client over that of rslock",
-            ours.client / of(&many, RSLOCK).client,
-            Bound::Most(0.6),
-        ),
-        aim(
-            "allocations for a lock, taken and given back",
-            of(&counted, OURS).allocations,
-            Bound::Most(12.0),
-        ),
-        aim(
-            "processor time of the server over that of `SET NX` and compare-and-delete",
-            of(&many, RAW_SPEAKING).server / of(&many, RAW).server,
-            Bound::Most(1.75),
-        ),
-    ];
-    Ok(vec![Table {
+    let mut field = Field::at(&server, ALL, 1)?;
+    let one = field.measure(&Order::apart(1), effort)?;
+    let many = field.measure(&Order::apart(MANY), effort)?;
+    let counted =
+        field.measure(&Order { counts: true, ..Order::apart(MANY) }, Effort { rounds: 1, ..effort })?;
+    drop(field);
+    let again = Field::at(&Redis::default().start()?, AGAIN, 1)?.measure(&Order::apart(MANY), effort)?;
+    Ok(vec![rates(&one, &many), costs(&many, &counted), repeated(&many, &again)])
+}
+
+fn rates(one: &All, many: &All) -> Table {
+    let times = |subject| of(many, OURS).rate / of(many, subject).rate;
+    let alone = of(one, OURS);
+    Table {
         file: "pairs",
         title: "Locks that nobody else wants, in Redis",
         text: "Each task takes a lock of its own and gives it back, again and again, all over one client. In \
                brackets: over the bare socket of the first row, which has as many commands under way as others have \
                tasks. Only Leasehold and what says the same gives fencing tokens.",
-        columns: vec![
-            "1 task: p50, µs",
-            "16 tasks: locks/s",
-            "256 tasks: locks/s",
-            "p99, ms",
-            "client, µs of processor",
-            "server, µs",
-            "allocations",
+        columns: vec!["1 task: p50, µs", "wake-ups", "256 tasks: locks/s", "p99, ms"],
+        rows: rows(many, |subject, figures| {
+            vec![
+                beside(of(one, subject).p50, of(one, RAW).p50),
+                short(of(one, subject).wake_ups),
+                beside(figures.rate, of(many, RAW).rate),
+                short(figures.p99 / 1000.0),
+            ]
+        }),
+        bars: ("locks a second, 256 tasks on one client", bars(many, |figures| figures.rate)),
+        aims: vec![
+            Aim::most(
+                1.2,
+                "one task: p50 over that of a bare socket that says the same",
+                alone.p50 / of(one, RAW_SPEAKING).p50,
+            ),
+            Aim::least(
+                0.97,
+                "one task: rate in the line of its process over that of tries, which stand in none",
+                alone.rate / of(one, OURS_TRYING).rate,
+            ),
+            Aim::least(1.3, "256 tasks: rate over that of `redis` by hand with our scripts", times(BY_HAND)),
+            Aim::least(
+                0.75,
+                "256 tasks: rate over that of a bare socket with our scripts",
+                times(RAW_SPEAKING),
+            ),
+            Aim::least(1.5, "256 tasks: rate over that of rslock, which has no tokens", times(RSLOCK)),
+            Aim::least(3.0, "256 tasks: rate over that of distributed-lock-redis", times(DISTRIBUTED_LOCK)),
+            Aim::least(4.0, "256 tasks: rate over that of node redlock", times(REDLOCK)),
+            Aim::least(30.0, "256 tasks: rate over that of redis-py", times(REDIS_PY)),
+            Aim::least(
+                1.2,
+                "256 tasks: rate over that of redsync and of Redisson, which take no part yet",
+                f64::NAN,
+            ),
         ],
-        rows: many.iter().map(row).collect(),
-        bars: (
-            "locks a second, 256 tasks on one client",
-            many.iter().map(|(subject, figures)| (subject.name, figures.rate)).collect(),
-        ),
-        aims,
-    }])
+    }
 }
 
-fn aim(what: &'static str, is: f64, wanted: Bound) -> Aim {
-    Aim { what, is, wanted }
+fn costs(many: &All, counted: &All) -> Table {
+    let server = |subject| of(many, RAW_SPEAKING).server / of(many, subject).server;
+    Table {
+        file: "costs",
+        title: "What such a lock costs",
+        text: "For each lock of those 256 tasks. Allocations are counted where the client is a part of the program that \
+               measures.",
+        columns: vec![
+            "client, µs of processor",
+            "server, µs",
+            "scripts",
+            "bytes sent",
+            "wake-ups",
+            "allocations",
+        ],
+        rows: rows(many, |subject, figures| {
+            let allocations = Some(of(counted, subject).allocations).filter(|counted| *counted > 0.0);
+            let Figures { client, server, scripts, bytes, wake_ups, .. } = *figures;
+            [client, server, scripts, bytes, wake_ups, allocations.unwrap_or(f64::NAN)].map(short).to_vec()
+        }),
+        bars: ("microseconds of the server for a lock", bars(many, |figures| figures.server)),
+        aims: vec![
+            Aim::most(
+                0.6,
+                "processor time of the client over that of rslock",
+                of(many, OURS).client / of(many, RSLOCK).client,
+            ),
+            Aim::most(12.0, "allocations for a lock, taken and given back", of(counted, OURS).allocations),
+            Aim::most(
+                1.75,
+                "processor time of the server over that of `SET NX` and compare-and-delete",
+                server(RAW),
+            ),
+            Aim::most(
+                0.75,
+                "processor time of the server over that of Redisson's commands",
+                server(RAW_REENTRANT),
+            ),
+        ],
+    }
+}
+
+fn repeated(first: &All, second: &All) -> Table {
+    let differences = second.iter().flat_map(|(subject, now)| {
+        let then = of(first, *subject);
+        [now.client / then.client, now.server / then.server].map(|ratio| (ratio - 1.0).abs() * 100.0)
+    });
+    Table {
+        file: "again",
+        title: "The same a second time",
+        text: "With a new server and new processes. In brackets: over the first time.",
+        columns: vec!["client, µs of processor", "server, µs"],
+        rows: rows(second, |subject, now| {
+            vec![beside(now.client, of(first, subject).client), beside(now.server, of(first, subject).server)]
+        }),
+        bars: ("microseconds of the client for a lock", bars(second, |figures| figures.client)),
+        aims: vec![Aim::most(
+            15.0,
+            "a second time: the greatest difference in processor time, %",
+            differences.fold(0.0, f64::max),
+        )],
+    }
 }

@@ -1,95 +1,140 @@
-//! All other stores, each beside its own cheapest way.
+//! All other stores, each beside what its users would do without us.
 
 use leasehold_harness::puppet::Trouble;
-use leasehold_harness::servers::NoServer;
 use leasehold_harness::site::{Kind, Site};
 
-use super::{Table, of};
+use super::{All, Table, bars, of, rows};
 use crate::field::{Effort, Field};
-use crate::figures::{Aim, Bound, short};
+use crate::figures::{Aim, short};
 use crate::order::Order;
-use crate::subjects::{BARE, OURS, OURS_FAIR, REPEATING, Subject};
+use crate::subjects::{
+    BARE, ETCD_LOCK, ETCD_PUT, OURS, OURS_FAIR, POLLING, REPEATING, Subject, ZOOKEEPER_NODE, ZOOKEEPER_RECIPE,
+};
 
-/// What is aimed at: how it is called, over whom, with how many tasks, and how much.
-type Wanted = (&'static str, Subject, usize, f64);
+/// What is asked of one store.
+struct Trial {
+    kind: Kind,
+    file: &'static str,
+    title: &'static str,
+    text: &'static str,
+    /// Who takes locks that nobody else wants, with how many tasks.
+    apart: (&'static [Subject], usize),
+    /// Who waits for one lock, in how many processes.
+    together: (&'static [Subject], usize),
+    aims: fn(&All) -> Vec<Aim>,
+}
 
-const STORES: [(Kind, &str, Wanted); 5] = [
-    (Kind::Sqlite, "SQLite", ("SQLite: rate over two statements by hand", BARE, PROCESSES, 0.9)),
-    (Kind::Etcd, "etcd", ("etcd: rate over a lease, a key and their end", BARE, PROCESSES, 0.65)),
-    (
-        Kind::Zookeeper,
-        "ZooKeeper",
-        ("ZooKeeper: rate over a node, a look and its end", BARE, PROCESSES, 0.63),
-    ),
-    // What is written costs more than what the server only remembers, but is shared where many write.
-    (Kind::Postgres, "PostgreSQL", ("PostgreSQL, 64 tasks: rate over its advisory locks", BARE, 64, 0.4)),
-    (
-        Kind::Mysql,
-        "MariaDB",
-        ("MariaDB: rate over the same statements, lock by lock", REPEATING, PROCESSES, 0.9),
-    ),
-];
-const PROCESSES: usize = 16;
-
-pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
-    let order = |tasks, name: Option<&str>| Order {
-        tasks,
-        millis: effort.millis,
-        name: name.map(str::to_owned),
-        baton: None,
-        counts: false,
-    };
-    let (mut rows, mut bars, mut aims) = (Vec::new(), Vec::new(), Vec::new());
-    for (kind, name, (what, beside, tasks, wanted)) in STORES {
-        let site = match Site::open(kind, PROCESSES as u32 + 8) {
-            Err(NoServer::Missing(tool)) => {
-                println!("{name}: there is no {tool} here");
-                continue;
-            }
-            site => site?,
-        };
-        let mut field = Field::open(&[OURS, BARE], 1, &[], &site.url())?;
-        let one = field.measure(&order(1, None), effort)?;
-        let some = field.measure(&order(PROCESSES, None), effort)?;
-        let ratio = if (beside, tasks) == (BARE, PROCESSES) {
-            of(&some, OURS).rate / of(&some, BARE).rate
-        } else {
-            drop(field);
-            field = Field::open(&[OURS, beside], 1, &[], &site.url())?;
-            let many = field.measure(&order(tasks, None), effort)?;
-            of(&many, OURS).rate / of(&many, beside).rate
-        };
-        drop(field);
-        let mut field = Field::open(&[OURS_FAIR], PROCESSES, &[], &site.url())?;
-        let wanted_by_all = of(&field.measure(&order(1, Some("bench-wanted")), effort)?, OURS_FAIR);
-        let (ours, bare) = (of(&some, OURS).rate, of(&some, BARE).rate);
-        let cells = vec![
-            short(of(&one, OURS).p50),
-            short(ours),
-            short(ours / bare),
-            short(wanted_by_all.rate),
-            short(wanted_by_all.p99 / 1000.0),
-            short(wanted_by_all.spread),
-        ];
-        rows.push((name, cells));
-        bars.push((name, ours / bare));
-        aims.push(Aim { what, is: ratio, wanted: Bound::Least(wanted) });
-    }
-    Ok(vec![Table {
-        file: "stores",
-        title: "All other stores",
-        text: "The same on one server of each kind, or a file. The store's cheapest way takes a name and gives it back \
-               without a token or a line. On the right 16 processes want one lock, in strict order.",
-        columns: vec![
-            "1 task: p50, µs",
-            "16 tasks: locks/s",
-            "over the cheapest way",
-            "16 processes: locks/s",
-            "wait p99, ms",
-            "most over least",
+pub(super) fn sqlite(effort: Effort) -> Result<Vec<Table>, Trouble> {
+    Trial {
+        kind: Kind::Sqlite,
+        file: "sqlite",
+        title: "SQLite",
+        text: "16 tasks with a lock each, beside a loop of one statement to take and one to give back; then 4 processes \
+               that want one lock.",
+        apart: (&[OURS, BARE], 16),
+        together: (&[OURS_FAIR], 4),
+        aims: |all| vec![
+            Aim::least(0.9, "SQLite, 16 tasks: rate over two statements by hand", rate_over(all, BARE)),
+            Aim::most(1.2, ".. of 4 processes, who had it most over who had it least", of(all, OURS_FAIR).spread),
+            Aim::most(2.0, ".. from one process to the next, p50 in ms", of(all, OURS_FAIR).hand_off / 1000.0),
         ],
-        rows,
-        bars: ("locks a second over the store's cheapest way, 16 tasks", bars),
-        aims,
-    }])
+    }.measure(effort)
+}
+
+pub(super) fn etcd(effort: Effort) -> Result<Vec<Table>, Trouble> {
+    Trial {
+        kind: Kind::Etcd,
+        file: "etcd",
+        title: "etcd",
+        text: "16 tasks with a lock each, of which the cheapest is a lease, a key and their end; then 16 processes that \
+               want one lock.",
+        apart: (&[OURS, BARE, ETCD_PUT], 16),
+        together: (&[OURS_FAIR, ETCD_LOCK], 16),
+        aims: |all| vec![
+            Aim::least(0.65, "etcd: rate over put and delete", rate_over(all, ETCD_PUT)),
+            Aim::least(6.0, ".. changes over those of its own lock", changes_over(all, ETCD_LOCK)),
+        ],
+    }.measure(effort)
+}
+
+pub(super) fn zookeeper(effort: Effort) -> Result<Vec<Table>, Trouble> {
+    Trial {
+        kind: Kind::Zookeeper,
+        file: "zookeeper",
+        title: "ZooKeeper",
+        text: "16 tasks with a lock each, of which the cheapest is a node, a look at its line and its end; then 16 \
+               processes that want one lock.",
+        apart: (&[OURS, BARE, ZOOKEEPER_NODE], 16),
+        together: (&[OURS_FAIR, ZOOKEEPER_RECIPE], 16),
+        aims: |all| vec![
+            Aim::least(0.63, "ZooKeeper: rate over create and delete", rate_over(all, ZOOKEEPER_NODE)),
+            Aim::least(1.1, ".. changes over those of zookeeper-client", changes_over(all, ZOOKEEPER_RECIPE)),
+        ],
+    }.measure(effort)
+}
+
+pub(super) fn postgres(effort: Effort) -> Result<Vec<Table>, Trouble> {
+    Trial {
+        kind: Kind::Postgres,
+        file: "postgres",
+        title: "PostgreSQL",
+        text: "64 tasks with a lock each, of which the cheapest is an advisory one; then 16 processes that want one lock, \
+               beside those who try every 10 ms.",
+        apart: (&[OURS, BARE], 64),
+        together: (&[OURS_FAIR, POLLING], 16),
+        aims: |all| vec![
+            Aim::least(0.4, "PostgreSQL: rate over its advisory locks", rate_over(all, BARE)),
+            Aim::least(10.0, ".. changes over those of a poll every 10 ms", changes_over(all, POLLING)),
+            Aim::most(1.1, ".. who had it most over who had it least", of(all, OURS_FAIR).spread),
+        ],
+    }.measure(effort)
+}
+
+pub(super) fn mariadb(effort: Effort) -> Result<Vec<Table>, Trouble> {
+    Trial {
+        kind: Kind::Mysql,
+        file: "mariadb",
+        title: "MariaDB",
+        text: "16 tasks with a lock each; then 16 processes that want one lock, beside those who try every 50 ms.",
+        apart: (&[OURS, REPEATING], 16),
+        together: (&[OURS_FAIR, POLLING], 16),
+        aims: |all| vec![
+            Aim::least(0.9, "MariaDB: rate over the same statements, lock by lock", rate_over(all, REPEATING)),
+            Aim::least(10.0, ".. changes over those of a poll every 50 ms", changes_over(all, POLLING)),
+        ],
+    }.measure(effort)
+}
+
+fn rate_over(all: &All, other: Subject) -> f64 {
+    of(all, OURS).rate / of(all, other).rate
+}
+
+fn changes_over(all: &All, other: Subject) -> f64 {
+    of(all, OURS_FAIR).changes / of(all, other).changes
+}
+
+impl Trial {
+    fn measure(self, effort: Effort) -> Result<Vec<Table>, Trouble> {
+        let Self { kind, file, title, text, apart: (takers, tasks), together: (waiters, processes), aims } =
+            self;
+        let (site, baton) = (Site::open(kind, 32)?, tempfile::NamedTempFile::new()?);
+        let mut all = Field::open(takers, 1, &site.url())?.measure(&Order::apart(tasks), effort)?;
+        let bars = ("locks a second that nobody else wants", bars(&all, |figures| figures.rate));
+        // In one lap each would have it ten times, and once more or less would look unfair.
+        let effort = Effort { millis: 3 * effort.millis, ..effort };
+        all.extend(
+            Field::open(waiters, processes, &site.url())?.measure(&Order::passing(baton.path()), effort)?,
+        );
+        let columns =
+            vec!["locks/s", "p99, ms", "client, µs", "changes/s", "hand-off p50, ms", "most over least"];
+        let rows = rows(&all, |subject, its| {
+            let waited = if waiters.contains(&subject) {
+                [its.changes, its.hand_off / 1000.0, its.spread]
+            } else {
+                [f64::NAN; 3]
+            };
+            [its.rate, its.p99 / 1000.0, its.client].into_iter().chain(waited).map(short).collect()
+        });
+        Ok(vec![Table { file, title, text, columns, rows, bars, aims: aims(&all) }])
+    }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, TryStreamExt as _};
 use leasehold::{Clock, Lease, Leasehold};
-use leasehold_core::margin;
 use leasehold_harness::puppet::Trouble;
 
 use crate::order::{Order, Told};
@@ -14,8 +13,8 @@ use crate::spoken;
 /// Each is renewed after a third of it.
 const TTL: Duration = Duration::from_secs(30);
 /// So many are looked at, every so often.
-const SAMPLES: usize = 500;
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const SAMPLES: usize = 2000;
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 const AT_ONCE: usize = 256;
 
 pub(super) struct Holder {
@@ -41,11 +40,16 @@ impl Holder {
         let begun = clock.now();
         let until = begun.after(Duration::from_millis(order.millis));
         let (mut late, step) = (Vec::new(), (self.held.len() / SAMPLES).max(1));
+        let end = |lease: &Lease| clock.now().after(lease.remaining());
+        let mut ends: Vec<_> = self.held.iter().step_by(step).map(|lease| (lease, end(lease))).collect();
         while clock.now() < until {
-            for lease in self.held.iter().step_by(step) {
-                // A fresh one has nearly all of its ttl left, and one that is due two thirds.
-                let old = (TTL - margin(TTL)).saturating_sub(lease.remaining());
-                late.push(old.saturating_sub(TTL / 3).as_nanos() as u64);
+            for (lease, before) in &mut ends {
+                // A renewal that is on time moves the end by a third of the ttl.
+                let now = end(lease);
+                let moved = now.since(std::mem::replace(before, now));
+                if moved > LOOK_EVERY {
+                    late.push(moved.saturating_sub(TTL / 3).as_nanos() as u64);
+                }
             }
             clock.sleep_until(clock.now().after(LOOK_EVERY)).await;
         }

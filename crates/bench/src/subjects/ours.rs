@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use leasehold::{Lease, Leasehold, Lock};
+use leasehold_core::Turn;
 use leasehold_harness::puppet::Trouble;
 
 use crate::lap::Locks;
 
 pub(super) struct Ours {
     client: Leasehold,
-    fair: bool,
+    turn: Turn,
 }
 
 impl Ours {
-    /// With locks that keep strict order, or not.
-    pub(super) async fn open(url: &str, fair: bool) -> Result<Self, Trouble> {
-        Ok(Self { client: Leasehold::connect(url).await?, fair })
+    pub(super) async fn open(url: &str, turn: Turn) -> Result<Self, Trouble> {
+        Ok(Self { client: Leasehold::connect(url).await?, turn })
     }
 }
 
@@ -25,11 +25,11 @@ impl Locks for Ours {
 
     fn lock(&self, name: &str) -> Lock {
         let lock = self.client.lock(name).ttl(Duration::from_secs(30));
-        if self.fair { lock.fair() } else { lock }
+        if self.turn == Turn::Fifo { lock.fair() } else { lock }
     }
 
     async fn take(&self, lock: &Lock) -> Result<Lease, Trouble> {
-        Ok(lock.acquire().await?)
+        Ok(if self.turn == Turn::Now { lock.attempt().await? } else { lock.acquire().await? })
     }
 
     async fn give(&self, _lock: &Lock, held: Lease) -> Result<(), Trouble> {

@@ -7,23 +7,15 @@ use std::time::Duration;
 
 use leasehold::Clock;
 use leasehold_harness::puppet::Trouble;
-use redis::{ConnectionAddr, IntoConnectionInfo as _, Script};
+use redis::{ConnectionAddr, IntoConnectionInfo as _};
 
 use crate::order::{Order, Told};
 use crate::resp;
 use crate::spoken::{Spoken, name};
 
-/// What everybody knows: delete it if it is still ours.
-const COMPARE_AND_DELETE: &str =
-    "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
-
-/// Gives the words of a command for this lock and claim.
-type Words = Box<dyn Fn(usize, u64) -> Vec<Vec<u8>>>;
-
 pub(super) struct Raw {
     stream: TcpStream,
-    take: Words,
-    give: Words,
+    spoken: Spoken,
     claims: u64,
     /// How many keys are prolonged.
     kept: usize,
@@ -31,38 +23,14 @@ pub(super) struct Raw {
 }
 
 impl Raw {
-    /// `SET NX PX` and the script that compares and deletes.
-    pub(super) fn plain(url: &str) -> Result<Self, Trouble> {
-        let script = Script::new(COMPARE_AND_DELETE);
-        script.prepare_invoke().load(&mut redis::Client::open(url)?.get_connection()?)?;
-        let hash = script.get_hash().to_owned();
-        let take = |lock, claim: u64| {
-            let (name, value) = (name(lock), format!("{claim:032x}"));
-            ["SET", &name, &value, "NX", "PX", "30000"].map(|word| word.as_bytes().to_vec()).to_vec()
-        };
-        let give = move |lock, claim: u64| {
-            let (name, value) = (name(lock), format!("{claim:032x}"));
-            ["EVALSHA", &hash, "1", &name, &value].map(|word| word.as_bytes().to_vec()).to_vec()
-        };
-        Self::open(url, Box::new(take), Box::new(give))
-    }
-
-    /// What our client says, without the client.
-    pub(super) fn speaking(url: &str, spoken: &Spoken) -> Result<Self, Trouble> {
-        let Spoken { take, give } = spoken.clone();
-        let (take, give) =
-            (move |lock, claim| take.words(lock, claim), move |lock, claim| give.words(lock, claim));
-        Self::open(url, Box::new(take), Box::new(give))
-    }
-
-    fn open(url: &str, take: Words, give: Words) -> Result<Self, Trouble> {
+    pub(super) fn open(url: &str, spoken: Spoken) -> Result<Self, Trouble> {
         let ConnectionAddr::Tcp(host, port) = url.into_connection_info()?.addr().clone() else {
             return Err("a bare socket speaks no TLS".into());
         };
         let stream = TcpStream::connect((host, port))?;
         stream.set_nodelay(true)?;
         let claims = u64::from(std::process::id()) << 32;
-        Ok(Self { stream, take, give, claims, kept: 0, buffer: vec![0; 1 << 20] })
+        Ok(Self { stream, spoken, claims, kept: 0, buffer: vec![0; 1 << 20] })
     }
 
     /// All locks are taken at once, then all are given back.
@@ -130,8 +98,8 @@ impl Raw {
         give.clear();
         for lock in 0..locks {
             self.claims += 1;
-            resp::write(&(self.take)(lock, self.claims), take);
-            resp::write(&(self.give)(lock, self.claims), give);
+            self.spoken.take.command(&name(lock), self.claims).write_packed_command(take);
+            self.spoken.give.command(&name(lock), self.claims).write_packed_command(give);
         }
     }
 

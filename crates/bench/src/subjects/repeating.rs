@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
 use leasehold::Leasehold;
-use leasehold_core::StoreUrl;
 use leasehold_harness::puppet::Trouble;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
 use sqlx::{AssertSqlSafe, ConnectOptions as _};
@@ -98,9 +97,7 @@ fn id_in(text: &str) -> Option<String> {
 /// Listens to our client while it takes a lock and gives it back.
 async fn listen(url: &str, name: &str) -> Result<Vec<String>, Trouble> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let parsed: StoreUrl = url.parse()?;
-    let server = parsed.hosts.first().ok_or("the URL names no server")?;
-    let server = format!("{}:{}", server.host, server.port.unwrap_or(3306));
+    let server = super::address(url)?;
     let through = url.replace(&server, &listener.local_addr()?.to_string());
     let said = Said::default();
     let tap = tokio::spawn(tap(listener, server, said.clone()));

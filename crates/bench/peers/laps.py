@@ -1,0 +1,24 @@
+"""What peers in Python tell of a lap: see `order.rs`."""
+
+import json
+
+TTL_SECONDS = 30
+
+
+def name(order, number):
+    return order["name"] or f"bench-{number:06}"
+
+
+def tell(each, spent):
+    """Of the microseconds that each lock took each task, and the seconds that all took."""
+    times = sorted(took for task in each for took in task)
+    counts = list(map(len, each))
+    told = {
+        "pairs": len(times),
+        "least": min(counts),
+        "most": max(counts),
+        "spent_us": round(spent * 1e6),
+        "p50_us": times[len(times) // 2],
+        "p99_us": times[len(times) * 99 // 100],
+    }
+    print(json.dumps(told), flush=True)
