@@ -36,11 +36,12 @@ impl Keys {
                 .help("choose another name, or a prefix")
                 .into());
         }
-        let base = match (plain.contains(['{', '}']), tag(&plain)) {
-            (false, _) => ["lh:{", &plain, "}"].concat(),
-            (true, Some(tag)) => format!("lh:{{{tag}}}{plain}"),
+        let braced = plain.bytes().any(|byte| matches!(byte, b'{' | b'}'));
+        let base = match braced.then(|| tag(&plain)) {
+            None => ["lh:{", &plain, "}"].concat(),
+            Some(Some(tag)) => format!("lh:{{{tag}}}{plain}"),
             // No part of it can be a tag, so one that falls into the same slot stands before it.
-            (true, None) => format!("lh:{{{}}}{plain}", tag_for(slot(&plain))),
+            Some(None) => format!("lh:{{{}}}{plain}", tag_for(slot(&plain))),
         };
         Ok(Self { plain, base })
     }
@@ -109,8 +110,14 @@ pub(crate) struct Hex(pub(crate) ClaimId);
 
 impl fmt::Display for Hex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", u128::from_be_bytes(self.0.to_bytes()))
+        write_hex(&self.0.to_bytes(), f)
     }
+}
+
+/// Two digits for each byte. A number that `write!` pads goes out zero by zero, which was a tenth of the work for a lock.
+pub(crate) fn write_hex<const N: usize>(bytes: &[u8; N], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let digits = bytes.map(|byte| [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]));
+    f.write_str(std::str::from_utf8(digits.as_flattened()).map_err(|_| fmt::Error)?)
 }
 
 pub(crate) fn hex(id: ClaimId) -> String {

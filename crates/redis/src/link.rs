@@ -180,6 +180,18 @@ impl Link {
 
     /// The connection, made anew where there is none.
     pub(crate) async fn live(&self) -> Result<Arc<Live>> {
+        match self.at_hand() {
+            Some(live) => Ok(live),
+            None => Box::pin(self.live_anew()).await,
+        }
+    }
+
+    /// The connection, if it can be used as it is.
+    fn at_hand(&self) -> Option<Arc<Live>> {
+        self.state.try_lock().ok()?.live.clone().filter(|live| live.is_usable())
+    }
+
+    async fn live_anew(&self) -> Result<Arc<Live>> {
         let before = self.attempts.load(Ordering::SeqCst);
         let mut state = self.state.lock().await;
         if let Some(live) = state.live.as_ref().filter(|live| live.is_usable()) {
@@ -294,8 +306,7 @@ impl Link {
     /// Sends one request to a server whatever its role: over the connection if there is one, else over a new one that
     /// is given up afterwards.
     pub(crate) async fn ask_aside(&self, command: &Cmd) -> Result<Value> {
-        let live = self.state.try_lock().ok().and_then(|state| state.live.clone());
-        if let Some(live) = live.filter(|live| live.is_usable()) {
+        if let Some(live) = self.at_hand() {
             return self.call_on(&live, command).await;
         }
         self.door().await?.ask(command).await

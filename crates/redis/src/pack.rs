@@ -32,6 +32,9 @@ struct Escaped<'a>(&'a str);
 impl fmt::Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_bad = |c: char| matches!(c, '/' | '|' | '%') || c.is_ascii_control();
+        if !self.0.bytes().map(char::from).any(is_bad) {
+            return f.write_str(self.0);
+        }
         self.0.split_inclusive(is_bad).try_for_each(|part| match part.strip_suffix(is_bad) {
             Some(good) => write!(f, "{good}%{:02x}", part.as_bytes()[part.len() - 1]),
             None => f.write_str(part),

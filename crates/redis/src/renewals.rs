@@ -197,12 +197,7 @@ impl RedisStore {
         self.renew_by(&RENEW_LINE, batch, &RENEW_LINE.call_with(&keys, &args)).await
     }
 
-    async fn renew_by(
-        &self,
-        script: &Script,
-        batch: &[&Renew],
-        call: &Cmd,
-    ) -> fail::Result<Vec<Renewed>> {
+    async fn renew_by(&self, script: &Script, batch: &[&Renew], call: &Cmd) -> fail::Result<Vec<Renewed>> {
         let mut answer = Answer::new(self.run_renewals(script, batch, call).await?)?;
         let server_time = Some(ServerTime::from_micros(answer.natural()?));
         let told = answer.text()?;
@@ -276,7 +271,11 @@ fn is_as_granted(Renew { claim, tenure, .. }: &Renew) -> bool {
 /// A tenure as the scripts for plain leases read it.
 fn tenure_of(renew: &Renew) -> String {
     let Tenure { token, count, note } = &renew.tenure;
-    if is_as_granted(renew) { String::new() } else { format!("{token}|{count}|{}", note.text().unwrap_or("")) }
+    if is_as_granted(renew) {
+        String::new()
+    } else {
+        format!("{token}|{count}|{}", note.text().unwrap_or(""))
+    }
 }
 
 fn too_late(limit: Duration) -> Fail {

@@ -10,7 +10,7 @@ use leasehold_core::{
 use redis::{Cmd, RedisWrite as _, Value};
 
 use crate::fail::{self, Fail};
-use crate::keys::{Hex, Keys};
+use crate::keys::{Hex, Keys, write_hex};
 use crate::line::closure;
 use crate::pack::{self, Packed};
 use crate::script::Answer;
@@ -129,18 +129,22 @@ pub(crate) fn millis(duration: Duration) -> String {
     duration.as_millis().to_string()
 }
 
+/// As a member of a line has it: 49 days at the most.
+fn short_millis(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
+
 /// Writes what the script that states a claim is told: the plain lease that it would be, if one tells all there is to it,
 /// and the claim, with whether it may be told of its grant instead of asking for it.
 pub(crate) fn tell_claim(claim: &Claim, channel: &str, passes_on: bool, call: &mut Cmd) {
     let tells_all = is_plain(claim) && claim.succeeds.is_none() && claim.proposed.is_none();
     if tells_all && claim.tokens <= 1 {
         let Claim { id, owner, reshape, ttl, note, seen, not_after, .. } = claim;
-        let (id, ttl) = (Hex(*id), ttl.as_millis());
+        let (id, ttl) = (Hex(*id), u64::from(short_millis(*ttl)));
         let (owner, note) = (Doubled(Packed(owner)), Doubled(note.text().unwrap_or("")));
         // Its token and the time of the grant are the same number.
         call.write_arg_fmt(format_args!("{id}|1|%s|1|{ttl}|%s|{reshape}|{owner}|%s|1|{note}"));
-        call.write_arg_fmt(ttl.saturating_sub(1));
-        call.write_arg_fmt(2 * ttl + 9999);
+        call.arg(ttl.saturating_sub(1)).arg(2 * ttl + 9999);
         let after = seen.map_or(0, Token::get);
         let until = not_after.map_or(END_OF_DIGITS, |last| last.as_micros().min(END_OF_DIGITS));
         call.write_arg_fmt(format_args!("{after:016}{until:016}"));
@@ -162,6 +166,9 @@ impl<T: fmt::Display> fmt::Display for Doubled<T> {
         struct Doubling<'a, 'b>(&'a mut fmt::Formatter<'b>);
         impl fmt::Write for Doubling<'_, '_> {
             fn write_str(&mut self, text: &str) -> fmt::Result {
+                if !text.as_bytes().contains(&b'%') {
+                    return self.0.write_str(text);
+                }
                 let mut parts = text.split('%');
                 self.0.write_str(parts.next().unwrap_or_default())?;
                 parts.try_for_each(|part| write!(self.0, "%%{part}"))
@@ -206,11 +213,13 @@ impl fmt::Display for Text<'_> {
             Turn::Any => 'A',
             Turn::Fifo => 'F',
         };
-        let [ttl, delay, least] = [*ttl, (*delay).min(MOST_AFTERMATH), (*at_least).min(MOST_AFTERMATH)]
-            .map(|time| time.as_millis());
+        let [ttl, delay, least] =
+            [*ttl, (*delay).min(MOST_AFTERMATH), (*at_least).min(MOST_AFTERMATH)].map(short_millis);
         // As the member of a line that it would be, which needs no more than the time then.
-        write!(f, "{}{turn}{:08x}{:08x}{:08}{run:08x}", Hex(*id), share.take(), share.of(), 0)?;
-        write!(f, "{ttl:08x}{delay:08x}{least:08x}{reshape:08x}")?;
+        write!(f, "{}{turn}", Hex(*id))?;
+        for number in [share.take(), share.of(), 0, *run, ttl, delay, least, *reshape] {
+            write_hex(&number.to_be_bytes(), f)?;
+        }
         write!(f, "|{}|{}|{}|", tokens.max(&1), Perhaps(*seen), Perhaps(*proposed))?;
         write!(f, "{}|{}", Perhaps(not_after.map(ServerTime::as_micros)), Perhaps(succeeds.map(Hex)))?;
         // The note may have anything in it, and so stands last.

@@ -122,7 +122,7 @@ impl RedisStore {
         ear: Option<&Ear>,
     ) -> fail::Result<Result<Stated, Overruled>> {
         let untold = self.untold(keys, claim.succeeds.as_slice());
-        let mut call = CLAIM.call(4 + untold.len(), 5 * keys.base.len() + 700);
+        let mut call = CLAIM.call(4 + untold.len(), 5 * keys.base.len() + 560);
         keys.tell(&mut call);
         keys.tell_tombstone(claim.id, &mut call);
         // Those who propose for different names must not refuse each other.

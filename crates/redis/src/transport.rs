@@ -18,6 +18,10 @@ use crate::config::Place;
 use crate::dial::{Dialer, Wire};
 use crate::fail::{Fail, Result};
 
+/// So many requests may wait to be written. The library's 50 are fewer than one turn of the client's thread makes, and the
+/// others would each be woken once more.
+const UNSENT: usize = 256;
+
 /// Who we are to a server, and which of its databases we use.
 pub(crate) fn login(user: Option<&str>, password: Option<&Secret>, database: i64) -> RedisConnectionInfo {
     let mut login = RedisConnectionInfo::default().set_db(database).set_skip_set_lib_name();
@@ -94,7 +98,7 @@ impl Door {
         ended: impl FnOnce() + Send + 'static,
     ) -> RedisResult<(MultiplexedConnection, Option<AbortHandle>)> {
         // Deadlines are ours, so that the library's own, which cost a timer for each request, are off.
-        let config = AsyncConnectionConfig::new().set_response_timeout(None);
+        let config = AsyncConnectionConfig::new().set_response_timeout(None).set_pipeline_buffer_size(UNSENT);
         let Some(wire) = self.wire().await? else {
             let config = config.set_connection_timeout(Some(self.limit));
             let opened = self.client.get_multiplexed_async_connection_with_config(&config).await;

@@ -139,7 +139,10 @@ impl Wakes {
         let mut inner = self.lock();
         let inner = &mut *inner;
         inner.claims = inner.claims.wrapping_add(1);
-        if inner.waits.len() >= MANY {
+        // Not each time, or every claim would cost as much more as there are others.
+        if inner.waits.len() >= MANY
+            && inner.claims.is_multiple_of(inner.waits.len().next_power_of_two() as u64)
+        {
             let stale =
                 |wait: &Registered| now.since(wait.touched) >= STALE && wait.pushes.receiver_count() == 0;
             let gone: Vec<ClaimId> =
