@@ -191,7 +191,13 @@ impl<D: Database> SqlStore<D> {
                         (Some(listening), Some(told)) => listening.heard(told).await,
                         _ => std::future::pending().await,
                     }
-                } => if go { return Ok(()) },
+                } => if go {
+                    if let Watch::Turn(id) = watch {
+                        // Its turn has come: to look first whether it still waits would keep the name idle for a transaction.
+                        core.places.forget(id);
+                    }
+                    return Ok(());
+                },
                 () = core.clock.sleep_until(next) => {}
             }
         }
