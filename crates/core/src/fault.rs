@@ -55,6 +55,7 @@ pub const PLANTED: &[Planted] = planted! {
     "renew_on_user_thread": "a program that blocks its threads keeps its lease",
     "hand_on_same_token": "each tenure has its own higher token",
     "hand_on_for_ever": "other processes get their turn",
+    "party_barges": "tasks that had a lease among themselves go behind those who wait elsewhere",
     "upgrade_keeps_token": "writes after an upgrade go under a token of their own",
     "dropped_upgrade_waits_on": "a wish to write that nobody has any more holds nobody back",
     "shrinks_late": "a request for less that was given up never makes the writer a reader",

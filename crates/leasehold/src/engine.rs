@@ -15,6 +15,7 @@ use leasehold_core::{
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use crate::bell::Bell;
 use crate::closing;
 use crate::event::{self, Event, Observer};
 use crate::hold::Hold;
@@ -169,6 +170,7 @@ pub(crate) struct Engine {
     pub(crate) settings: Settings,
     pub(crate) watchdog: Watchdog,
     pub(crate) janitor: Janitor,
+    pub(crate) bell: Rc<Bell>,
     /// Cancelled when the client is being closed: whoever waits for a store gives up.
     pub(crate) closing: CancellationToken,
     pub(crate) knots: Knots,
@@ -187,6 +189,7 @@ impl Engine {
             clock: settings.clock.clone(),
             watchdog: Watchdog::new(settings.clock.clone()),
             janitor: Janitor::default(),
+            bell: Rc::default(),
             closing: CancellationToken::new(),
             knots: Knots::default(),
             seen: Cell::default(),
@@ -260,7 +263,7 @@ impl Engine {
             },
         };
         // His future may have been dropped meanwhile.
-        if waiter.ticket.answer(Err(answer.clone())).is_ok() {
+        if waiter.ticket.fail(&answer) {
             self.not_acquired(&waiter, answer);
         }
     }
@@ -309,8 +312,13 @@ impl Engine {
         name.map_or(error.clone(), |name| error.about(name)).into()
     }
 
+    /// Whether anybody listens to what happens all the time.
+    pub(crate) fn is_followed(&self) -> bool {
+        !self.settings.observers.is_empty() || tracing::enabled!(tracing::Level::TRACE)
+    }
+
     pub(crate) fn asked(&self, op: Op, name: Option<&LockName>, sent: BootTime, error: Option<&Error>) {
-        if self.settings.observers.is_empty() && !tracing::enabled!(tracing::Level::TRACE) {
+        if !self.is_followed() {
             return;
         }
         let took = self.clock.now().since(sent);

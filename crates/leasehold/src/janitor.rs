@@ -114,7 +114,7 @@ pub(crate) fn give_back_and(
             }
             let pause = terms::jitter(FIRST.saturating_mul(1 << tries.min(10)).min(MOST));
             tries += 1;
-            engine.clock.sleep_until(engine.clock.now().after(pause)).await;
+            Box::pin(engine.clock.sleep_until(engine.clock.now().after(pause))).await;
         }
         engine.janitor.open.set(engine.janitor.open.get() - 1);
         engine.janitor.done.notify_waiters();

@@ -61,6 +61,7 @@
 #![forbid(unsafe_code)]
 
 mod acquire;
+mod bell;
 pub mod blocking;
 mod builder;
 mod checkup;

@@ -20,6 +20,9 @@ pub(crate) struct Lines {
 struct Parties {
     /// Those that may be joined.
     open: HashMap<LockName, Arc<Party>>,
+    /// The same, in which nobody waited at the last look. To look through a million that only hold kept renewals waiting
+    /// for a third of a second.
+    resting: HashMap<LockName, Arc<Party>>,
     /// Those who stand alone, by the number of their acquire.
     alone: HashMap<u64, Arc<Party>>,
     /// The client was closed: nobody joins any more.
@@ -44,7 +47,8 @@ impl Lines {
             match parties.open.get(&terms.name) {
                 Some(party) => party.clone(),
                 None => {
-                    let party = Arc::new(Party::new(terms.name.clone(), None));
+                    let rested = parties.resting.remove(&terms.name);
+                    let party = rested.unwrap_or_else(|| Arc::new(Party::new(terms.name.clone(), None)));
                     parties.open.insert(terms.name.clone(), party.clone());
                     party
                 }
@@ -77,13 +81,16 @@ impl Lines {
 
     /// All of them.
     pub(crate) fn all(&self) -> Vec<Arc<Party>> {
-        let parties = self.lock();
-        parties.open.values().chain(parties.alone.values()).cloned().collect()
+        let Parties { open, resting, alone, closed: _ } = &*self.lock();
+        open.values().chain(resting.values()).chain(alone.values()).cloned().collect()
     }
 
     /// Who waits, of all parties.
     pub(crate) fn waiting(&self) -> Vec<Waiter> {
-        self.all().iter().flat_map(|party| party.waiting()).collect()
+        let Parties { open, resting, alone, closed: _ } = &mut *self.lock();
+        resting.extend(open.extract_if(|_, party| party.rests()));
+        open.shrink_to_fit();
+        open.values().chain(alone.values()).flat_map(|party| party.waiting()).collect()
     }
 
     /// Whether somebody looks after those who wait for each other.
@@ -103,11 +110,50 @@ impl Parties {
         match party.alone {
             Some(_) if fault!("single_stays") => {}
             Some(seq) => drop(self.alone.remove(&seq)),
-            // There may be another one by now.
-            None if self.open.get(&party.name).is_some_and(|other| Arc::ptr_eq(other, party)) => {
-                self.open.remove(&party.name);
+            None => {
+                for parties in [&mut self.open, &mut self.resting] {
+                    // There may be another one by now.
+                    if parties.get(&party.name).is_some_and(|other| Arc::ptr_eq(other, party)) {
+                        parties.remove(&party.name);
+                    }
+                }
             }
-            None => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::rc::Rc;
+
+    use futures_util::FutureExt as _;
+
+    use crate::Leasehold;
+    use crate::engine::Engine;
+
+    /// How many wait, how many parties are looked through for them, and how many there are.
+    async fn look(client: &Leasehold) -> [usize; 3] {
+        let look = |engine: Rc<Engine>| {
+            let lines = &engine.settings.lines;
+            let (waiting, all) = (lines.waiting().len(), lines.all().len());
+            std::future::ready([waiting, lines.lock().open.len(), all]).boxed_local()
+        };
+        client.client.on_engine(look).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn what_is_only_held_is_not_looked_through_until_somebody_waits_for_it() {
+        let client = Leasehold::memory();
+        let lock = client.lock("x");
+        let first = lock.acquire().await.unwrap();
+        assert_eq!(look(&client).await, [0, 0, 1]);
+        let mut second = std::pin::pin!(lock.acquire());
+        assert!(second.as_mut().now_or_never().is_none());
+        assert_eq!(look(&client).await, [1, 1, 1]);
+        first.release().await.unwrap();
+        let second = second.await.unwrap();
+        assert_eq!(look(&client).await, [0, 0, 1]);
+        second.release().await.unwrap();
+        assert_eq!(look(&client).await, [0, 0, 0]);
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use leasehold_core::{Error, Leave, Lost, LostReason, Release, Result};
 use tokio::sync::oneshot;
 
+use crate::bell::Call;
 use crate::client::Client;
 use crate::engine::{Command, Engine};
 use crate::event::Event;
@@ -44,7 +45,7 @@ pub(crate) fn release(
     reply: Option<oneshot::Sender<Result<()>>>,
 ) {
     let Some(tenancy) = engine.watchdog.remove(hold) else {
-        answer(reply, Err(Lost::new(LostReason::Released).into()));
+        answer(engine, reply, Err(Lost::new(LostReason::Released).into()));
         return;
     };
     let lost = hold.reason();
@@ -68,7 +69,7 @@ pub(crate) fn release(
                 handed_on: false,
             });
         }
-        answer(reply, judge(lost, outcome));
+        answer(&engine, reply, judge(lost, outcome));
         if let Some(party) = party {
             engine.go_on(&party);
         }
@@ -108,10 +109,9 @@ fn judge(lost: Option<LostReason>, outcome: Result<GivenBack>) -> Result<()> {
     }
 }
 
-fn answer(reply: Option<oneshot::Sender<Result<()>>>, result: Result<(), Error>) {
+fn answer(engine: &Engine, reply: Option<oneshot::Sender<Result<()>>>, result: Result<(), Error>) {
     if let Some(reply) = reply {
-        // Whoever asked may have stopped waiting.
-        drop(reply.send(result));
+        engine.bell.ring_soon(Call::Released(reply, result));
     }
 }
 

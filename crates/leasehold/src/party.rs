@@ -85,6 +85,8 @@ struct State {
     baton: Option<Box<Baton>>,
     /// How many tokens to reserve for the next run.
     reserve: u32,
+    /// Whether the lease has gone from task to task before.
+    had_a_run: bool,
     /// When those whose time is up are looked for next, if somebody does.
     alarm: Option<BootTime>,
     /// Who looks for them.
@@ -106,6 +108,7 @@ impl Party {
             line: VecDeque::with_capacity(1),
             baton: None,
             reserve: baton::RUN,
+            had_a_run: false,
             alarm: None,
             timekeeper: None,
             ushered: false,
@@ -188,6 +191,12 @@ impl Party {
         self.moved.notify_one();
     }
 
+    /// Whether nobody waits, nor will before somebody joins: who is handed a lease and does not take it waits again.
+    pub(crate) fn rests(&self) -> bool {
+        let state = self.lock();
+        state.line.is_empty() && state.baton.is_none()
+    }
+
     /// Who waits.
     pub(crate) fn waiting(&self) -> Vec<Waiter> {
         let state = self.lock();
@@ -198,7 +207,7 @@ impl Party {
     pub(crate) fn fail(&self, error: &Error) -> Vec<Waiter> {
         let line = std::mem::take(&mut self.lock().line);
         self.moved.notify_one();
-        line.into_iter().filter(|waiter| waiter.ticket.answer(Err(error.clone())).is_ok()).collect()
+        line.into_iter().filter(|waiter| waiter.ticket.fail(error)).collect()
     }
 
     /// Returns once nobody is left who agrees with these terms and could be the first.

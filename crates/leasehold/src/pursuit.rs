@@ -10,6 +10,7 @@ use leasehold_core::{
 };
 use tokio::sync::oneshot;
 
+use crate::bell::Call;
 use crate::engine::Engine;
 use crate::event::Event;
 use crate::janitor::{self, GivenBack};
@@ -60,11 +61,20 @@ pub(crate) async fn pursue(engine: Rc<Engine>, party: Arc<Party>) {
 }
 
 async fn pursue_for(engine: &Rc<Engine>, party: &Arc<Party>, head: &Waiter, patience: Patience) -> Ended {
-    let claim = match new_claim(engine, &head.terms, party.run()) {
+    let mut claim = match new_claim(engine, &head.terms, party.run()) {
         Ok(claim) => claim,
         Err(error) => return Ended::Failed(error),
     };
-    if let Err(error) = engine.store.capabilities().check(&claim) {
+    let capabilities = engine.store.capabilities();
+    // Tasks that had it among themselves ask again before any other process has heard that it is free, and would keep it.
+    if claim.tokens > 1
+        && party.had_a_run()
+        && capabilities.queueing == Queueing::OnRequest
+        && !fault!("party_barges")
+    {
+        claim.turn = Turn::Fifo;
+    }
+    if let Err(error) = capabilities.check(&claim) {
         return Ended::Failed(error);
     }
     let mut chase = Chase { engine, party, head, claim, stated: false, patience, told: false };
@@ -143,7 +153,11 @@ impl Chase<'_> {
                     }
                     self.party.hears(true);
                     let sent = if fault!("validity_from_reply") { self.engine.clock.now() } else { sent };
-                    if let Some(ended) = self.stands(sent, state, &cursor).await {
+                    if let State::Granted(grant) = state {
+                        return self.granted(sent, grant);
+                    }
+                    // On the heap, or each acquire would carry the room for a wait about.
+                    if let Some(ended) = Box::pin(self.stands(state, &cursor)).await {
                         return ended;
                     }
                 }
@@ -152,7 +166,7 @@ impl Chase<'_> {
                     if !error.outcome_unknown() {
                         self.stated = before;
                     }
-                    if let Some(ended) = self.failed(error).await {
+                    if let Some(ended) = Box::pin(self.failed(error)).await {
                         return ended;
                     }
                 }
@@ -164,15 +178,9 @@ impl Chase<'_> {
         self.claim.succeeds.is_none() && self.engine.store.capabilities().queueing == Queueing::Never
     }
 
-    /// What follows from where the claim stands; `None` once it is time to state it again.
-    async fn stands(
-        &mut self,
-        sent: leasehold_core::BootTime,
-        state: State,
-        cursor: &Cursor,
-    ) -> Option<Ended> {
+    /// What follows from where a claim stands that is not granted; `None` once it is time to state it again.
+    async fn stands(&mut self, state: State, cursor: &Cursor) -> Option<Ended> {
         match state {
-            State::Granted(grant) => Some(self.granted(sent, grant)),
             State::Spent => {
                 self.stated = false;
                 // What was to be taken over is held no longer, and never will be again.
@@ -270,7 +278,8 @@ impl Chase<'_> {
             self.party.leave(waiter.seq);
             engine.watchdog.add_for(hold.clone(), tenancy, &waiter.terms);
             self.party.turn_to(Stage::Held);
-            if waiter.ticket.answer(Ok(hold.clone())).is_ok() {
+            if let Some(waker) = waiter.ticket.offer(|| hold.clone()) {
+                waker.into_iter().for_each(|waker| engine.bell.ring_soon(Call::Granted(waker)));
                 let (name, remaining) = (hold.name.clone(), hold.remaining());
                 let waited = engine.clock.now().since(waiter.asked);
                 engine.emit(&Event::Acquired { name, token, waited, remaining });

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use leasehold_core::Result;
+use leasehold_core::{Error, Result};
 
 use crate::hold::Hold;
 
@@ -67,21 +67,21 @@ impl Ticket {
         }
     }
 
-    /// Called by the engine: leaves the answer and wakes the future. Gives it back if nobody waits any more.
-    pub(crate) fn answer(&self, answer: Result<Arc<Hold>>) -> std::result::Result<(), Result<Arc<Hold>>> {
+    /// Called by the engine: leaves an error and wakes the future. Says whether anybody still waited.
+    pub(crate) fn fail(&self, error: &Error) -> bool {
         let waker = {
             let mut inner = self.lock();
             if !matches!(inner.phase, Phase::Waiting) {
-                return Err(answer);
+                return false;
             }
-            inner.phase = Phase::Answered(answer);
+            inner.phase = Phase::Answered(Err(error.clone()));
             inner.waker.take()
         };
         // Outside the lock: a waker may run the future right here.
         if let Some(waker) = waker {
             waker.wake();
         }
-        Ok(())
+        true
     }
 
     /// Leaves a lease there, if somebody still waits for it: `make` is called only then, and nobody sees it before that has

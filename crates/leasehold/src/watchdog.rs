@@ -1,6 +1,6 @@
 //! All leases of a client, and what is known of each; [`rounds`] has the one task that keeps them.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -80,6 +80,11 @@ impl Tenancy {
         Arc::new(Hold::first(claim, tenure.token, (engine.clock.now(), *until), &engine.clock, party))
     }
 
+    /// Its party, if that may hand it on: with one token there is one tenure.
+    fn runners(&self) -> Option<&Arc<Party>> {
+        self.party.as_ref().filter(|_| self.run > 1)
+    }
+
     /// What the tasks of its party hand on among themselves.
     fn baton(&self, hold: &Arc<Hold>, terms: &Arc<Terms>) -> Baton {
         let Self { first, run, tenure, since, granted, failures, .. } = self;
@@ -118,6 +123,8 @@ struct Entry {
 pub(crate) struct Watchdog {
     clock: Clock,
     inner: RefCell<Inner>,
+    /// When its task wakes by itself.
+    alarm: Cell<Option<BootTime>>,
     moved: Notify,
 }
 
@@ -148,7 +155,7 @@ impl Entry {
     /// The tasks of a party hand the lease on without a word: sees who has it now.
     fn catch_up(&mut self) {
         let Self { hold, tenancy, .. } = self;
-        let Some(party) = &tenancy.party else { return };
+        let Some(party) = tenancy.runners().cloned() else { return };
         party.with_baton(hold.watch, |baton| {
             if baton.hold.id != hold.id {
                 (*hold, tenancy.tenure, tenancy.limits) =
@@ -170,7 +177,7 @@ impl Entry {
     /// Prolongs the lease of whoever has it now.
     fn extend(&mut self, until: BootTime, granted: Duration) -> Extended {
         let Self { hold, tenancy, .. } = self;
-        let extended = tenancy.party.as_ref().and_then(|party| {
+        let extended = tenancy.runners().and_then(|party| {
             party.with_baton(hold.watch, |baton| {
                 (baton.granted, baton.failing) = (granted, false);
                 baton.hold.extend(until)
@@ -207,13 +214,12 @@ impl Inner {
 
 impl Watchdog {
     pub(crate) fn new(clock: Clock) -> Self {
-        Self { clock, inner: RefCell::default(), moved: Notify::new() }
+        Self { clock, inner: RefCell::default(), alarm: Cell::default(), moved: Notify::new() }
     }
 
     /// Begins to watch a lease that those of its party may hand on among themselves, if there are tokens for that.
     pub(crate) fn add_for(&self, hold: Arc<Hold>, tenancy: Tenancy, terms: &Arc<Terms>) {
-        // With one token there is one tenure.
-        if let Some(party) = tenancy.party.as_ref().filter(|_| tenancy.run > 1) {
+        if let Some(party) = tenancy.runners() {
             party.take_up(tenancy.baton(&hold, terms));
         }
         self.add(hold, tenancy);
@@ -235,10 +241,16 @@ impl Watchdog {
             ensuring: Vec::new(),
         });
         let mut inner = self.inner.borrow_mut();
-        let soonest = inner.looks.0.first().map(|(at, _)| *at);
         inner.looks.plan(id, &mut entry, Some(look_at));
         inner.entries.insert(id, entry);
-        if soonest.is_none_or(|soonest| look_at < soonest) {
+        drop(inner);
+        self.hurry();
+    }
+
+    /// Has the alarm set anew if it would ring too late. One that rings for a lease that was given back does no harm, and
+    /// setting it is a system call.
+    fn hurry(&self) {
+        if self.next_look().is_some_and(|next| self.alarm.get().is_none_or(|alarm| next < alarm)) {
             self.moved.notify_one();
         }
     }

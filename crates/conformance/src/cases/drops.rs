@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Effect, Error, Leave, LockName, Note, Op, Release, Renew, Renewal, State, Store};
+use leasehold_core::{
+    Claim, Effect, Error, Leave, LockName, Note, Op, Release, Renew, Renewal, State, Store,
+};
 
 use crate::bench::{Bench, name};
 use crate::chaos::{Chaos, Mishap};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use leasehold_core::{
-    BootTime, Claim, ClaimId, Clock, Leave, LockName, MemoryStore, Note, Renew, Renewal, Share, State, Store, Token,
-    Turn,
+    BootTime, Claim, ClaimId, Clock, Leave, LockName, MemoryStore, Note, Renew, Renewal, Share, State, Store,
+    Token, Turn,
 };
 
 use super::{Happened, Record};

@@ -50,6 +50,11 @@ impl Party {
         if state.line.len() > 1 { state.reserve } else { 1 }
     }
 
+    /// Whether these tasks have had the lease among themselves before.
+    pub(crate) fn had_a_run(&self) -> bool {
+        self.lock().had_a_run
+    }
+
     /// From here on the lease goes on among the tasks by itself.
     pub(crate) fn take_up(&self, baton: Baton) {
         self.lock().baton = Some(Box::new(baton));
@@ -61,6 +66,7 @@ impl Party {
         let baton = state.baton.take_if(|baton| baton.hold.watch == watch)?;
         // Tokens that nobody uses would run ahead of the clock.
         let (used, run) = (baton.tenure.count, baton.cohort.run);
+        state.had_a_run = true;
         if run > 1 && used >= run {
             state.reserve = run.saturating_mul(4).min(LONGEST_RUN);
         } else if used < state.reserve / 4 {

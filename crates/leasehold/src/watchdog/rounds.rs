@@ -47,6 +47,7 @@ pub(crate) async fn watch(engine: Rc<Engine>) {
     let timer = Timer::new(engine.clock.clone());
     loop {
         let next = engine.watchdog.next_look();
+        engine.watchdog.alarm.set(next);
         tokio::select! {
             () = timer.until(next) => {}
             () = engine.watchdog.moved.notified() => {}
@@ -116,10 +117,8 @@ fn look(engine: &Engine, id: u64, now: BootTime) -> Due {
     let renew_at = if entry.in_flight { until } else { entry.renew_at };
     let danger = if failing && now < danger { danger } else { until };
     let next = renew_at.min(danger).min(too_long.unwrap_or(until));
-    // What is asked for now is answered or given up before that, and then planned anew.
-    let answered = now.after(2 * terms::renewal_deadline(granted, engine.settings.timeout));
-    let planned = (!matches!(due, Due::Renew(..)) || next <= answered).then_some(next);
-    looks.plan(id, entry, planned);
+    // Also while it is renewed: the deadline of a request stands still while the machine sleeps, and this does not.
+    looks.plan(id, entry, Some(next));
     due
 }
 
@@ -167,7 +166,7 @@ async fn renew(engine: Rc<Engine>, batch: Batch) {
             Err(error) => failed(&engine, id, error),
         }
     }
-    engine.watchdog.moved.notify_one();
+    engine.watchdog.hurry();
 }
 
 /// The store knows it no longer.
@@ -181,7 +180,7 @@ fn kept(engine: &Engine, id: u64, sent: BootTime, ttl: Duration) {
     let Some((entry, looks)) = inner.entry_and_looks(id) else { return };
     entry.in_flight = false;
     let until = terms::valid_until(sent, ttl);
-    let left = entry.hold.remaining();
+    let told = engine.is_followed().then(|| (entry.hold.clone(), entry.hold.remaining()));
     let extended = entry.extend(until, ttl);
     if !extended.holds {
         // Its time ran out before the answer came: the holder may have acted on that.
@@ -195,13 +194,14 @@ fn kept(engine: &Engine, id: u64, sent: BootTime, ttl: Duration) {
     for reply in entry.ensuring.drain(..) {
         drop(reply.send(Ok(())));
     }
-    let hold = entry.hold.clone();
-    let next = too_long(&hold, &entry.tenancy).map_or(entry.renew_at, |end| end.min(entry.renew_at));
+    let next = too_long(&entry.hold, &entry.tenancy).map_or(entry.renew_at, |end| end.min(entry.renew_at));
     looks.plan(id, entry, Some(next));
     drop(inner);
     extended.tell();
-    let remaining = hold.remaining();
-    engine.emit(&Event::Renewed { name: hold.name.clone(), token: hold.token(), left, remaining });
+    if let Some((hold, left)) = told {
+        let remaining = hold.remaining();
+        engine.emit(&Event::Renewed { name: hold.name.clone(), token: hold.token(), left, remaining });
+    }
 }
 
 fn failed(engine: &Engine, id: u64, error: Error) {
@@ -210,7 +210,7 @@ fn failed(engine: &Engine, id: u64, error: Error) {
     let Some((entry, looks)) = inner.entry_and_looks(id) else { return };
     entry.in_flight = false;
     let tenancy = &mut entry.tenancy;
-    if let Some(party) = &tenancy.party {
+    if let Some(party) = tenancy.runners() {
         party.with_baton(id, |baton| baton.failing = true);
     }
     entry.renew_at = now.after(terms::retry_after(tenancy.granted, tenancy.failures));

@@ -144,6 +144,32 @@ async fn who_was_handed_a_lease_holds_it_no_longer_than_he_allows_himself() {
     assert_eq!(limited.check().unwrap_err().reason, LostReason::HeldTooLong);
 }
 
+#[tokio::test]
+async fn after_a_run_they_go_behind_who_waits_elsewhere() {
+    // Nobody has waited for long, which would protect him by itself.
+    let clock = Clock::frozen();
+    let store = Arc::new(MemoryStore::with_clock(clock.clone()));
+    let [client, other] = [(); 2].map(|()| Leasehold::builder().clock(clock.clone()).store(store.clone()));
+    let waiting = async |count| client.inspect("x").await.unwrap().waiters.len() == count;
+    let goes_on = stopped(&client).await;
+    // Those behind the first want other terms, so his run ends with him.
+    let [first, _second, _third] = [30_000, 20_000, 20_000].map(|ttl| {
+        let lock = client.lock("x").ttl(ms(ttl));
+        tokio::spawn(async move { lock.acquire().await })
+    });
+    tokio::task::yield_now().await;
+    goes_on.await;
+    let lease = first.await.unwrap().unwrap();
+    let lock = other.lock("x");
+    let elsewhere = tokio::spawn(async move { lock.acquire().await });
+    until("he waits", async || waiting(1).await).await;
+    let goes_on = stopped(&other).await;
+    lease.release().await.unwrap();
+    until("they stand behind him, slow as he is", async || waiting(2).await).await;
+    goes_on.await;
+    elsewhere.await.unwrap().unwrap().release().await.unwrap();
+}
+
 /// Stops the client's thread, as a whole machine may be, until the future that this gives is awaited.
 async fn stopped(client: &Leasehold) -> impl Future<Output = ()> + use<> {
     let (go_on, stopped) = channel::<()>();
