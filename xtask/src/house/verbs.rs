@@ -17,7 +17,11 @@ const RULES: &[Rule] = &[
     Rule { call: "claim", folder: "crates/leasehold/src/", files: &["pursuit.rs", "reshape.rs"] },
     Rule { call: "claim_all", folder: "crates/leasehold/src/", files: &["together.rs"] },
     Rule { call: "changed", folder: "crates/leasehold/src/", files: &["patience.rs"] },
-    Rule { call: "renew", folder: "crates/leasehold/src/", files: &["watchdog/rounds.rs", "watchdog/carried.rs"] },
+    Rule {
+        call: "renew",
+        folder: "crates/leasehold/src/",
+        files: &["watchdog/rounds.rs", "watchdog/carried.rs"],
+    },
     Rule { call: "release", folder: "crates/leasehold/src/", files: &["janitor.rs", "lease.rs"] },
 ];
 
