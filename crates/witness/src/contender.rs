@@ -4,10 +4,10 @@ use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold::{BootTime, Clock, Error, Event, Lease, Leasehold, Lock, LockName, Observer, Share};
+use leasehold::{BootTime, Clock, Error, Event, Lease, Leasehold, Lock, LockName, Observer, Share, Token};
 use leasehold_conformance::{Happened, HistoryWriter, Record};
 use leasehold_core::Turn;
 
@@ -58,13 +58,29 @@ pub struct Diary {
     clock: Clock,
     process: u32,
     claim: AtomicU64,
+    /// What is held and until when, from the record of its grant to that of its end.
+    held: Mutex<Option<(Token, BootTime)>>,
 }
 
 impl Diary {
+    fn held(&self) -> MutexGuard<'_, Option<(Token, BootTime)>> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn granted(&self, lease: &Lease) {
+        let (mut held, now) = (self.held(), self.clock.now());
+        let (token, valid_until) = *held.insert((lease.token(), now.after(lease.remaining())));
+        self.write_at(now, Happened::Granted { token, valid_until });
+    }
+
     fn write(&self, what: Happened) {
+        self.write_at(self.clock.now(), what);
+    }
+
+    fn write_at(&self, at: BootTime, what: Happened) {
         let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         let claim = self.claim.load(Ordering::SeqCst);
-        let record = Record { at: self.clock.now(), process: self.process, claim, what };
+        let record = Record { at, process: self.process, claim, what };
         if let Err(error) = writer.write(&record) {
             // A history with holes would be judged as if nothing had happened in them.
             panic!("the history cannot be written: {error}");
@@ -75,8 +91,15 @@ impl Diary {
 impl Observer for Diary {
     fn on(&self, event: &Event) {
         match event {
-            Event::Renewed { remaining, .. } => {
-                self.write(Happened::Renewed { valid_until: self.clock.now().after(*remaining) });
+            Event::Renewed { token, left, remaining, .. } => {
+                let (now, mut held) = (self.clock.now(), self.held());
+                // In a starved process the client's thread may renew what its holder has begun to give back: that is no
+                // lease that came back to life.
+                let Some((_, until)) = held.as_mut().filter(|(held, _)| held == token) else { return };
+                // Nor is one that came in time, and was told of late.
+                let at = if left.is_zero() { self.clock.now() } else { self.clock.now().min(*until) };
+                *until = now.after(*remaining);
+                self.write_at(at, Happened::Renewed { valid_until: *until });
             }
             Event::Waiting { .. } => self.write(Happened::Queued),
             _ => {}
@@ -153,7 +176,13 @@ impl Part {
 
     fn diary(&self, clock: &Clock) -> io::Result<Diary> {
         let writer = Mutex::new(HistoryWriter::open(&self.history)?);
-        Ok(Diary { writer, clock: clock.clone(), process: self.process, claim: AtomicU64::new(0) })
+        Ok(Diary {
+            writer,
+            clock: clock.clone(),
+            process: self.process,
+            claim: AtomicU64::new(0),
+            held: Mutex::default(),
+        })
     }
 
     /// Takes it once, and gives it back.
@@ -170,8 +199,7 @@ impl Part {
             diary.write(Happened::GaveUp);
             return asked.map(drop);
         };
-        let valid_until = clock.now().after(lease.remaining());
-        diary.write(Happened::Granted { token: lease.token(), valid_until });
+        diary.granted(&lease);
         // Now and then so long that it must be renewed, by who is killed or frozen like everybody.
         let long = fastrand::u32(..200) == 0;
         let most = if long { self.ttl_ms * 600 } else { self.hold_us };
@@ -182,6 +210,7 @@ impl Part {
 }
 
 async fn give_back(lease: Lease, diary: &Diary) -> Result<(), Error> {
+    diary.held().take();
     if lease.check().is_err() {
         diary.write(Happened::Lost);
         return Ok(());
@@ -205,6 +234,25 @@ mod tests {
     struct Words {
         #[command(flatten)]
         part: Part,
+    }
+
+    #[tokio::test]
+    async fn a_renewal_counts_until_the_lease_is_given_back() {
+        let path = std::env::temp_dir().join(format!("leasehold-diary-{}", fastrand::u64(..)));
+        let writer = Mutex::new(HistoryWriter::open(&path).unwrap());
+        let diary =
+            Diary { writer, clock: Clock::system(), process: 1, claim: 1.into(), held: Mutex::default() };
+        let lease = Leasehold::memory().lock("x").acquire().await.unwrap();
+        let (name, token, left) = (lease.name().clone(), lease.token(), lease.remaining());
+        let renewed = Event::Renewed { name, token, left, remaining: left };
+        diary.granted(&lease);
+        diary.on(&renewed);
+        give_back(lease, &diary).await.unwrap();
+        diary.on(&renewed);
+        let history = leasehold_conformance::read_history(&path).unwrap();
+        std::fs::remove_file(path).unwrap();
+        let renewals = history.iter().map(|record| matches!(record.what, Happened::Renewed { .. }));
+        assert_eq!(renewals.collect::<Vec<_>>(), [false, true, false, false]);
     }
 
     #[test]
