@@ -20,7 +20,8 @@ const ENDED: Duration = Duration::from_secs(14);
 #[tokio::test]
 async fn two_hundred_processes_never_overlap_and_leave_nothing_behind() {
     let (ttl, calm) = (Duration::from_secs(1), Duration::from_millis(500));
-    fought_out(None, 200, Duration::from_millis(2), ttl, calm).await;
+    // Under holds much shorter than a hand-over among so many, hardly anybody asks while somebody is inside.
+    fought_out(None, 200, Duration::from_millis(20), ttl, calm).await;
 }
 
 #[tokio::test]
@@ -85,7 +86,8 @@ async fn fought_out(store: Option<String>, processes: u32, hold: Duration, ttl: 
             fair: false,
             disturbed: true,
             patient: false,
-            calm,
+            // And on a slow machine each holder would be struck before the next had come, however long it went on.
+            calm: (calm * (2 * tries - 1)).min(ttl * 3),
             seed: tries.into(),
         };
         let fought = fight_in(store.as_deref(), &plan, contender, folder.path()).await.unwrap();
@@ -97,7 +99,7 @@ async fn fought_out(store: Option<String>, processes: u32, hold: Duration, ttl: 
             println!("the watcher missed its time by {:?}: once more", fought.starved);
             continue;
         }
-        match fought.judge(&report, &Fight { lasting: usual, ..plan }) {
+        match fought.judge(&report, &Fight { lasting: usual, calm, ..plan }) {
             Ok(()) => return,
             // On a machine with other work to do so many may not get far: that is no verdict, and no pass either.
             Err(error) if tries < 3 => println!("{error}: once more"),
