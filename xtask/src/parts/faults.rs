@@ -31,7 +31,8 @@ const DEADLINE: Duration = Duration::from_secs(180);
 
 /// What stands before the compiler where our own crates are built with all faults in them.
 const WRAPPER: &str = "xtask/with-faults";
-const WRAPPED: &str = "#!/bin/sh\nexec \"$@\" --cfg leasehold_faults\n";
+/// Not by `sh`, which may drop variables with a hyphen in their name, such as `CARGO_BIN_EXE_leasehold-bench`.
+const WRAPPED: &str = "#!/usr/bin/env bash\nexec \"$@\" --cfg leasehold_faults\n";
 
 /// For the second build of our crates.
 const BUILD_DEADLINE: Duration = Duration::from_secs(1800);
