@@ -8,8 +8,11 @@ use leasehold_bench::spoken::{self, Template};
 use leasehold_harness::servers::redis::{Redis, url};
 use leasehold_harness::servers::there;
 
-/// For a lock that is taken and given back, by 16 tasks on one client. Fewer are wanted: whoever gets there lowers it.
-const MOST_ALLOCATIONS: f64 = 30.0;
+/// For a lock that one task takes and gives back: many share four of its 32, by how many chance has answered together. Fewer
+/// are wanted: whoever gets there lowers it.
+const MOST_ALLOCATIONS: f64 = 32.9;
+/// So many locks in a lap, and what the lap itself asks for is lost among them.
+const ENOUGH: u64 = 200;
 /// What goes to the server for it, of which a name of 12 characters is said eight times; 135 of them frame its 20 words.
 const MOST_BYTES: usize = 885;
 
@@ -30,13 +33,13 @@ fn a_lock_asks_the_heap_for_little() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold-bench"));
     command.args(["play", "ours", &url(&server), "--one-thread"]);
     let mut player = Player::start("ours", &mut command).unwrap();
-    let order = |millis| Order { millis, counts: true, ..Order::apart(16) };
+    let order = |millis| Order { millis, counts: true, ..Order::apart(1) };
     // The first lap fills what is kept.
-    let [_, told] = [300, 500].map(|millis| {
+    let laps = [300, 500, 2000, 10_000].into_iter().map(|millis| {
         player.go(&order(millis)).unwrap();
         player.told().unwrap()
     });
-    assert!(told.pairs > 100, "{told:?}");
+    let told = laps.skip(1).find(|told| told.pairs >= ENOUGH).unwrap();
     let each = told.allocations as f64 / told.pairs as f64;
     assert!(each <= MOST_ALLOCATIONS, "{each:.1} allocations for a lock");
     println!("{each:.1} allocations, {:.0} bytes for a lock", told.bytes as f64 / told.pairs as f64);

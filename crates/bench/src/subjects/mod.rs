@@ -86,10 +86,10 @@ pub const BARE: Subject = one_thread("the store's cheapest lock", "bare");
 pub const ETCD_PUT: Subject = one_thread("put and delete", "etcd-put");
 /// The lock that an etcd has itself.
 pub const ETCD_LOCK: Subject = one_thread("etcd's own lock", "etcd-lock");
-/// Two writes to a ZooKeeper.
-pub const ZOOKEEPER_NODE: Subject = one_thread("create and delete", "zookeeper-node");
+/// Two writes to a ZooKeeper. On one thread nobody would keep its session alive between laps.
+pub const ZOOKEEPER_NODE: Subject = us("create and delete", "zookeeper-node");
 /// The lock of the crate `zookeeper-client`.
-pub const ZOOKEEPER_RECIPE: Subject = one_thread("the lock of zookeeper-client", "zookeeper-recipe");
+pub const ZOOKEEPER_RECIPE: Subject = us("the lock of zookeeper-client", "zookeeper-recipe");
 /// A row that is tried every 10 ms in PostgreSQL, and every 50 ms in MariaDB.
 pub const POLLING: Subject = one_thread("a row that is polled", "polling");
 /// What our client says to a MySQL or MariaDB for one lock, without our client.
