@@ -292,7 +292,8 @@ fn must_fail(session: &mut Session<'_>, catch: &Catch, outcome: &Outcome) {
 
 /// A normal build of the command holds no fault: the variable that would pick one is not in it.
 fn prove_normal_build(session: &mut Session<'_>) -> Result<()> {
-    let line = Line::cargo("build --workspace --all-features --bins");
+    // With the tests, which are built already: without them cargo chooses other features, and builds for minutes.
+    let line = Line::cargo("build --workspace --all-features --bins --tests");
     if !session.must(&line)? {
         return Ok(());
     }
