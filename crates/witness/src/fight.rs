@@ -169,6 +169,12 @@ pub async fn fight(
     ring.thaw(true)?;
     ring.wait().await?;
     let orphans = orphans(client, fight).await?;
+    let Ring { kills, freezes, starved, .. } = ring;
+    Ok(Fought { history: histories(folder)?, kills, freezes, starved, orphans })
+}
+
+/// What all have written down so far.
+fn histories(folder: &Path) -> Result<Vec<Record>, Trouble> {
     let mut history = Vec::new();
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
@@ -176,8 +182,7 @@ pub async fn fight(
             history.extend(read_history(&path)?);
         }
     }
-    let Ring { kills, freezes, starved, .. } = ring;
-    Ok(Fought { history, kills, freezes, starved, orphans })
+    Ok(history)
 }
 
 impl Ring<'_> {
@@ -272,6 +277,9 @@ impl Ring<'_> {
             self.followed = self.running_holder(client).await?.is_some();
             self.clock.sleep_until(self.clock.now().after(Duration::from_millis(20))).await;
         }
+        // Whom the store showed as the holder may not have heard of it yet, or was giving it back: then no death was seen, and
+        // another one is needed. The file of who is just starting may not be readable.
+        self.followed &= histories(self.folder).is_ok_and(|history| !after_deaths(&history).is_empty());
         Ok(())
     }
 
