@@ -452,6 +452,12 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = &[
         "trouble",
         "a_watch_that_is_never_told_costs_a_waiter_five_seconds",
     ),
+    (
+        "zookeeper_try_stands_in_line",
+        "leasehold-zookeeper",
+        "trouble",
+        "of_many_who_try_at_once_only_the_winner_ever_has_a_node",
+    ),
     ("zookeeper_watches_the_first", "leasehold-zookeeper", "counts", "whoever_waits_for_a_mutex_asks_twice"),
     (
         "zookeeper_write_counts_itself",

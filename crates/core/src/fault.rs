@@ -117,6 +117,7 @@ pub const PLANTED: &[Planted] = planted! {
     "zookeeper_takes_writers_for_readers": "writers of other recipes keep our readers out",
     "zookeeper_token_of_the_new_node": "a lease that went over to another session keeps its token",
     "zookeeper_trusts_watches": "whoever waits looks again, whatever the watch says",
+    "zookeeper_try_stands_in_line": "nobody is told that a name is busy for a try that gets nothing",
     "zookeeper_watches_the_first": "a waiter hears of the one that it waits for, not of all",
     "zookeeper_write_counts_itself": "the life of a session counts from what the leader has surely heard",
     "etcd_turn_not_confirmed": "a turn is taken by a step that writes, which no member answers from the past",

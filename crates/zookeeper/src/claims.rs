@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join5;
+use futures_util::future::{Either, TryFutureExt as _, join5};
 use leasehold_core::{
     BootTime, Claim, ClaimId, Grant, LockName, Overruled, Standing, State, StoreErrorKind, TOMBSTONE_LIFE,
     Turn, Verdict, Watch, admit, fault,
@@ -16,10 +16,11 @@ use crate::line::{View, token, token_of};
 use crate::node::{LONGEST_LINE, stem};
 use crate::session::Session;
 use crate::store::ZooKeeperStore;
+use crate::tries::{GIVES_WAY, create_as};
 use crate::value::Value;
 
 /// So often a claim is judged anew because a directory went as it was needed, or a place was lost.
-const ROUNDS: usize = 8;
+const ROUNDS: usize = GIVES_WAY + 8;
 
 /// What came of a step.
 pub(crate) enum Next {
@@ -38,7 +39,7 @@ impl ZooKeeperStore {
     pub(crate) async fn stand(&self, claim: &Claim) -> Result<Result<Standing, Overruled>> {
         let asked = self.0.clock.now();
         self.watch_over();
-        for _ in 0..ROUNDS {
+        for round in 0..ROUNDS {
             self.0.holds.refresh(claim.id, self.0.clock.now());
             match self.0.holds.lapsing(claim.id) {
                 None => {}
@@ -54,7 +55,7 @@ impl ZooKeeperStore {
             // Servers may be slow to answer: that costs nobody its place.
             let _stays = self.0.holds.stays(claim.id);
             let next = match self.0.holds.get(claim.id) {
-                None => self.enter(claim, asked).await?,
+                None => self.enter(claim, round, asked).await?,
                 Some(hold) if hold.session.has_ended() => {
                     // Its node goes with the session, if it has not gone; what held is over.
                     if hold.granted.is_some() {
@@ -82,12 +83,13 @@ impl ZooKeeperStore {
     }
 
     /// A claim that is not known to stand anywhere.
-    async fn enter(&self, claim: &Claim, asked: BootTime) -> Result<Next> {
+    async fn enter(&self, claim: &Claim, round: usize, asked: BootTime) -> Result<Next> {
         let session = self.0.sessions.of(claim.id, claim.ttl).await?;
+        let mut number = None;
         if claim.turn == Turn::Now {
-            // A try leaves no trace, not even for a moment, where it cannot succeed. Nor does it fail for what is over: this
-            // server may be behind the one that somebody else let go at.
-            let view = self.look_anew(&session, &claim.name).await?;
+            // A try leaves no trace, not even for a moment, where it cannot succeed.
+            let (view, next) = self.look_to_try(&session, &claim.name).await?;
+            number = Some(next).filter(|_| round < GIVES_WAY && !fault!("zookeeper_try_stands_in_line"));
             let ahead = view.members.len();
             if view.place_of(claim.id).is_none()
                 && let Some(next) = self.refused(&session, claim, &view, ahead).await?
@@ -104,11 +106,18 @@ impl ZooKeeperStore {
         let hold = Hold { sent: true, value, ..Hold::new(session.clone(), line, claim.share, asked) };
         let _stays = hold.waits.clone();
         self.0.holds.note(claim.id, hold);
-        self.join(claim, &session, asked).await
+        self.join(claim, &session, number, asked).await
     }
 
-    /// Creates its node, and looks at the line that it stands in then: all in one go.
-    async fn join(&self, claim: &Claim, session: &Arc<Session>, asked: BootTime) -> Result<Next> {
+    /// Creates its node, and looks at the line that it stands in then: all in one go. A try says which number
+    /// the node must get.
+    async fn join(
+        &self,
+        claim: &Claim,
+        session: &Arc<Session>,
+        number: Option<u32>,
+        asked: BootTime,
+    ) -> Result<Next> {
         let paths = &self.0.paths;
         let line = paths.line(&claim.name);
         let (spent, shut) = (paths.spent(claim.id), paths.shut(&claim.name));
@@ -119,7 +128,10 @@ impl ZooKeeperStore {
         let client = session.client();
         let data = Value::of(claim).to_bytes();
         // Whoever releases an id that it does not find leaves a sign, and then looks again: one of the two sees the other.
-        let created = client.create(&path, &data, &mode);
+        let created = match number {
+            Some(number) => Either::Left(create_as(session, &path, number, &data)?),
+            None => Either::Right(client.create(&path, &data, &mode).map_ok(|(stat, _)| Some(stat))),
+        };
         let spent = client.check_stat(&spent);
         let children = client.list_children(&line);
         let shut = client.get_data(&shut);
@@ -127,7 +139,8 @@ impl ZooKeeperStore {
         let answers = async { Ok::<_, Error>(join5(created, spent, children, shut, left).await) };
         let (created, spent, children, shut, left) = session.ask(answers).await?;
         let stat = match created {
-            Ok((stat, _)) => stat,
+            Ok(Some(stat)) => stat,
+            Ok(None) => return self.again(claim),
             Err(Error::NoNode) => {
                 let container = CreateMode::Container.with_acls(session.acls());
                 session.ask(client.mkdir(&line, &container)).await?;

@@ -47,6 +47,7 @@ mod renewals;
 mod session;
 mod store;
 mod touches;
+mod tries;
 mod value;
 mod waits;
 mod whose;

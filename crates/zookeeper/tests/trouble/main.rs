@@ -11,14 +11,15 @@ mod taken_over;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use leasehold_conformance::by_hand::{PATIENCE, claim, end, granted, renewed, soon, waits};
-use leasehold_core::{Claim, ClaimId, Clock, Doubt, Leave, Release, Renewal, State, Store};
+use leasehold_core::{Claim, ClaimId, Clock, Doubt, Leave, Release, Renewal, State, Store, Turn};
 use leasehold_harness::proxy::{Mode, Proxy};
 use leasehold_harness::servers::zookeeper::{Ensemble, ZooKeeper, url};
 use leasehold_harness::servers::{Server, there};
 use leasehold_zookeeper::ZooKeeperStore;
 use rustix::process::Signal;
-use zookeeper_client::Client;
+use zookeeper_client::{Acls, Client, CreateMode};
 
 fn usual() -> ZooKeeper {
     ZooKeeper::default().line("maxSessionTimeout=60000")
@@ -306,4 +307,23 @@ async fn a_member_that_is_cut_off_grants_nothing() {
     let error = store.claim(&waiter).await.unwrap_err();
     assert!(error.outcome_unknown(), "{error}");
     lonely.others(Signal::CONT);
+}
+
+#[tokio::test]
+async fn of_many_who_try_at_once_only_the_winner_ever_has_a_node() {
+    let Some(server) = there(usual().start()) else { return };
+    let store = open(&url(&server));
+    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    // One that stays while it is empty, and so goes on counting.
+    client.mkdir("/leasehold/job", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
+    for round in 0..5 {
+        let tries: Vec<_> = (0..8).map(|_| Claim { turn: Turn::Now, ..claim("job") }).collect();
+        let answers = try_join_all(tries.iter().map(|one| store.claim(one))).await.unwrap();
+        assert_eq!(answers.iter().filter(|answer| matches!(answer.state, State::Granted(_))).count(), 1);
+        let changes = client.check_stat("/leasehold/job").await.unwrap().unwrap().cversion;
+        assert_eq!(changes, 2 * round + 1, "one node came and went in each round");
+        for one in &tries {
+            end(&store, one).await;
+        }
+    }
 }
