@@ -1,6 +1,7 @@
 //! How a claim is stated: its node is created at the end of the line, and the one rule judges the line before it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{Either, TryFutureExt as _, join5};
@@ -84,7 +85,7 @@ impl ZooKeeperStore {
 
     /// A claim that is not known to stand anywhere.
     async fn enter(&self, claim: &Claim, round: usize, asked: BootTime) -> Result<Next> {
-        let session = self.0.sessions.of(claim.id, claim.ttl).await?;
+        let session = self.first_session(claim).await?;
         let mut number = None;
         if claim.turn == Turn::Now {
             // A try leaves no trace, not even for a moment, where it cannot succeed.
@@ -173,8 +174,10 @@ impl ZooKeeperStore {
                 return Ok(next);
             }
             self.stood(claim, node.clone());
+            self.0.waited.fetch_add(1, Ordering::Relaxed);
             return Ok(next);
         }
+        self.0.waited.store(0, Ordering::Relaxed);
         if claim.seen.is_some_and(|seen| node.token <= seen) {
             self.take_away(session, &node.path).await?;
             return Err(Fail::new(
@@ -187,6 +190,9 @@ impl ZooKeeperStore {
             .help("tokens would fall: stop who uses them, or go on under another name"));
         }
         self.stood(claim, node.clone());
+        if session.brief {
+            return self.step_up(claim, session, &node, asked).await;
+        }
         self.granted(claim, session, node, sent, asked).await
     }
 
@@ -226,6 +232,9 @@ impl ZooKeeperStore {
         if hold.granted.is_some() {
             return self.repeat(claim, session, node, asked).await;
         }
+        if hold.first == Some(node.token) {
+            return self.take_turn(claim, session, node, asked).await;
+        }
         let view = self.look(session, &claim.name).await?;
         let Some(ahead) = view.place_of(claim.id) else {
             return self.again(claim);
@@ -238,6 +247,17 @@ impl ZooKeeperStore {
             }
             return Ok(if self.step_back(claim.id).await? { next } else { self.again(claim)? });
         }
+        self.take_turn(claim, session, node, asked).await
+    }
+
+    /// Nothing was seen to be in its way.
+    async fn take_turn(
+        &self,
+        claim: &Claim,
+        session: &Arc<Session>,
+        node: &Node,
+        asked: BootTime,
+    ) -> Result<Next> {
         if session.brief && !fault!("zookeeper_turn_not_confirmed") {
             return self.step_up(claim, session, node, asked).await;
         }

@@ -25,6 +25,9 @@ pub(crate) struct Hold {
     pub(crate) node: Option<Node>,
     /// What its node says, where it was stated here.
     pub(crate) value: Option<Value>,
+    /// The place, by its token, in which it was seen first in the line of an open name that it wants all of. That stays so:
+    /// nobody joins before it, and nobody behind it can hold the name to shut it.
+    pub(crate) first: Option<Token>,
     /// What it got.
     pub(crate) granted: Option<Granted>,
     /// When it was last stated.
@@ -41,7 +44,20 @@ impl Hold {
     /// A claim that nothing was done for yet.
     pub(crate) fn new(session: Arc<Session>, line: String, share: Share, stated: BootTime) -> Self {
         let (from, node, value, granted, waits) = (None, None, None, None, Arc::default());
-        Self { session, from, line, share, node, value, granted, stated, sent: false, leaves: false, waits }
+        Self {
+            session,
+            from,
+            line,
+            share,
+            node,
+            value,
+            first: None,
+            granted,
+            stated,
+            sent: false,
+            leaves: false,
+            waits,
+        }
     }
 
     /// Nobody has asked for it for so long that nobody will: its time is up, or its place is.

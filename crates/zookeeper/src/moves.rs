@@ -5,8 +5,9 @@
 //! a session of its own that is as short as servers give it, and goes over to that of its ttl with the step that grants.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use leasehold_core::{BootTime, Claim, ClaimId, PLACE_LIFE, fault};
+use leasehold_core::{BootTime, Claim, ClaimId, PLACE_LIFE, Turn, fault};
 use zookeeper_client::{CreateMode, Error, MultiWriteError};
 
 use crate::claims::Next;
@@ -17,7 +18,19 @@ use crate::session::Session;
 use crate::store::ZooKeeperStore;
 use crate::value::Value;
 
+/// After so many claims in a row that had to wait the next one is expected to.
+const IN_A_ROW: usize = 2;
+
 impl ZooKeeperStore {
+    /// The session that makes the node of a claim. Who is expected to wait begins where he would go over to, which spares a
+    /// write; if he need not wait after all, it costs one.
+    pub(crate) async fn first_session(&self, claim: &Claim) -> Result<Arc<Session>> {
+        let of_ttl = self.0.sessions.of(claim.id, claim.ttl).await?;
+        let waits = claim.turn != Turn::Now && self.0.waited.load(Ordering::Relaxed) >= IN_A_ROW;
+        let brief = waits.then(|| self.0.sessions.brief_at_hand()).flatten();
+        Ok(brief.filter(|brief| brief.life < of_ttl.life).unwrap_or(of_ttl))
+    }
+
     /// A node gives way to one of this session, in the same place, which is never free in between. `None` when it has gone.
     pub(crate) async fn go_over(
         &self,

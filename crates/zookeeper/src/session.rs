@@ -176,17 +176,20 @@ impl Sessions {
         self.get(Whose::Waiting).await
     }
 
+    /// The same, if it can be asked at once.
+    pub(crate) fn brief_at_hand(&self) -> Option<Arc<Session>> {
+        connected(self.lock().get(&Whose::Waiting)?)
+    }
+
     /// A session for somebody without a claim: any that is there.
     pub(crate) async fn any(&self) -> Result<Arc<Session>> {
         let slots: Vec<(Whose, Slot)> =
             self.lock().iter().map(|(whose, slot)| (*whose, slot.clone())).collect();
         for (whose, slot) in slots {
             if let Whose::Shared(_) = whose
-                && let Ok(open) = slot.try_lock()
-                && let Some(Open { session, .. }) = &*open
-                && session.client.state() == SessionState::SyncConnected
+                && let Some(session) = connected(&slot)
             {
-                return Ok(session.clone());
+                return Ok(session);
             }
         }
         self.get(Whose::Shared(LOOKING)).await
@@ -341,6 +344,11 @@ impl Open {
             session.end.send_replace(true);
         }
     }
+}
+
+fn connected(slot: &Slot) -> Option<Arc<Session>> {
+    let session = slot.try_lock().ok()?.as_ref()?.session.clone();
+    (session.client.state() == SessionState::SyncConnected).then_some(session)
 }
 
 /// Nothing was asked yet.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::os::fd::OwnedFd;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ pub(crate) struct Shared {
     pub(crate) sessions: Sessions,
     pub(crate) holds: Holds,
     pub(crate) clock: Clock,
+    /// How many claims in a row had to wait.
+    pub(crate) waited: AtomicUsize,
     /// Takes away what nobody asks for any more.
     pub(crate) lapses: OnceLock<AbortHandle>,
 }
@@ -63,6 +66,7 @@ impl ZooKeeperStore {
             sessions,
             holds: Holds::default(),
             clock,
+            waited: AtomicUsize::new(0),
             lapses: OnceLock::new(),
         })))
     }

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use leasehold_core::{ClaimId, LockName, Verdict, admit, fault};
+use leasehold_core::{ClaimId, LockName, Share, Verdict, admit, fault};
 use zookeeper_client::{Error, OneshotWatcher};
 
 use crate::fail::Result;
 use crate::holds::Hold;
+use crate::line::View;
 use crate::session::Session;
 use crate::store::ZooKeeperStore;
 
@@ -24,11 +25,17 @@ impl ZooKeeperStore {
         }
         let Some(Hold { session, share, node, .. }) = self.0.holds.get(id) else { return Ok(()) };
         let line = self.0.paths.line(name);
+        // Whether the name is shut takes two more requests, and matters only to whom nobody is in the way.
+        let mut near = false;
         loop {
             if session.has_ended() {
                 return Ok(());
             }
-            let view = self.look(&session, name).await?;
+            let view = if near {
+                self.look(&session, name).await?
+            } else {
+                View::parse(&line, Ok(self.children(&session, &line).await?), Err(Error::NoNode))?
+            };
             let ahead = match view.place_of(id) {
                 Some(ahead) => ahead,
                 // Its place is gone.
@@ -43,8 +50,15 @@ impl ZooKeeperStore {
                 continue;
             }
             match admit(&view.shares(ahead), share) {
-                Verdict::Admit => return Ok(()),
+                Verdict::Admit if !near => near = true,
+                Verdict::Admit => {
+                    let first =
+                        node.filter(|_| ahead == 0 && share == Share::EXCLUSIVE).map(|node| node.token);
+                    let _ = self.0.holds.change(id, |hold| hold.first = first);
+                    return Ok(());
+                }
                 Verdict::Behind(at) => {
+                    near = ahead == 1;
                     let before = if fault!("zookeeper_watches_the_first") { 0 } else { at };
                     let path = format!("{line}/{}", view.members[before].node);
                     let (stat, watcher) = session.ask(session.client().check_and_watch_stat(&path)).await?;

@@ -161,3 +161,21 @@ async fn a_lost_answer_costs_no_place_and_leaves_no_node() {
         }
     }
 }
+
+#[tokio::test]
+async fn who_is_expected_to_wait_need_not_move_and_gets_his_whole_ttl_if_he_need_not_wait() {
+    let Some(server) = there(usual().start()) else { return };
+    let store = open(&url(&server));
+    let client = Client::connect(&server.address().to_string()).await.unwrap();
+    granted(&store, &claim("job")).await;
+    for waiter in [claim("job"), claim("job"), claim("job")] {
+        waits(&store, &waiter).await;
+        waits(&store, &waiter).await;
+    }
+    let unmoved = nodes(&client, "job").await.into_iter().filter(|node| !node.contains("-m")).count();
+    assert_eq!(unmoved, 2, "the holder and the third who waits");
+    let State::Granted(grant) = store.claim(&claim("free")).await.unwrap().state else {
+        panic!("it is free")
+    };
+    assert!(grant.ttl > 10 * PLACE_LIFE, "{grant:?}");
+}
