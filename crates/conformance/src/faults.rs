@@ -320,6 +320,12 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = &[
         "lib",
         "sentinel::tests::one_who_knows_less_than_we_do_is_not_believed",
     ),
+    (
+        "etcd_turn_by_an_old_place",
+        "leasehold-etcd",
+        "counts",
+        "a_turn_is_one_request_unless_the_place_is_too_old_to_last",
+    ),
     ("etcd_turn_not_confirmed", "leasehold-etcd", "trouble", "a_turn_is_taken_by_a_step_that_writes"),
     (
         "etcd_renewed_by_keep_alive",
@@ -370,6 +376,12 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = &[
         "leasehold-postgres",
         "trouble",
         "who_only_goes_on_waiting_takes_no_line_to_itself",
+    ),
+    (
+        "postgres_prepares_anywhere",
+        "leasehold-postgres",
+        "counts",
+        "what_is_said_often_is_prepared_but_not_behind_a_pooler",
     ),
     ("sql_says_nothing", "leasehold-postgres", "trouble", "whoever_waits_is_told_long_before_it_would_look"),
     ("etcd_passes_strangers", "leasehold-harness", "foreign", "etcdctl_lock_and_we_exclude_each_other"),

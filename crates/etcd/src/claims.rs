@@ -10,10 +10,10 @@ use leasehold_core::{
 use crate::after::still_open;
 use crate::client::{Leased, absent, counts, created_at, none_since, puts, takes};
 use crate::fail::{Fail, Result, What};
-use crate::holds::Granted;
+use crate::holds::{Granted, Placed};
 use crate::keys::{Keys, Own};
 use crate::line::{View, looks, token};
-use crate::proto::{RequestOp, TxnRequest};
+use crate::proto::{Compare, RequestOp, TxnRequest};
 use crate::store::{EtcdStore, Shared};
 use crate::value::Value;
 use crate::wake::Turn;
@@ -65,13 +65,19 @@ impl EtcdStore {
         let known = holds.get(claim.id);
         // A place is refreshed by whoever restates its claim.
         let mut fresh: Option<Leased> = None;
-        let mut view = if known.is_some_and(|hold| hold.place && hold.granted.is_none()) {
-            let (kept, view) = tokio::join!(link.keep_alive(on.own.place), self.view(&on.keys, &on.own));
-            fresh = kept?;
-            view?
-        } else {
-            self.view(&on.keys, &on.own).await?
+        let mut view = match self.shortcut(&on, known.as_ref()).await? {
+            Some(Next::Stands(standing)) => return Ok(Ok(standing)),
+            Some(Next::Again(Some(view))) => view,
+            _ if known.as_ref().is_some_and(|hold| hold.place && hold.granted.is_none()) => {
+                let (kept, view) = tokio::join!(link.keep_alive(on.own.place), self.view(&on.keys, &on.own));
+                fresh = kept?;
+                view?
+            }
+            _ => self.view(&on.keys, &on.own).await?,
         };
+        if known.is_none() {
+            self.found(&view);
+        }
         for _ in 0..ROUNDS {
             let mine = view.mine(&on.own, claim.id)?;
             let (ahead, stood) = match mine {
@@ -104,11 +110,19 @@ impl EtcdStore {
             let admitted = admit(&view.shares(ahead), claim.share) == Verdict::Admit;
             let next = match stood {
                 Some(created) if admitted && view.is_open() => {
-                    self.confirm(&on, &view, created, fresh.and_then(|leased| leased.term)).await?
+                    self.confirm(&on, &view, None, created, fresh.and_then(|leased| leased.term)).await?
                 }
                 None if admitted && view.is_open() => self.take(&on, &view).await?,
                 None if claim.turn != Patience::Now => self.join(&on, &mut fresh).await?,
-                _ => return Ok(Ok(self.wait(&on, &view, stood.is_some(), ahead).await?)),
+                _ => {
+                    if let Some((created, Leased { term, .. })) = stood.zip(fresh) {
+                        holds.place(
+                            claim.id,
+                            Placed { share: claim.share, created, refreshed: on.asked, term },
+                        );
+                    }
+                    return Ok(Ok(self.wait(&on, &view, stood.is_some(), ahead).await?));
+                }
             };
             match next {
                 Next::Stands(standing) => return Ok(Ok(standing)),
@@ -169,12 +183,22 @@ impl EtcdStore {
     /// Takes a name that is free, in the very transaction that sees it free: nobody has come since it was read. (That
     /// somebody has gone since makes it no less free.)
     async fn take(&self, on: &Stating<'_>, view: &View) -> Result<Next> {
-        let Stating { claim, keys, own, .. } = on;
+        let Stating { claim, own, .. } = on;
         let Shared { link, holds, spent, clock, .. } = &*self.0;
         holds.note(claim.id, |hold| hold.lease = true);
-        let (granted, spent) =
+        // The second is kept for those who come next; the first claim of a client asks for both at once.
+        let (leased, spent) =
             tokio::join!(link.grant(own.lease, claim.ttl), spent.lease(link, clock, remembered(claim.ttl)));
-        let (Leased { id: lease, mut ttl, term }, spent) = (granted?, spent?);
+        let (leased, _) = (leased?, spent?);
+        self.take_under(on, view, leased).await
+    }
+
+    /// The same, once it has its lease.
+    pub(crate) async fn take_under(&self, on: &Stating<'_>, view: &View, leased: Leased) -> Result<Next> {
+        let Stating { claim, keys, own, .. } = on;
+        let Shared { link, holds, spent, clock, .. } = &*self.0;
+        let Leased { id: lease, mut ttl, term } = leased;
+        let spent = spent.lease(link, clock, remembered(claim.ttl)).await?;
         let after = self.leaves(claim, keys, own, lease, ttl).await?;
         let value = Value::waiting(claim).granted();
         let txn = TxnRequest {
@@ -214,8 +238,16 @@ impl EtcdStore {
     }
 
     /// Takes a lease whose turn has come, under the condition that its place is still the one that was waited in. That
-    /// nobody is ahead of it is not proof enough: its own key may have gone while it waited.
-    async fn confirm(&self, on: &Stating<'_>, view: &View, created: i64, term: Option<u64>) -> Result<Next> {
+    /// nobody is ahead of it is not proof enough: its own key may have gone while it waited. `unseen` is what it
+    /// has not read, and takes for granted.
+    pub(crate) async fn confirm(
+        &self,
+        on: &Stating<'_>,
+        view: &View,
+        unseen: Option<Compare>,
+        created: i64,
+        term: Option<u64>,
+    ) -> Result<Next> {
         let Stating { claim, keys, own, .. } = on;
         let Shared { link, spent, clock, .. } = &*self.0;
         let value = Value::waiting(claim).granted();
@@ -226,7 +258,7 @@ impl EtcdStore {
         let spent = spent.lease(link, clock, remembered(claim.ttl)).await?;
         let after = self.leaves(claim, keys, own, own.place, PLACE_LIFE).await?;
         let mut compare = vec![created_at(&own.key, created), absent(&own.spent)];
-        compare.extend(still_open(keys, view));
+        compare.extend(still_open(keys, view).into_iter().chain(unseen));
         // Its waiter may have died with its grant: it has the lease of its place until it is renewed.
         let mut success =
             vec![puts(&own.key, value.to_bytes(), own.place), puts(&own.spent, Vec::new(), spent)];
@@ -286,8 +318,8 @@ impl EtcdStore {
         let until = asked.after(ttl);
         let granted = Granted { created, since: *asked, until, short, value };
         holds.note(claim.id, |hold| hold.granted = Some(granted));
-        wakes.forget(&keys.line, claim.id);
-        wakes.holds(&own.key, claim.id);
+        wakes.forget(&keys.line, &own.key, claim.id);
+        wakes.holds(&own.key);
         wakes.start(link);
         Ok(Grant { token, tokens: 1, ttl })
     }

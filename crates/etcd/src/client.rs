@@ -80,6 +80,15 @@ pub(crate) fn seconds(ttl: Duration) -> i64 {
 impl Link {
     /// Makes a lease, unless there is one of this id; an id of zero lets the cluster choose.
     pub(crate) async fn grant(&self, id: i64, ttl: Duration) -> Result<Leased> {
+        if let Some(leased) = self.grant_new(id, ttl).await? {
+            return Ok(leased);
+        }
+        // An earlier request of the same claim whose reply was lost.
+        self.keep_alive(id).await?.ok_or_else(|| Fail::silent("a lease that was there a moment ago"))
+    }
+
+    /// Makes a lease. `None` when there is one of this id, which stays as it is.
+    pub(crate) async fn grant_new(&self, id: i64, ttl: Duration) -> Result<Option<Leased>> {
         let message = LeaseGrantRequest { ttl: seconds(ttl).max(1), id };
         let asked = self.call(message, |channel, request| {
             Box::pin(async move { LeaseClient::new(channel).lease_grant(request).await })
@@ -88,14 +97,10 @@ impl Link {
             // This asked a quorum: it counts as it is.
             Ok(granted) if granted.error.is_empty() && granted.ttl > 0 => {
                 let ttl = Duration::from_secs(granted.ttl.unsigned_abs());
-                Ok(Leased { id: granted.id, ttl, term: None })
+                Ok(Some(Leased { id: granted.id, ttl, term: None }))
             }
             Ok(granted) => Err(Fail::new(StoreErrorKind::Unexpected, granted.error).unknown()),
-            // An earlier request of the same claim whose reply was lost.
-            Err(fail) if fail.what() == What::LeaseExists => match self.keep_alive(id).await? {
-                Some(leased) => Ok(leased),
-                None => Err(Fail::silent("a lease that was there a moment ago")),
-            },
+            Err(fail) if fail.what() == What::LeaseExists => Ok(None),
             Err(fail) => Err(fail),
         }
     }
@@ -240,6 +245,15 @@ pub(crate) fn none_since(first: &[u8], end: &[u8], revision: i64) -> Compare {
         range_end: end.to_vec(),
         target_union: Some(TargetUnion::CreateRevision(revision.saturating_add(1))),
         ..created_at(first, 0)
+    }
+}
+
+/// The range has keys, and none of them was created before this revision.
+pub(crate) fn none_before(first: &[u8], end: &[u8], revision: i64) -> Compare {
+    Compare {
+        result: CompareResult::Greater.into(),
+        range_end: end.to_vec(),
+        ..created_at(first, revision.saturating_sub(1))
     }
 }
 

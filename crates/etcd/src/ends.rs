@@ -20,7 +20,7 @@ impl EtcdStore {
     pub(crate) async fn end(&self, name: &LockName, id: ClaimId, leave: &Leave) -> Result<Release> {
         let keys = self.keys(name);
         let own = keys.own(id);
-        self.0.wakes.forget(&keys.line, id);
+        self.0.wakes.forget(&keys.line, &own.key, id);
         let released = match leave {
             Leave::Closed { lasting, note } if !lasting.is_zero() => {
                 self.end_shut(&keys, &own, id, (*lasting).min(MOST_LASTING), note).await?

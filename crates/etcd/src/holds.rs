@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use leasehold_core::{BootTime, ClaimId};
+use leasehold_core::{BootTime, ClaimId, Share};
 
 use crate::value::Value;
 
@@ -19,7 +19,18 @@ pub(crate) struct Hold {
     pub(crate) place: bool,
     /// Whether leases of what it leaves behind may exist.
     pub(crate) after: bool,
+    pub(crate) placed: Option<Placed>,
     pub(crate) granted: Option<Granted>,
+}
+
+/// The place in which a claim waits.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Placed {
+    pub(crate) share: Share,
+    pub(crate) created: i64,
+    /// Before its lease was last made or prolonged, and in which term that was, if a leader alone said so.
+    pub(crate) refreshed: BootTime,
+    pub(crate) term: Option<u64>,
 }
 
 /// What a claim got.
@@ -54,10 +65,19 @@ impl Holds {
     /// Notes something of a claim: before what is noted may have happened.
     pub(crate) fn note(&self, id: ClaimId, note: impl FnOnce(&mut Hold)) {
         let mut all = self.lock();
-        if all.len() > MOST {
+        // Only where the map would have to grow, or whoever holds so many would go through all of them each time.
+        if all.len() > MOST && all.len() == all.capacity() {
             all.retain(|_, hold| hold.granted.is_some());
+            all.reserve(MOST);
         }
         note(all.entry(id).or_default());
+    }
+
+    /// Notes where a claim waits, if it took its place here and has not been given up.
+    pub(crate) fn place(&self, id: ClaimId, placed: Placed) {
+        if let Some(hold) = self.lock().get_mut(&id) {
+            hold.placed = Some(placed);
+        }
     }
 
     pub(crate) fn forget(&self, id: ClaimId) {

@@ -48,6 +48,7 @@ mod names;
 #[doc(hidden)]
 pub mod properties;
 mod renewals;
+mod shortcuts;
 mod spent;
 mod store;
 mod together;

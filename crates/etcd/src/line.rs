@@ -39,8 +39,8 @@ pub(crate) struct Shut {
     note: Note,
 }
 
-/// What was read of a name.
-#[derive(Debug, Clone)]
+/// What was read of a name. The default is how it was before the first revision: empty.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct View {
     pub(crate) revision: i64,
     /// In the order of their creation.

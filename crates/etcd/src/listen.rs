@@ -12,6 +12,7 @@ use crate::keys::all_lines;
 use crate::link::{Link, most_bytes};
 use crate::proto::event::EventType;
 use crate::proto::watch_client::WatchClient;
+use crate::proto::watch_create_request::FilterType;
 use crate::proto::watch_request::RequestUnion;
 use crate::proto::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
 use crate::version::{Version, faults};
@@ -30,11 +31,13 @@ pub(crate) async fn listen(link: Arc<Link>, wakes: Arc<Wakes>) {
 async fn hear(link: &Link, wakes: &Wakes) {
     let mut next = None;
     let mut pause = FIRST_PAUSE;
+    let mut all = wakes.all.subscribe();
     loop {
         let begun = next;
-        let fail = match session(link, wakes, &mut next).await {
-            Ok(never) => match never {},
-            Err(fail) => fail,
+        let filter = (!*all.borrow_and_update()).then_some(FilterType::Noput);
+        let Err(fail) = tokio::select! {
+            ended = session(link, wakes, filter, &mut next) => ended,
+            _ = all.changed() => continue,
         };
         // Nothing was missed that is still there to be told, unless it has been compacted away.
         if fail.what() == What::Compacted {
@@ -60,13 +63,19 @@ async fn warn(link: &Link) {
 
 enum Never {}
 
-async fn session(link: &Link, wakes: &Wakes, next: &mut Option<i64>) -> Result<Never> {
+async fn session(
+    link: &Link,
+    wakes: &Wakes,
+    filter: Option<FilterType>,
+    next: &mut Option<i64>,
+) -> Result<Never> {
     let (first, end) = all_lines(&wakes.prefix);
     let create = WatchCreateRequest {
         key: first,
         range_end: end,
         start_revision: next.unwrap_or(0),
         progress_notify: true,
+        filters: filter.into_iter().map(Into::into).collect(),
     };
     let (ask, asked) = mpsc::channel(4);
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };

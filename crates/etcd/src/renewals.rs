@@ -27,7 +27,7 @@ impl EtcdStore {
         let Some(ttl) = renewed else {
             let held = self.0.holds.granted(claim.id).is_some_and(|granted| is(&granted, tenure));
             if held {
-                self.0.wakes.forget(&keys.line, claim.id);
+                self.0.wakes.forget(&keys.line, &own.key, claim.id);
                 // Its key may have been taken away without its lease.
                 self.revoke(&own, claim.id).await;
             }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -45,6 +46,8 @@ pub(crate) struct Shared {
     pub(crate) wakes: Arc<Wakes>,
     pub(crate) holds: Holds,
     pub(crate) spent: Spent,
+    /// How many claims in a row have found their line empty.
+    pub(crate) empty: AtomicUsize,
     pub(crate) clock: Clock,
 }
 
@@ -69,7 +72,7 @@ impl EtcdStore {
         let link = Arc::new(Link::new(&settings)?);
         let wakes = Arc::new(Wakes::new(&settings.prefix));
         let (holds, spent) = (Holds::default(), Spent::default());
-        Ok(Self(Arc::new(Shared { settings, link, wakes, holds, spent, clock })))
+        Ok(Self(Arc::new(Shared { settings, link, wakes, holds, spent, empty: AtomicUsize::new(0), clock })))
     }
 
     pub(crate) fn keys(&self, name: &LockName) -> Keys {
@@ -99,7 +102,7 @@ impl EtcdStore {
         wakes.open(link).await?;
         loop {
             match wakes.turn(&keys.line, id) {
-                None | Some(Stage::Ready) => return Ok(()),
+                None | Some(Stage::Ready { .. }) => return Ok(()),
                 Some(Stage::Stale { own, share }) => {
                     let view = self.look(keys).await?;
                     let mine = |key: &Vec<u8>| view.members.iter().position(|member| member.key == *key);
@@ -141,6 +144,7 @@ impl EtcdStore {
     /// Waits until what was seen of a name is out of date.
     async fn await_change(&self, keys: &Keys, version: u64) -> fail::Result<()> {
         let Shared { wakes, link, .. } = &*self.0;
+        wakes.hear_all();
         wakes.open(link).await?;
         let interest = wakes.interest(&keys.line);
         while self.look(keys).await?.version() == version {

@@ -3,7 +3,7 @@
 //! A watch that starts in the past is served by etcd on a loop of 100 ms, which made ten turns a second of a waiter the
 //! most there could be. So there is one watch from the present, and what was read before it opened is read again.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -98,7 +98,7 @@ struct Waits {
     /// Who wants to hear of a line or key, whatever happens to it.
     interests: HashMap<Vec<u8>, Vec<Arc<Notify>>>,
     /// The keys under which this process holds.
-    held: HashMap<Vec<u8>, ClaimId>,
+    held: HashSet<Vec<u8>>,
     recent: VecDeque<Heard>,
     /// What was heard up to this revision may be forgotten.
     forgotten: i64,
@@ -125,13 +125,15 @@ pub(crate) struct Wakes {
     waits: Mutex<Waits>,
     /// Since which revision nothing was missed.
     since: watch::Sender<Option<i64>>,
+    /// Whether keys that are put are heard of, too.
+    pub(crate) all: watch::Sender<bool>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Wakes {
     pub(crate) fn new(prefix: &str) -> Self {
-        let since = watch::Sender::new(None);
-        Self { prefix: prefix.to_owned(), waits: Mutex::default(), since, task: Mutex::default() }
+        let (since, all) = (watch::Sender::new(None), watch::Sender::new(false));
+        Self { prefix: prefix.to_owned(), waits: Mutex::default(), since, all, task: Mutex::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Waits> {
@@ -145,6 +147,12 @@ impl Wakes {
             self.since.send_replace(None);
             *task = Some(tokio::spawn(crate::listen::listen(link.clone(), self.clone())));
         }
+    }
+
+    /// Hears of keys that are put as well, from now on. Those who hold or wait need to hear only of keys that go: each claim and
+    /// each renewal of everybody else would wake their process.
+    pub(crate) fn hear_all(&self) {
+        self.all.send_if_modified(|all| !std::mem::replace(all, true));
     }
 
     /// Listens; returns once it does.
@@ -173,10 +181,8 @@ impl Wakes {
     pub(crate) fn expect(&self, line: &[u8], id: ClaimId, mut turn: Turn) {
         let mut waits = self.lock();
         turn.stale = !self.covers(&waits, turn.revision) && !fault!("etcd_gap_not_read");
-        for heard in waits.recent.iter() {
-            if heard.revision <= turn.revision {
-                continue;
-            }
+        let read = waits.recent.partition_point(|heard| heard.revision <= turn.revision);
+        for heard in waits.recent.range(read..) {
             if line_of(&self.prefix, &heard.key).is_some_and(|of| of == line) {
                 turn.hear(line, heard);
             }
@@ -203,21 +209,21 @@ impl Wakes {
         let waits = self.lock();
         let turn = waits.turns.get(line)?.get(&id)?;
         Some(match turn {
-            Turn { ready: true, .. } => Stage::Ready,
+            Turn { ready: true, .. } => Stage::Ready { first: turn.ahead.is_empty() },
             Turn { stale: true, .. } => Stage::Stale { own: turn.own.clone(), share: turn.share },
             _ => Stage::Waits(turn.notify.clone()),
         })
     }
 
-    pub(crate) fn forget(&self, line: &[u8], id: ClaimId) {
+    pub(crate) fn forget(&self, line: &[u8], key: &[u8], id: ClaimId) {
         let mut waits = self.lock();
         waits.remove(line, id);
-        waits.held.retain(|_, held| *held != id);
+        waits.held.remove(key);
     }
 
     /// Notes that a claim holds under this key: that the key goes is news then.
-    pub(crate) fn holds(&self, key: &[u8], id: ClaimId) {
-        self.lock().held.insert(key.to_vec(), id);
+    pub(crate) fn holds(&self, key: &[u8]) {
+        self.lock().held.insert(key.to_vec());
     }
 
     /// Is told of whatever happens to a line, or to one key of it, from now on.
@@ -245,7 +251,7 @@ impl Wakes {
     pub(crate) fn hear(&self, link: &Link, heard: Heard) {
         let mut waits = self.lock();
         let Waits { turns, tries: _, interests, held, recent, forgotten } = &mut *waits;
-        if heard.gone && held.remove(&heard.key).is_some() {
+        if heard.gone && held.remove(&heard.key) {
             link.doubt(Doubt::Cut);
         }
         let tell = |of: &[u8]| {
@@ -274,8 +280,8 @@ impl Wakes {
 
 /// Where a wait stands.
 pub(crate) enum Stage {
-    /// It is over.
-    Ready,
+    /// It is over; all who were ahead may have gone.
+    Ready { first: bool },
     /// The line must be read again.
     Stale { own: Option<Vec<u8>>, share: Share },
     /// It goes on; this is told when it may be over.
@@ -329,7 +335,7 @@ mod tests {
     fn stage(wakes: &Wakes) -> &'static str {
         match wakes.turn(b"lock/a/", ClaimId::from_bytes([1; 16])) {
             None => "unknown",
-            Some(Stage::Ready) => "ready",
+            Some(Stage::Ready { .. }) => "ready",
             Some(Stage::Stale { .. }) => "stale",
             Some(Stage::Waits(_)) => "waits",
         }
@@ -409,10 +415,10 @@ mod tests {
         let (wakes, link) = (Wakes::new("lock/"), link());
         wakes.opened(10);
         let id = ClaimId::from_bytes([1; 16]);
-        wakes.holds(b"lock/a/9", id);
-        wakes.forget(b"lock/a/", id);
+        wakes.holds(b"lock/a/9");
+        wakes.forget(b"lock/a/", b"lock/a/9", id);
         wakes.hear(&link, gone("lock/a/9", 11));
-        wakes.holds(b"lock/a/9", id);
+        wakes.holds(b"lock/a/9");
         let doubted = tokio::time::timeout(Duration::from_millis(10), link.doubted()).await;
         assert!(doubted.is_err(), "it was given back");
         wakes.hear(&link, gone("lock/a/9", 12));

@@ -76,6 +76,19 @@ pub fn ask(server: &Server, path: &str, body: &str) -> io::Result<String> {
     talk::http(None, server.address(), path, Some(body))
 }
 
+/// How many requests about keys and leases it has had.
+///
+/// # Errors
+///
+/// When it does not answer.
+pub fn requests(server: &Server) -> io::Result<u64> {
+    // In the newer protocol the answer comes in chunks, which end in the middle of lines.
+    let metrics = talk::all_of(None, server.address(), "GET /metrics HTTP/1.0\r\n\r\n")?;
+    let started = metrics.lines().filter(|line| line.starts_with("grpc_server_started_total"));
+    let ours = started.filter(|line| line.contains("etcdserverpb.KV") || line.contains("etcdserverpb.Lease"));
+    Ok(ours.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum())
+}
+
 /// All its keys with what is in them, read as text.
 ///
 /// # Errors
