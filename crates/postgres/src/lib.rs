@@ -11,8 +11,8 @@
 //!
 //! - **Leases are rows** that people can read (`SELECT * FROM leasehold_locks`), judged by the server's clock alone, and
 //!   committed to disk before anybody believes in them.
-//! - **Any pooler may stand between**, PgBouncer in transaction mode too: there are no session locks and no prepared
-//!   statements. Nobody who holds or waits keeps a connection.
+//! - **Any pooler may stand between**, PgBouncer in transaction mode too: there are no session locks, and statements are
+//!   prepared only where the server itself answers. Nobody who holds or waits keeps a connection.
 //! - **Waiters are told** by `NOTIFY`, over one connection for each process; where a pooler keeps that from them they look.
 //! - **Tokens rise** over crashes, and over a failover by the clock. The token can be checked in the very transaction that
 //!   writes (`leasehold explain fencing`).
@@ -31,9 +31,11 @@ pub mod advisory;
 mod config;
 mod database;
 mod dialect;
+mod direct;
 mod doctor;
 mod fail;
 mod link;
+mod prepared;
 mod session;
 mod tls;
 

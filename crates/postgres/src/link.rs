@@ -12,7 +12,9 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{AsyncMessage, Client, Config, Socket};
 
 use crate::config::{Settings, Tls};
+use crate::direct::is_served_by;
 use crate::fail::{failed, refused};
+use crate::prepared::Prepared;
 use crate::tls::Encryption;
 
 /// When a silent server is asked whether it is there, and how often.
@@ -25,6 +27,8 @@ pub struct Link {
     /// Moves what is said and heard. It ends with the connection.
     task: JoinHandle<()>,
     server: String,
+    /// None behind a pooler, which may give the next statement to another process of the server.
+    prepared: Option<Prepared>,
 }
 
 impl Link {
@@ -49,13 +53,13 @@ pub(crate) async fn connect(settings: &Settings, encryption: &Encryption) -> Res
             tracing::debug!(%error, "a connection to the database ended");
         }
     });
-    let mut link = Link { client, task, server: String::new() };
+    let mut link = Link { client, task, server: String::new(), prepared: None };
     // A stand-by that is promoted goes on with another timeline, and may not have all that was committed. The log that is
     // written says which; what the last checkpoint says is older than the promotion for a while.
     let asked = "SELECT (SELECT system_identifier FROM pg_control_system())::text || '/'
                         || CASE WHEN pg_is_in_recovery() THEN ''
                                 ELSE substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) END,
-                        pg_is_in_recovery()::int::bigint, pg_encoding_to_char(encoding)::text
+                        pg_is_in_recovery()::int::bigint, pg_encoding_to_char(encoding)::text, pg_backend_pid()
                  FROM pg_database WHERE datname = current_database()";
     let said = link.run(&[Statement::from(asked)]).await?.into_iter().flatten().next();
     let mut said = said.ok_or_else(|| Fail::garbled("the server does not say who it is"))?;
@@ -68,6 +72,9 @@ pub(crate) async fn connect(settings: &Settings, encryption: &Encryption) -> Res
         return Err(refused("22021", &format!("names are UTF-8, and this database is {encoding}")).help(help));
     }
     link.server = server;
+    let direct =
+        is_served_by(&link.client, said.int()?) || leasehold_core::fault!("postgres_prepares_anywhere");
+    link.prepared = direct.then(Prepared::default);
     Ok(link)
 }
 
@@ -110,15 +117,15 @@ impl Connection for Link {
             // Whoever was frozen in a transaction finds it ended when it goes on: nothing of this was sent.
             return Err(Fail::away("the connection has ended").to_do(What::Again));
         }
-        let texts: Vec<String> = batch.iter().map(|statement| numbered(&statement.text)).collect();
-        let values: Vec<Vec<(&(dyn ToSql + Sync), Type)>> =
-            batch.iter().map(|statement| statement.values.iter().map(bound).collect()).collect();
-        // Unnamed statements alone: a pooler may give the next one to another server process.
-        let mut answers: Vec<_> = texts
-            .iter()
-            .zip(&values)
-            .map(|(text, values)| self.client.query_typed(text, values).boxed())
-            .collect();
+        let prepared = match &mut self.prepared {
+            Some(prepared) => {
+                prepared.of(&self.client, batch).await.map_err(|error| failed(&error, "the database"))?
+            }
+            None => vec![None; batch.len()],
+        };
+        let asked = batch.iter().zip(prepared);
+        let mut answers: Vec<_> =
+            asked.map(|(statement, prepared)| ask(&self.client, statement, prepared).boxed()).collect();
         let mut early = Vec::with_capacity(answers.len());
         // Each is sent by its first poll, so all of them are under way before the first is answered.
         for answer in &mut answers {
@@ -145,8 +152,25 @@ impl Connection for Link {
     }
 }
 
+async fn ask(
+    client: &Client,
+    statement: &Statement,
+    prepared: Option<tokio_postgres::Statement>,
+) -> Result<Vec<tokio_postgres::Row>, tokio_postgres::Error> {
+    let typed: Vec<_> = statement.values.iter().map(bound).collect();
+    // Values of other kinds would be refused here instead of by the server, which would then commit the rest of the batch.
+    let fits = |prepared: &tokio_postgres::Statement| {
+        prepared.params().iter().eq(typed.iter().map(|(_, kind)| kind))
+    };
+    let Some(prepared) = prepared.filter(fits) else {
+        return client.query_typed(&numbered(&statement.text), &typed).await;
+    };
+    let values: Vec<_> = typed.iter().map(|(value, _)| *value).collect();
+    client.query(&prepared, &values).await
+}
+
 /// With the numbers that stand for values here, instead of `?`.
-fn numbered(text: &str) -> String {
+pub(crate) fn numbered(text: &str) -> String {
     let mut parts = text.split('?');
     let mut numbered = parts.next().unwrap_or("").to_owned();
     for (index, part) in parts.enumerate() {
@@ -156,7 +180,7 @@ fn numbered(text: &str) -> String {
     numbered
 }
 
-fn bound(value: &Value) -> (&(dyn ToSql + Sync), Type) {
+pub(crate) fn bound(value: &Value) -> (&(dyn ToSql + Sync), Type) {
     match value {
         Value::Int(number) => (number, Type::INT8),
         Value::Text(text) => (text, Type::TEXT),

@@ -3,9 +3,11 @@
 
 use leasehold_conformance::by_hand::asked_by_a_line;
 use leasehold_core::Share;
+use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
 use leasehold_harness::servers::postgres::{Postgres, url};
 use leasehold_harness::servers::there;
 use leasehold_postgres::PostgresStore;
+use leasehold_sql::{Connection as _, Database as _};
 
 const WAITERS: usize = 32;
 
@@ -27,4 +29,25 @@ async fn whoever_waits_for_a_mutex_asks_twice() {
 #[tokio::test]
 async fn whoever_waits_for_a_permit_asks_twice() {
     two_for_each(Share::permits(1, 3).unwrap()).await;
+}
+
+/// How many statements a session has prepared at most while one is said again and again.
+async fn prepared(url: &str) -> i64 {
+    let database = leasehold_postgres::Postgres::from_url(&url.parse().unwrap()).unwrap();
+    let (mut link, mut most) = (database.connect().await.unwrap(), 0);
+    for _ in 0..50 {
+        let mut said = link.run(&["SELECT count(*) FROM pg_prepared_statements".into()]).await.unwrap();
+        most = most.max(said[0][0].int().unwrap());
+    }
+    most
+}
+
+#[tokio::test]
+async fn what_is_said_often_is_prepared_but_not_behind_a_pooler() {
+    let Some(server) = there(Postgres::default().start()) else { return };
+    for mode in ["disable", "prefer"] {
+        assert_eq!(prepared(&format!("{}?sslmode={mode}", url(&server))).await, 1, "{mode}");
+    }
+    let Some(pooler) = there(PgBouncer::before(&server)) else { return };
+    assert_eq!(prepared(&pgbouncer::url(&pooler)).await, 0);
 }

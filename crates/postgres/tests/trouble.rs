@@ -270,7 +270,8 @@ async fn whoever_waits_is_told_long_before_it_would_look() {
         waited = waited.min(clock.now().since(began));
         end(&waiter, &waiting).await;
     }
-    assert!(waited < Duration::from_secs(1), "{waited:?}");
+    // By itself it would look 1.1 s later.
+    assert!(waited < Duration::from_millis(700), "{waited:?}");
 }
 
 #[tokio::test]

@@ -28,6 +28,7 @@ mod lane;
 mod ledger;
 mod many;
 mod names;
+mod news;
 mod places;
 mod pool;
 #[cfg(any(test, fuzzing))]

@@ -12,6 +12,7 @@ use leasehold_core::{BootTime, Called, ClaimId, Clock, Counter, Line, LockName, 
 use crate::database::Database;
 use crate::fail::{Fail, Result, What};
 use crate::hearing::word_of;
+use crate::news::is_news;
 use crate::pool::{Haste, Lent};
 use crate::rows::{self, Loaded};
 use crate::shedlock::Beside;
@@ -125,6 +126,10 @@ impl<D: Database> Core<D> {
         let (mut writes, mut beside, mut letters) = (Writes::default(), Vec::new(), Vec::new());
         for Ruled { name, before, mut line, last } in ruled {
             let told = line.concerns(&before.line).filter(|_| !leasehold_core::fault!("sql_says_nothing"));
+            // Who has ShedLock's row stands in none of ours, so they do not say what a waiter knows.
+            let told = told.filter(|told| {
+                self.shedlock.is_some() || is_news(&before.line, &line, before.at.boot, *told)
+            });
             letters.extend(told.filter_map(|(member, word)| {
                 Some(Letter { ear: member.life.clone()?, called: Called::of(member.id), word })
             }));

@@ -19,6 +19,7 @@ use crate::fail::{self, Fail};
 use crate::hearing::{Hearing, listen};
 use crate::lane::{Answer, Lanes, Order};
 use crate::names::Known;
+use crate::news::LOOKS_ANYWAY;
 use crate::places::{Places, Since};
 use crate::pool::{Haste, Pool, lock};
 use crate::rows::{self, Loaded};
@@ -179,7 +180,7 @@ impl<D: Database> SqlStore<D> {
                 None => {
                     let told = listening.as_ref().map(leasehold_core::Listening::mark);
                     let (Loaded { line, at, .. }, silent) = self.look(name).await?;
-                    let Some(ends) = ends(line.rule(at.boot, watch), at) else { return Ok(()) };
+                    let Some(ends) = ends(&line, watch, at) else { return Ok(()) };
                     let hears = listening.is_some() && core.hearing.hears() && !silent;
                     let pause = ends.min(if hears { NET } else { by_oneself(&line, watch) });
                     (told, core.clock.now().after(pause.max(Duration::from_millis(1))))
@@ -266,11 +267,12 @@ impl<D: Database> SqlStore<D> {
 }
 
 /// For how long an answer stands if nobody says anything; `None` if it is time to ask again.
-fn ends(ruling: Ruling, at: Moment) -> Option<Duration> {
-    match ruling {
+fn ends(line: &Line, watch: Watch, at: Moment) -> Option<Duration> {
+    let most = if matches!(watch, Watch::Turn(_)) { LOOKS_ANYWAY } else { NET };
+    match line.rule(at.boot, watch) {
         Ruling::Ready => None,
-        Ruling::NotBefore(until) => Some(until.since(at.boot)),
-        Ruling::NotYet => Some(NET),
+        Ruling::NotBefore(until) => Some(until.since(at.boot).min(most)),
+        Ruling::NotYet => Some(most),
     }
 }
 
@@ -283,7 +285,7 @@ pub(crate) struct Stands {
 
 impl Stands {
     pub(crate) fn new(line: &Line, id: ClaimId, state: State, at: Moment) -> Self {
-        let ends = ends(line.rule(at.boot, line.watch(id, &state)), at).unwrap_or_default().min(NET);
+        let ends = ends(line, line.watch(id, &state), at).unwrap_or_default();
         Self { standing: standing(line, id, state, at), ends }
     }
 }
