@@ -57,6 +57,12 @@ impl<'a> Field<'a> {
         Ok(Self { redis: Some(redis), ..Self::open(subjects, processes, &url(redis))? })
     }
 
+    /// The processes of all who take part.
+    #[must_use]
+    pub fn pids(&self) -> Vec<u32> {
+        self.subjects.iter().flat_map(|(_, players)| players).map(Player::pid).collect()
+    }
+
     /// One lap of one of them, and how much memory its processes have after it.
     ///
     /// # Errors
@@ -75,21 +81,42 @@ impl<'a> Field<'a> {
     ///
     /// When one of them fails.
     pub fn measure(&mut self, order: &Order, effort: Effort) -> Result<Vec<(Subject, Figures)>, Trouble> {
-        let mut laps: Vec<Vec<Figures>> = vec![Vec::new(); self.subjects.len()];
-        // The first round is to get warm.
-        for round in 0..=effort.rounds {
-            let millis = if round == 0 { effort.millis / 4 } else { effort.millis };
-            for ((_, players), laps) in self.subjects.iter_mut().zip(&mut laps) {
-                // What one has left would run out at the cost of the next.
-                self.redis.map(|redis| ask(redis, &["FLUSHALL"])).transpose()?;
-                let lap = lap(players, self.redis, &Order { millis, ..order.clone() })?;
-                if round > 0 {
-                    laps.push(lap);
-                }
+        Self::measure_all([self], order, effort).map(|[figures]| figures)
+    }
+
+    /// The same with several fields, which take turns as well: whoever is in more than one runs there one lap after the other.
+    ///
+    /// # Errors
+    ///
+    /// When one of them fails.
+    pub fn measure_all<const N: usize>(
+        mut fields: [&mut Self; N],
+        order: &Order,
+        effort: Effort,
+    ) -> Result<[Vec<(Subject, Figures)>; N], Trouble> {
+        let mut turns = Vec::new();
+        for (number, field) in fields.iter().enumerate() {
+            for (subject, _) in &field.subjects {
+                let after = turns.iter().rposition(|(_, other, _)| other == subject);
+                turns.insert(after.map_or(turns.len(), |after| after + 1), (number, *subject, Vec::new()));
             }
         }
-        let medians = laps.iter().map(|laps| Figures::median(laps));
-        Ok(self.subjects.iter().map(|(subject, _)| *subject).zip(medians).collect())
+        // The first round is to get warm.
+        for round in 0..=effort.rounds {
+            let order =
+                Order { millis: if round == 0 { effort.millis / 4 } else { effort.millis }, ..order.clone() };
+            for (number, subject, laps) in &mut turns {
+                let field = &mut fields[*number];
+                let (lap, _) = field.once(*subject, &order)?;
+                // What one has left would run out at the cost of the next.
+                field.redis.map(|redis| ask(redis, &["FLUSHALL"])).transpose()?;
+                laps.extend((round > 0).then_some(lap));
+            }
+        }
+        Ok(std::array::from_fn(|field| {
+            let its = turns.iter().filter(|(number, ..)| *number == field);
+            its.map(|(_, subject, laps)| (*subject, Figures::median(laps))).collect()
+        }))
     }
 }
 

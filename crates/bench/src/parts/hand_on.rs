@@ -3,7 +3,7 @@
 use leasehold_harness::puppet::Trouble;
 use leasehold_harness::servers::redis::Redis;
 
-use super::{All, Table, bars, beside, of, rows};
+use super::{All, Picture, Table, bars, beside, of, rows};
 use crate::field::{Effort, Field};
 use crate::figures::{Aim, Figures, short};
 use crate::order::Order;
@@ -49,7 +49,10 @@ fn between(all: &All, limit: Figures) -> Table {
             let others = [rate, p50 / 1000.0, p99 / 1000.0, spread, client, server, wake_ups].map(short);
             [beside(changes, limit.rate)].into_iter().chain(others).collect()
         }),
-        bars: ("changes of the owner a second, 16 processes", bars(all, |figures| figures.changes)),
+        picture: Picture::Bars(
+            "changes of the owner a second, 16 processes",
+            bars(all, |figures| figures.changes),
+        ),
         aims: vec![
             Aim::least(
                 1.0,
@@ -83,7 +86,7 @@ fn inside(all: &All, halves: &All, between: Figures) -> Table {
             let two = of(halves, subject);
             [one.rate, one.p99 / 1000.0, one.spread, two.rate, two.spread].map(short).to_vec()
         }),
-        bars: ("tenures a second, 16 tasks", bars(all, |figures| figures.rate)),
+        picture: Picture::Bars("tenures a second, 16 tasks", bars(all, |figures| figures.rate)),
         aims: vec![
             Aim::least(
                 60.0,

@@ -3,7 +3,7 @@
 use leasehold_harness::puppet::Trouble;
 use leasehold_harness::servers::redis::Redis;
 
-use super::Table;
+use super::{Picture, Table};
 use crate::field::{Effort, Field};
 use crate::figures::{Aim, short};
 use crate::order::Order;
@@ -45,7 +45,10 @@ pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
                Beside it a bare socket that prolongs as many keys as often, without asking whose \
                they are.",
         columns: vec!["client, cores", "server, cores", "bytes a lease", "renewed too late by, p99 ms"],
-        bars: ("cores of the server", rows.iter().map(|(name, _)| *name).zip([floor, server]).collect()),
+        picture: Picture::Bars(
+            "cores of the server",
+            rows.iter().map(|(name, _)| *name).zip([floor, server]).collect(),
+        ),
         rows,
         aims: vec![
             Aim::most(

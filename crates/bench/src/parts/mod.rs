@@ -1,5 +1,6 @@
 //! What is measured: a file for each question, which gives a table and what is aimed at.
 
+mod flames;
 mod hand_on;
 mod held;
 mod pairs;
@@ -10,6 +11,7 @@ use leasehold_harness::puppet::Trouble;
 
 use crate::field::Effort;
 use crate::figures::{Aim, Figures, short};
+use crate::samples::Samples;
 use crate::subjects::Subject;
 
 /// What came of one question.
@@ -25,10 +27,19 @@ pub struct Table {
     pub columns: Vec<&'static str>,
     /// Who it is about, and a cell for each column.
     pub rows: Vec<(&'static str, Vec<String>)>,
-    /// What is drawn: one figure of each, whose name is the first.
-    pub bars: (&'static str, Vec<(&'static str, f64)>),
+    /// What is drawn.
+    pub picture: Picture,
     /// What was aimed at.
     pub aims: Vec<Aim>,
+}
+
+/// What is drawn beside a table, under this heading.
+#[derive(Debug)]
+pub enum Picture {
+    /// One figure of each.
+    Bars(&'static str, Vec<(&'static str, f64)>),
+    /// A flame graph of each.
+    Flames(&'static str, Vec<(&'static str, Samples)>),
 }
 
 /// Asks a question.
@@ -47,6 +58,7 @@ const PARTS: &[Part] = &[
     Part { name: "postgres", measure: stores::postgres },
     Part { name: "mariadb", measure: stores::mariadb },
     Part { name: "profile", measure: profile::measure },
+    Part { name: "flames", measure: flames::measure },
 ];
 
 /// Asks all questions, or only these, and prints what comes of each.

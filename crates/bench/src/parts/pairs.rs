@@ -3,7 +3,7 @@
 use leasehold_harness::puppet::Trouble;
 use leasehold_harness::servers::redis::Redis;
 
-use super::{All, Table, bars, beside, of, rows};
+use super::{All, Picture, Table, bars, beside, of, rows};
 use crate::field::{Effort, Field};
 use crate::figures::{Aim, Figures, short};
 use crate::order::Order;
@@ -33,14 +33,13 @@ const AGAIN: &[Subject] = &[OURS, BY_HAND, RSLOCK];
 const MANY: usize = 256;
 
 pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
-    let server = Redis::default().start()?;
+    let (server, second) = (Redis::default().start()?, Redis::default().start()?);
     let mut field = Field::at(&server, ALL, 1)?;
     let one = field.measure(&Order::apart(1), effort)?;
-    let many = field.measure(&Order::apart(MANY), effort)?;
+    let [many, again] =
+        Field::measure_all([&mut field, &mut Field::at(&second, AGAIN, 1)?], &Order::apart(MANY), effort)?;
     let counted =
         field.measure(&Order { counts: true, ..Order::apart(MANY) }, Effort { rounds: 1, ..effort })?;
-    drop(field);
-    let again = Field::at(&Redis::default().start()?, AGAIN, 1)?.measure(&Order::apart(MANY), effort)?;
     Ok(vec![rates(&one, &many), costs(&many, &counted), repeated(&many, &again)])
 }
 
@@ -62,7 +61,7 @@ fn rates(one: &All, many: &All) -> Table {
                 short(figures.p99 / 1000.0),
             ]
         }),
-        bars: ("locks a second, 256 tasks on one client", bars(many, |figures| figures.rate)),
+        picture: Picture::Bars("locks a second, 256 tasks on one client", bars(many, |figures| figures.rate)),
         aims: vec![
             Aim::most(
                 1.2,
@@ -113,7 +112,7 @@ fn costs(many: &All, counted: &All) -> Table {
             let Figures { client, server, scripts, bytes, wake_ups, .. } = *figures;
             [client, server, scripts, bytes, wake_ups, allocations.unwrap_or(f64::NAN)].map(short).to_vec()
         }),
-        bars: ("microseconds of the server for a lock", bars(many, |figures| figures.server)),
+        picture: Picture::Bars("microseconds of the server for a lock", bars(many, |figures| figures.server)),
         aims: vec![
             Aim::most(
                 0.6,
@@ -143,12 +142,16 @@ fn repeated(first: &All, second: &All) -> Table {
     Table {
         file: "again",
         title: "The same a second time",
-        text: "With a new server and new processes. In brackets: over the first time.",
+        text: "With another server and other processes, each lap right after that of the first time, over which it stands in \
+               brackets. Minutes apart, a shared machine may be a third faster or slower for everybody.",
         columns: vec!["client, µs of processor", "server, µs"],
         rows: rows(second, |subject, now| {
             vec![beside(now.client, of(first, subject).client), beside(now.server, of(first, subject).server)]
         }),
-        bars: ("microseconds of the client for a lock", bars(second, |figures| figures.client)),
+        picture: Picture::Bars(
+            "microseconds of the client for a lock",
+            bars(second, |figures| figures.client),
+        ),
         aims: vec![Aim::most(
             15.0,
             "a second time: the greatest difference in processor time, %",

@@ -8,13 +8,13 @@ use leasehold_harness::puppet::Trouble;
 use leasehold_harness::servers::find;
 use leasehold_harness::servers::redis::{Redis, url};
 
-use super::Table;
+use super::{Picture, Table};
 use crate::field::Effort;
 use crate::figures::short;
 use crate::order::Order;
 use crate::player::Player;
 use crate::subjects::{
-    BY_HAND, OURS, RAW, RAW_COUNTING, RAW_LEAST, RAW_REENTRANT, RAW_SPEAKING, RSLOCK, Subject,
+    BY_HAND, OURS, OURS_TRYING, RAW, RAW_COUNTING, RAW_LEAST, RAW_REENTRANT, RAW_SPEAKING, RSLOCK, Subject,
 };
 
 /// Whose a function is: the first of these of which a word stands in its name.
@@ -60,7 +60,7 @@ fn of_the_server(order: &Order) -> Result<Table, Trouble> {
                wait.",
         columns: vec!["instructions", "over the first"],
         rows: bars.iter().map(|(name, count)| (*name, vec![short(*count), short(count / plain)])).collect(),
-        bars: ("instructions of the server for a lock", bars),
+        picture: Picture::Bars("instructions of the server for a lock", bars),
         aims: Vec::new(),
     })
 }
@@ -68,7 +68,13 @@ fn of_the_server(order: &Order) -> Result<Table, Trouble> {
 fn of_the_client(order: &Order) -> Result<Table, Trouble> {
     let server = Redis::default().start()?;
     let (mut rows, mut bars) = (Vec::new(), Vec::new());
-    for subject in [OURS, BY_HAND, RSLOCK] {
+    let alone = &Order { tasks: 1, ..order.clone() };
+    let many = [OURS, BY_HAND, RSLOCK].map(|subject| (subject.name, subject, order));
+    let one = [
+        ("**Leasehold**, one task", OURS, alone),
+        ("**Leasehold**, one task, `attempt()`", OURS_TRYING, alone),
+    ];
+    for (name, subject, order) in many.into_iter().chain(one) {
         let counts = tempfile::NamedTempFile::new()?;
         let (under, plain) = (valgrind(counts.path()), command(subject, &url(&server))?);
         let mut counted = Command::new(&under[0]);
@@ -76,8 +82,8 @@ fn of_the_client(order: &Order) -> Result<Table, Trouble> {
             lap(subject, counted.args(&under[1..]).arg(plain.get_program()).args(plain.get_args()), order)?;
         let each = by_owner(&std::fs::read_to_string(counts.path())?).map(|count| count / pairs);
         let all = each.iter().sum();
-        rows.push((subject.name, each.into_iter().chain([all]).map(short).collect()));
-        bars.push((subject.name, all));
+        rows.push((name, each.into_iter().chain([all]).map(short).collect()));
+        bars.push((name, all));
     }
     Ok(Table {
         file: "client",
@@ -85,7 +91,7 @@ fn of_the_client(order: &Order) -> Result<Table, Trouble> {
         text: "By the function in which they are spent, without those of the kernel.",
         columns: OWNERS.iter().map(|(owner, _)| *owner).chain(["other", "all"]).collect(),
         rows,
-        bars: ("instructions of the client for a lock", bars),
+        picture: Picture::Bars("instructions of the client for a lock", bars),
         aims: Vec::new(),
     })
 }

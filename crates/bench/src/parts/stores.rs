@@ -3,7 +3,7 @@
 use leasehold_harness::puppet::Trouble;
 use leasehold_harness::site::{Kind, Site};
 
-use super::{All, Table, bars, of, rows};
+use super::{All, Picture, Table, bars, of, rows};
 use crate::field::{Effort, Field};
 use crate::figures::{Aim, short};
 use crate::order::Order;
@@ -119,7 +119,8 @@ impl Trial {
             self;
         let (site, baton) = (Site::open(kind, 32)?, tempfile::NamedTempFile::new()?);
         let mut all = Field::open(takers, 1, &site.url())?.measure(&Order::apart(tasks), effort)?;
-        let bars = ("locks a second that nobody else wants", bars(&all, |figures| figures.rate));
+        let picture =
+            Picture::Bars("locks a second that nobody else wants", bars(&all, |figures| figures.rate));
         // In one lap each would have it ten times, and once more or less would look unfair.
         let effort = Effort { millis: 3 * effort.millis, ..effort };
         all.extend(
@@ -135,6 +136,6 @@ impl Trial {
             };
             [its.rate, its.p99 / 1000.0, its.client].into_iter().chain(waited).map(short).collect()
         });
-        Ok(vec![Table { file, title, text, columns, rows, bars, aims: aims(&all) }])
+        Ok(vec![Table { file, title, text, columns, rows, picture, aims: aims(&all) }])
     }
 }
