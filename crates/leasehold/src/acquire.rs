@@ -30,7 +30,7 @@ pub(crate) struct Acquire {
     wants_busy: bool,
     scope: Option<ScopeMark>,
     /// Who asks, and in which line, once it has asked.
-    asked: Option<(Arc<Asker>, Arc<Party>)>,
+    asked: Option<(Asker, Arc<Party>)>,
     span: Span,
 }
 
@@ -67,7 +67,6 @@ impl Acquire {
             self.terms = Arc::new(Terms { turn: Turn::Now, ..(*self.terms).clone() });
             (self.wait, self.wants_busy) = (None, true);
         }
-        let asker = Arc::new(asker);
         let party = self.client.join(Waiter {
             seq: self.seq,
             ticket: self.ticket.clone(),

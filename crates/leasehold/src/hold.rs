@@ -45,7 +45,7 @@ pub(crate) struct Hold {
     /// Set by a holder under whose lease nothing was done: it need not keep the name shut.
     idle: AtomicBool,
     /// Who took it, where an acquire did.
-    asker: OnceLock<Arc<Asker>>,
+    asker: OnceLock<Asker>,
     board: Board,
     /// Those of this process who may get it next.
     party: Weak<Party>,
@@ -227,13 +227,13 @@ impl Hold {
     }
 
     /// Remembers who took it.
-    pub(crate) fn asked_by(&self, asker: Arc<Asker>) {
+    pub(crate) fn asked_by(&self, asker: Asker) {
         // A hold is taken once.
         drop(self.asker.set(asker));
     }
 
     /// Who took it, where an acquire did.
-    pub(crate) fn asker(&self) -> Option<&Arc<Asker>> {
+    pub(crate) fn asker(&self) -> Option<&Asker> {
         self.asker.get()
     }
 

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use crate::engine::Engine;
 use crate::event::{Event, Stuck};
 use crate::hold::Hold;
-use crate::nesting::Asker;
+use crate::nesting::{Asker, Nest};
 use crate::party::Waiter;
 
 /// A wait of less than this is no news. PostgreSQL takes as long before it looks for a deadlock.
@@ -60,7 +60,7 @@ pub(crate) async fn watch(engine: Rc<Engine>) {
                 // Who joined before he could see that has told nobody.
                 waiting = lines.waiting();
             }
-            look(&engine, &waiting);
+            look(&engine, &waiting).await;
             pause = LOOK_AFTER.max(engine.clock.now().since(began) * PART_OF_TIME);
             if waiting.is_empty() {
                 engine.knots.told.take();
@@ -71,17 +71,17 @@ pub(crate) async fn watch(engine: Rc<Engine>) {
     }
 }
 
-fn look(engine: &Engine, waiting: &[Waiter]) {
+async fn look(engine: &Engine, waiting: &[Waiter]) {
     let now = engine.clock.now();
-    let long: Vec<&Waiter> = waiting.iter().filter(|waiter| now.since(waiter.asked) >= LOOK_AFTER).collect();
+    let mut long: Vec<&Waiter> =
+        waiting.iter().filter(|waiter| now.since(waiter.asked) >= LOOK_AFTER).collect();
     let mut holds: HashMap<LockName, Vec<(Arc<Hold>, Share)>> = HashMap::new();
     if !long.is_empty() {
         let wanted: HashSet<&LockName> = long.iter().map(|waiter| &waiter.terms.name).collect();
-        for (hold, share) in engine.watchdog.holds() {
-            if wanted.contains(&hold.name) {
-                holds.entry(hold.name.clone()).or_default().push((hold, share));
-            }
+        for (hold, share) in engine.watchdog.holds(|hold| wanted.contains(&hold.name)).await {
+            holds.entry(hold.name.clone()).or_default().push((hold, share));
         }
+        long.retain(|waiter| waiter.ticket.is_waiting());
     }
     let mut told = engine.knots.told.borrow_mut();
     told.own.retain(|name| waiting.iter().any(|waiter| waiter.terms.name == *name));
@@ -121,9 +121,9 @@ fn own_lease<'a>(
     waiter: &Waiter,
     holds: &'a HashMap<LockName, Vec<(Arc<Hold>, Share)>>,
 ) -> Option<&'a Arc<Hold>> {
-    let Asker { task, perhaps_within, within, .. } = &*waiter.asker;
+    let Nest { perhaps_within, within, .. } = waiter.asker.nest();
     let taken_here = |hold: &&Arc<Hold>| {
-        let same_task = hold.asker().is_some_and(|asker| asker.task == *task);
+        let same_task = hold.asker().is_some_and(|asker| asker.task == waiter.asker.task);
         same_task || perhaps_within.contains(&hold.id) || within.contains(&hold.id)
     };
     in_the_way(waiter, holds).find(taken_here).filter(|_| waiter.wait.is_none())
@@ -131,8 +131,8 @@ fn own_lease<'a>(
 
 /// Whether a hold certainly lasts until this waiter has an answer, or its scope goes on otherwise.
 fn stands_on(waiter: &Waiter, hold: &Hold) -> bool {
-    let Asker { scope, within, .. } = &*waiter.asker;
-    let same = |asker: &Arc<Asker>| match (&asker.scope, scope) {
+    let Nest { scope, within, .. } = waiter.asker.nest();
+    let same = |asker: &Asker| match (&asker.nest().scope, scope) {
         (Some(theirs), Some(ours)) => theirs.id == ours.id,
         _ => false,
     };
@@ -177,8 +177,8 @@ fn circle_through<'a>(
 }
 
 fn stuck((waiter, holds): &(&Waiter, &Arc<Hold>)) -> Stuck {
-    let who = match &waiter.asker.scope {
-        Some(scope) if !waiter.asker.within.contains(&holds.id) => format!("scope {}", scope.label),
+    let who = match &waiter.asker.nest().scope {
+        Some(scope) if !waiter.asker.nest().within.contains(&holds.id) => format!("scope {}", scope.label),
         _ => format!("run of {}", holds.name),
     };
     Stuck { who, holds: holds.name.clone(), waits_for: waiter.terms.name.clone() }

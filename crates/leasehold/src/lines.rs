@@ -1,12 +1,15 @@
 //! Who of this process waits for what: all parties of a client, where each task finds its own.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use leasehold_core::{LockName, Share, Turn, fault};
 
 use crate::party::{Party, Waiter};
+
+/// Once so many more are open, those that only hold are put aside: nobody can join meanwhile, and no lease is renewed.
+const AT_A_TIME: usize = 1024;
 
 /// All parties of a client.
 #[derive(Debug, Default)]
@@ -21,8 +24,10 @@ struct Parties {
     /// Those that may be joined.
     open: HashMap<LockName, Arc<Party>>,
     /// The same, in which nobody waited at the last look. To look through a million that only hold kept renewals waiting
-    /// for a third of a second.
-    resting: HashMap<LockName, Arc<Party>>,
+    /// for a third of a second; and a hash map of as many, when it grew, for twice that.
+    resting: BTreeMap<LockName, Arc<Party>>,
+    /// How many stayed open at the last look.
+    stayed: usize,
     /// Those who stand alone, by the number of their acquire.
     alone: HashMap<u64, Arc<Party>>,
     /// The client was closed: nobody joins any more.
@@ -47,6 +52,9 @@ impl Lines {
             match parties.open.get(&terms.name) {
                 Some(party) => party.clone(),
                 None => {
+                    if parties.open.len() >= 2 * parties.stayed + AT_A_TIME {
+                        parties.put_aside();
+                    }
                     let rested = parties.resting.remove(&terms.name);
                     let party = rested.unwrap_or_else(|| Arc::new(Party::new(terms.name.clone(), None)));
                     parties.open.insert(terms.name.clone(), party.clone());
@@ -81,14 +89,15 @@ impl Lines {
 
     /// All of them.
     pub(crate) fn all(&self) -> Vec<Arc<Party>> {
-        let Parties { open, resting, alone, closed: _ } = &*self.lock();
+        let Parties { open, resting, alone, .. } = &*self.lock();
         open.values().chain(resting.values()).chain(alone.values()).cloned().collect()
     }
 
     /// Who waits, of all parties.
     pub(crate) fn waiting(&self) -> Vec<Waiter> {
-        let Parties { open, resting, alone, closed: _ } = &mut *self.lock();
-        resting.extend(open.extract_if(|_, party| party.rests()));
+        let mut parties = self.lock();
+        parties.put_aside();
+        let Parties { open, alone, .. } = &mut *parties;
         open.shrink_to_fit();
         open.values().chain(alone.values()).flat_map(|party| party.waiting()).collect()
     }
@@ -106,16 +115,22 @@ impl Lines {
 }
 
 impl Parties {
+    fn put_aside(&mut self) {
+        self.resting.extend(self.open.extract_if(|_, party| party.rests()));
+        self.stayed = self.open.len();
+    }
+
     fn forget(&mut self, party: &Arc<Party>) {
         match party.alone {
             Some(_) if fault!("single_stays") => {}
             Some(seq) => drop(self.alone.remove(&seq)),
             None => {
-                for parties in [&mut self.open, &mut self.resting] {
-                    // There may be another one by now.
-                    if parties.get(&party.name).is_some_and(|other| Arc::ptr_eq(other, party)) {
-                        parties.remove(&party.name);
-                    }
+                // There may be another one by now.
+                let is_it = |other: &Arc<Party>| Arc::ptr_eq(other, party);
+                if self.open.get(&party.name).is_some_and(is_it) {
+                    self.open.remove(&party.name);
+                } else if self.resting.get(&party.name).is_some_and(is_it) {
+                    self.resting.remove(&party.name);
                 }
             }
         }
@@ -155,5 +170,18 @@ mod tests {
         assert_eq!(look(&client).await, [0, 0, 1]);
         second.release().await.unwrap();
         assert_eq!(look(&client).await, [0, 0, 0]);
+    }
+
+    #[tokio::test]
+    async fn many_that_are_taken_in_a_hurry_are_put_aside_a_few_at_a_time() {
+        let client = Leasehold::memory();
+        let lines = |engine: Rc<Engine>| std::future::ready(engine.settings.lines.clone()).boxed_local();
+        let (lines, mut held) = (client.client.on_engine(lines).await.unwrap(), Vec::new());
+        for number in 0..2 * super::AT_A_TIME {
+            held.push(client.lock(number.to_string()).acquire().await.unwrap());
+            // One may have waited at the last look.
+            assert!(lines.lock().open.len() <= super::AT_A_TIME + 2);
+        }
+        assert_eq!(lines.all().len(), held.len());
     }
 }

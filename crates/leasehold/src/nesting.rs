@@ -83,9 +83,16 @@ pub(crate) struct ScopeMark {
 #[derive(Debug, Clone)]
 pub(crate) struct Asker {
     pub(crate) task: TaskMark,
-    pub(crate) scope: Option<ScopeMark>,
     /// How much it asks for.
     pub(crate) share: Share,
+    /// None for most, who stand in nothing.
+    nest: Option<Arc<Nest>>,
+}
+
+/// What somebody who asks stands in.
+#[derive(Debug)]
+pub(crate) struct Nest {
+    pub(crate) scope: Option<ScopeMark>,
     /// The holds of the runs that certainly cannot end before this has an answer: it is part of their work.
     pub(crate) within: Vec<u64>,
     /// The holds of runs inside which it was polled by somebody else's waker: most likely a part of their work, as in
@@ -119,7 +126,13 @@ impl Asker {
                 perhaps_within.push(hold.id);
             }
         }
-        (Self { task, scope, share, within, perhaps_within }, own)
+        let nested = scope.is_some() || !within.is_empty() || !perhaps_within.is_empty();
+        (Self { task, share, nest: nested.then(|| Arc::new(Nest { scope, within, perhaps_within })) }, own)
+    }
+
+    pub(crate) fn nest(&self) -> &Nest {
+        static NOTHING: Nest = Nest { scope: None, within: Vec::new(), perhaps_within: Vec::new() };
+        self.nest.as_deref().unwrap_or(&NOTHING)
     }
 }
 

@@ -31,7 +31,7 @@ pub(crate) struct Waiter {
     pub(crate) wait: Option<Duration>,
     /// Whether a "no" should say who has it.
     pub(crate) wants_busy: bool,
-    pub(crate) asker: Arc<Asker>,
+    pub(crate) asker: Asker,
 }
 
 impl Waiter {

@@ -24,6 +24,8 @@ pub(crate) use rounds::{lose, watch};
 
 /// Leases that are due within this are renewed together: one wake-up, one round trip.
 const TOGETHER: Duration = Duration::from_millis(10);
+/// So many are looked through before the thread does something else.
+const AT_A_TIME: usize = 1024;
 
 /// What keeps a lease going: the claim behind it, and how far its tenures have come.
 #[derive(Debug, Clone)]
@@ -155,13 +157,13 @@ impl Entry {
     /// The tasks of a party hand the lease on without a word: sees who has it now.
     fn catch_up(&mut self) {
         let Self { hold, tenancy, .. } = self;
-        let Some(party) = tenancy.runners().cloned() else { return };
-        party.with_baton(hold.watch, |baton| {
-            if baton.hold.id != hold.id {
-                (*hold, tenancy.tenure, tenancy.limits) =
-                    (baton.hold.clone(), baton.tenure.clone(), baton.terms.limits());
-            }
-        });
+        let other = |baton: &mut Baton| {
+            (baton.hold.id != hold.id)
+                .then(|| (baton.hold.clone(), baton.tenure.clone(), baton.terms.limits()))
+        };
+        if let Some(now) = tenancy.runners().and_then(|party| party.with_baton(hold.watch, other)?) {
+            (*hold, tenancy.tenure, tenancy.limits) = now;
+        }
     }
 
     /// Ends that it goes from task to task: what is seen afterwards stays so. Gives the party.
@@ -307,12 +309,31 @@ impl Watchdog {
         Some(LeaseTicket::new(&tenancy.claim, &tenancy.tenure, false))
     }
 
-    /// Every hold that stands, and how much it holds.
-    pub(crate) fn holds(&self) -> Vec<(Arc<Hold>, Share)> {
+    /// Every hold that stands and is wanted, and how much it holds. Renewals go on meanwhile, where there are many.
+    pub(crate) async fn holds(&self, wanted: impl Fn(&Hold) -> bool) -> Vec<(Arc<Hold>, Share)> {
+        let (mut found, mut from) = (Vec::new(), 0);
+        while let Some(next) = self.some_holds(from, &wanted, &mut found) {
+            from = next;
+            tokio::task::yield_now().await;
+        }
+        found.retain(|(hold, _)| hold.reason().is_none());
+        found
+    }
+
+    /// Looks through some, from this number on. Says where to go on.
+    fn some_holds(
+        &self,
+        from: u64,
+        wanted: impl Fn(&Hold) -> bool,
+        found: &mut Vec<(Arc<Hold>, Share)>,
+    ) -> Option<u64> {
         let mut inner = self.inner.borrow_mut();
-        inner.entries.values_mut().for_each(|entry| entry.catch_up());
-        let standing = inner.entries.values().filter(|entry| entry.hold.reason().is_none());
-        standing.map(|entry| (entry.hold.clone(), entry.tenancy.claim.share)).collect()
+        let mut entries = inner.entries.range_mut(from..);
+        for (_, entry) in entries.by_ref().take(AT_A_TIME).filter(|(_, entry)| wanted(&entry.hold)) {
+            entry.catch_up();
+            found.push((entry.hold.clone(), entry.tenancy.claim.share));
+        }
+        entries.next().map(|(next, _)| *next)
     }
 
     /// Watches no longer: whatever a renewal under way answers, it says nothing to anybody.

@@ -52,7 +52,7 @@ pub(crate) async fn watch(engine: Rc<Engine>) {
             () = timer.until(next) => {}
             () = engine.watchdog.moved.notified() => {}
         }
-        let now = engine.clock.now();
+        let mut now = engine.clock.now();
         let mut batch = Batch::default();
         for id in engine.watchdog.due(now) {
             match look(&engine, id, now) {
@@ -60,6 +60,9 @@ pub(crate) async fn watch(engine: Rc<Engine>) {
                     batch.add(id, renewal, granted);
                     if batch.ids.len() == MOST_AT_ONCE {
                         tokio::task::spawn_local(renew(engine.clone(), std::mem::take(&mut batch)));
+                        // After a pause thousands are due: the store begins with these while the next are looked at.
+                        tokio::task::yield_now().await;
+                        now = engine.clock.now();
                     }
                 }
                 Due::Lost => lose(&engine, id, LostReason::Expired),
@@ -80,7 +83,9 @@ pub(super) fn too_long(hold: &Hold, tenancy: &Tenancy) -> Option<BootTime> {
 /// Looks at one lease, and says when to look at it again.
 fn look(engine: &Engine, id: u64, now: BootTime) -> Due {
     let mut inner = engine.watchdog.inner.borrow_mut();
-    let Some((entry, looks)) = inner.entry_and_looks(id) else { return Due::Nothing };
+    let Some((entry, looks)) = inner.entry_and_looks(id).filter(|(entry, _)| !entry.over) else {
+        return Due::Nothing;
+    };
     let until = entry.hold.until();
     if now >= until {
         return Due::Lost;
@@ -153,13 +158,16 @@ async fn renew(engine: Rc<Engine>, batch: Batch) {
     // The end of validity is counted from before the request was sent, whenever the reply comes.
     let sent = if fault!("validity_from_reply") { engine.clock.now() } else { sent };
     let mut answers = answers.unwrap_or_default().into_iter();
+    let mut told = None;
     for (id, renew) in ids.into_iter().zip(&renews) {
         let name = &renew.claim.name;
         let answer = answers.next().unwrap_or_else(|| Err(engine.no_answer(Op::Renew, Some(name), deadline)));
         engine.asked(Op::Renew, Some(name), sent, answer.as_ref().err());
         match answer {
             Ok(Renewal::Kept { ttl, server_time }) => {
-                engine.tick(server_time);
+                if told.replace(server_time) != Some(server_time) {
+                    engine.tick(server_time);
+                }
                 kept(&engine, id, sent, ttl);
             }
             Ok(Renewal::Lost) => gone(&engine, id),
