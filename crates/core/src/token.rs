@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use bytes::Bytes;
+use smallvec::SmallVec;
 
 /// Tokens stay below this, so that they survive JSON, JavaScript and Lua.
 const LIMIT: u64 = 1 << 53;
@@ -62,13 +62,13 @@ impl fmt::Debug for Token {
 
 /// What a wait goes on from: opaque, made by a store, and understood only by the store that made it.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
-pub struct Cursor(Bytes);
+pub struct Cursor(SmallVec<[u8; 20]>);
 
 impl Cursor {
-    /// Wraps what a store wants to find again in [`Store::changed`](crate::Store::changed).
+    /// Keeps what a store wants to find again in [`Store::changed`](crate::Store::changed); up to 20 bytes without the heap.
     #[must_use]
-    pub fn new(bytes: impl Into<Bytes>) -> Self {
-        Self(bytes.into())
+    pub fn new(bytes: impl AsRef<[u8]>) -> Self {
+        Self(SmallVec::from_slice(bytes.as_ref()))
     }
 
     /// What the store put in.

@@ -189,7 +189,7 @@ impl Engine {
             clock: settings.clock.clone(),
             watchdog: Watchdog::new(settings.clock.clone()),
             janitor: Janitor::default(),
-            bell: Rc::default(),
+            bell: Bell::new(),
             closing: CancellationToken::new(),
             knots: Knots::default(),
             seen: Cell::default(),

@@ -62,7 +62,7 @@ impl Doctor for RedisStore {
     async fn ping(&self) -> Result<Option<ServerTime>> {
         let time = async {
             let keys = self.probe_keys()?;
-            let mut time = Answer::new(self.servers().call(&keys.plain, &redis::cmd("TIME")).await?)?;
+            let mut time = Answer::new(self.servers().call(keys.plain(), &redis::cmd("TIME")).await?)?;
             Ok(ServerTime::from_micros(time.natural()? * 1_000_000 + time.natural()?))
         };
         let time: fail::Result<_> = time.await;
@@ -98,7 +98,7 @@ impl Doctor for RedisStore {
     }
 
     async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {
-        let key = self.keys(name)?.plain;
+        let key = self.keys(name)?.plain().to_owned();
         self.set_and_delete(&key).await.map_err(self.failed(Op::Check, Some(name)))?;
         Ok(Some("SET NX PX and DEL"))
     }
@@ -217,7 +217,7 @@ impl RedisStore {
     }
 
     async fn hears_events(&self) -> fail::Result<bool> {
-        let key = self.probe_keys()?.plain;
+        let key = self.probe_keys()?.plain().to_owned();
         let channel = channel_of(self.0.settings.database, &key);
         // They are told where the key is.
         let node = self.servers().node_of(&key).await?;

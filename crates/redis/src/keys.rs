@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::ops::Range;
 use std::sync::OnceLock;
 
 use leasehold_core::{ClaimId, Code, ConfigError, LockName, Result};
@@ -15,10 +16,10 @@ pub(crate) const SLOTS: usize = 16_384;
 /// The keys of one name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Keys {
-    /// The plain key, which other clients know.
-    pub(crate) plain: String,
-    /// How all others start.
+    /// How all but the plain key start.
     pub(crate) base: String,
+    /// Where that stands in it.
+    within: Range<usize>,
 }
 
 impl Keys {
@@ -28,7 +29,9 @@ impl Keys {
     ///
     /// When the plain key would be one of our others.
     pub(crate) fn of(prefix: &str, name: &LockName) -> Result<Self> {
-        let plain = [prefix, name.as_str()].concat();
+        let base = ["lh:{", prefix, name.as_str(), "}"].concat();
+        let within = "lh:{".len()..base.len() - 1;
+        let plain = &base[within.clone()];
         if plain.starts_with("lh:{") || plain.starts_with("leasehold:") {
             let message = format!("{name} with the prefix {prefix:?} would be a key of Leasehold's own");
             return Err(ConfigError::new(message)
@@ -36,19 +39,25 @@ impl Keys {
                 .help("choose another name, or a prefix")
                 .into());
         }
-        let braced = plain.bytes().any(|byte| matches!(byte, b'{' | b'}'));
-        let base = match braced.then(|| tag(&plain)) {
-            None => ["lh:{", &plain, "}"].concat(),
-            Some(Some(tag)) => format!("lh:{{{tag}}}{plain}"),
+        if !plain.bytes().any(|byte| matches!(byte, b'{' | b'}')) {
+            return Ok(Self { base, within });
+        }
+        let base = match tag(plain) {
+            Some(tag) => format!("lh:{{{tag}}}{plain}"),
             // No part of it can be a tag, so one that falls into the same slot stands before it.
-            Some(None) => format!("lh:{{{}}}{plain}", tag_for(slot(&plain))),
+            None => format!("lh:{{{}}}{plain}", tag_for(slot(plain))),
         };
-        Ok(Self { plain, base })
+        Ok(Self { within: base.len() - plain.len()..base.len(), base })
+    }
+
+    /// The plain key, which other clients know.
+    pub(crate) fn plain(&self) -> &str {
+        &self.base[self.within.clone()]
     }
 
     /// Writes what scripts are told of a name: the plain key, and the one of its line that is there whenever the line is.
     pub(crate) fn tell(&self, call: &mut Cmd) {
-        call.write_arg(self.plain.as_bytes());
+        call.write_arg(self.plain().as_bytes());
         call.write_arg_fmt(format_args!("{}:i", self.base));
     }
 
@@ -72,8 +81,14 @@ impl Keys {
 
     /// The plain key and those of the line: places, holders, deadlines, and all else.
     pub(crate) fn line(&self) -> [String; 5] {
-        let Self { plain, base } = self;
-        [plain.clone(), format!("{base}:p"), format!("{base}:h"), format!("{base}:u"), format!("{base}:i")]
+        let base = &self.base;
+        [
+            self.plain().to_owned(),
+            format!("{base}:p"),
+            format!("{base}:h"),
+            format!("{base}:u"),
+            format!("{base}:i"),
+        ]
     }
 
     /// Where it is remembered that this claim was granted, or has ended.
@@ -208,7 +223,7 @@ mod tests {
             let all = keys.line().into_iter().chain([keys.tombstone(id), keys.marks("once")]);
             let slots: Vec<u16> = all.map(|key| slot(&key)).collect();
             assert!(slots.iter().all(|one| *one == slots[0]), "{keys:?}: {slots:?}");
-            assert_eq!(plain_of(&keys.line()[4]), Some(keys.plain.as_str()));
+            assert_eq!(plain_of(&keys.line()[4]), Some(keys.plain()));
         }
     }
 

@@ -25,8 +25,8 @@ pub fn names(input: &[u8]) {
         let mut seen = HashSet::new();
         for keys in names.iter().filter_map(|name| Keys::of(prefix, name).ok()) {
             let all = keys_of(&keys);
-            assert!(all.iter().all(|key| slot(key) == slot(&keys.plain)), "{all:?}");
-            assert_eq!(plain_of(&keys.line()[4]), Some(keys.plain.as_str()));
+            assert!(all.iter().all(|key| slot(key) == slot(keys.plain())), "{all:?}");
+            assert_eq!(plain_of(&keys.line()[4]), Some(keys.plain()));
             for key in all {
                 assert!(!seen.contains(&key), "{key:?} belongs to two of {names:?}");
                 seen.insert(key);
@@ -46,7 +46,7 @@ fn keys_of(keys: &Keys) -> Vec<String> {
 pub fn answers(input: &[u8]) {
     let (Ok(name), answer) = (LockName::parse("report:daily"), value(input)) else { return };
     let Ok(keys) = Keys::of("lock:", &name) else { return };
-    if let Ok(looked) = Looked::parse(&name, &keys.plain, answer.clone()) {
+    if let Ok(looked) = Looked::parse(&name, keys.plain(), answer.clone()) {
         look(&name, &looked, &answer);
     }
     let claim = claim(name);

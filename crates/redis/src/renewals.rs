@@ -137,23 +137,25 @@ impl RedisStore {
     }
 
     async fn renew_plain(&self, batch: &[&Renew]) -> fail::Result<Vec<Renewed>> {
-        let mut tombstones = Vec::new();
+        let buries = |renew: &&&Renew| renew.renewals.is_multiple_of(BURY_EVERY);
+        let mut call = RENEW.call(batch.len() + batch.iter().filter(buries).count(), 80 * batch.len());
         let mut leases = String::with_capacity(43 * batch.len());
+        // Most have the ttl of the one before.
+        let mut ttl = (None, String::new());
         for renew in batch {
-            let Renew { claim, renewals, .. } = renew;
-            let buried = renewals.is_multiple_of(BURY_EVERY);
-            let mark = if buried { '+' } else { '-' };
-            // Writing to a text cannot fail.
-            let _done = write!(leases, "{}|{mark}{:9}", Hex(claim.id), claim.ttl.as_millis());
-            if buried {
-                tombstones.push(self.keys_of(renew)?.tombstone(claim.id));
+            let claim = &renew.claim;
+            if ttl.0 != Some(claim.ttl) {
+                ttl = (Some(claim.ttl), format!("{:9}", claim.ttl.as_millis()));
             }
+            let mark = if buries(&renew) { '+' } else { '-' };
+            // Writing to a text cannot fail.
+            let _done = write!(leases, "{}|{mark}{}", Hex(claim.id), ttl.1);
+            call.write_arg_fmt(format_args!("{}{}", self.prefix(), claim.name));
         }
-        let mut call = RENEW.call(batch.len() + tombstones.len(), 80 * batch.len());
-        for renew in batch {
-            call.write_arg_fmt(format_args!("{}{}", self.prefix(), renew.claim.name));
+        for renew in batch.iter().filter(buries) {
+            self.keys_of(renew)?.tell_tombstone(renew.claim.id, &mut call);
         }
-        call.arg(&tombstones).arg(leases);
+        call.arg(leases);
         if !batch.iter().all(|renew| is_as_granted(renew)) {
             batch.iter().for_each(|renew| call.write_arg(tenure_of(renew).as_bytes()));
         }
@@ -173,8 +175,8 @@ impl RedisStore {
         let mut prolong = redis::cmd("PEXPIRE");
         prolong.arg(&tombstone).arg(millis((BURY_EVERY + 1) * ttl + TOMB));
         self.servers().call(&tombstone, &prolong).await?;
-        let mut call = RENEW_ALONE.call(1, keys.plain.len() + 60);
-        call.arg(keys.plain).arg(format!("{}|", Hex(id))).arg(millis(ttl)).arg(tenure_of(renew));
+        let mut call = RENEW_ALONE.call(1, keys.plain().len() + 60);
+        call.arg(keys.plain()).arg(format!("{}|", Hex(id))).arg(millis(ttl)).arg(tenure_of(renew));
         let renewed = self.renew_by(&RENEW_ALONE, &[renew], &call).await?;
         renewed.into_iter().next().ok_or_else(|| Fail::garbled("no answer to a renewal"))
     }
@@ -187,7 +189,7 @@ impl RedisStore {
             let Renew { claim, tenure, .. } = renew;
             let of = self.keys_of(renew)?;
             untold.extend(self.untold(&of, &[claim.id]));
-            keys.extend([of.plain.clone(), of.index()]);
+            keys.extend([of.plain().to_owned(), of.index()]);
             args.push(hex(claim.id).into_bytes());
             args.push(tenure.token.to_string().into_bytes());
             args.push(tenure.count.to_string().into_bytes());

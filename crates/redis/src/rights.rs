@@ -11,7 +11,7 @@ use crate::store::RedisStore;
 
 const NAME: &str = "rights";
 /// All commands of scripts and of ours; a test holds the page to them.
-const COMMANDS: &str = "+eval +evalsha +get +set +del +exists +pttl +pexpire +pexpireat +getset +time +type +publish \
+const COMMANDS: &str = "+eval +evalsha +get +mget +set +del +exists +pttl +pexpire +pexpireat +getset +time +type +publish \
                         +subscribe +unsubscribe +ping +info +role +select +scan +hget +hset +hdel +hgetall +hmget \
                         +zadd +zrem +zcard +zscore +zrange +zrevrange +zrangebyscore +zrevrangebyscore +wait";
 /// What a cluster takes besides.
@@ -78,7 +78,7 @@ impl RedisStore {
                 }
             }
         }
-        let node = self.servers().node_of(&keys.plain).await?;
+        let node = self.servers().node_of(keys.plain()).await?;
         for command in self.direct() {
             // One by one over a connection of their own: what is asked for here must not bear on what others ask.
             match node.link.ask_apart(&command).await {
@@ -99,7 +99,7 @@ impl RedisStore {
             Err(fail) if fail.is("NOPERM") => missing.push("SUBSCRIBE to lh:wake:*".to_owned()),
             Err(fail) => return Err(fail),
         }
-        if let Some(slot) = self.servers().slot(&keys.plain) {
+        if let Some(slot) = self.servers().slot(keys.plain()) {
             let channel = probe_channel(slot);
             let (mut sink, _stream) = hearing::open(&node, &channel).await?;
             match sink.subscribe(&channel).await {

@@ -94,8 +94,8 @@ impl Script {
 fn broken(source: &'static str) -> Cow<'static, str> {
     if fault!("redis_renews_by_set") {
         // Needs memory, which a full server does not give.
-        let set = "redis.call('SET', key, stands, 'PX', lasts)";
-        return source.replace("redis.call('PEXPIRE', key, lasts)", set).into();
+        let set = "call('SET', key, stands, 'PX', lasts)";
+        return source.replace("call('PEXPIRE', key, lasts)", set).into();
     }
     if fault!("redis_leaves_the_key_free") {
         return source.replace("redis.call('SET', K, OCCUPIED, 'PX', ms(lasts))", "").into();

@@ -192,7 +192,7 @@ impl Servers {
 
     /// The counter behind the tokens of this name.
     pub(crate) fn tokens(&self, keys: &Keys) -> Cow<'static, str> {
-        keys.tokens(self.slot(&keys.plain))
+        keys.tokens(self.slot(keys.plain()))
     }
 
     /// Returns once what they granted may be gone.

@@ -75,7 +75,7 @@ impl Stated {
             }
             "x" => said(State::Spent),
             "r" => said(State::Refused { counter: token(answer.natural()?)? }),
-            "T" => return Err(Fail::foreign(&keys.plain, &answer.text()?)),
+            "T" => return Err(Fail::foreign(keys.plain(), &answer.text()?)),
             "L" => return Ok(Err(Overruled::Late)),
             "N" => return Ok(Err(Overruled::NoTokenLeft)),
             "U" => return Ok(Err(Overruled::Outdated)),
@@ -114,7 +114,7 @@ pub(crate) fn joined(cursor: &Cursor, claimed: u64) -> Cursor {
 pub(crate) fn split(cursor: &Cursor) -> (Cursor, Option<u64>) {
     match cursor.as_bytes().split_last_chunk::<8>() {
         Some((watch, claimed)) if watch.len() == 17 => {
-            (Cursor::new(watch.to_vec()), Some(u64::from_be_bytes(*claimed)))
+            (Cursor::new(watch), Some(u64::from_be_bytes(*claimed)))
         }
         _ => (cursor.clone(), None),
     }

@@ -22,7 +22,7 @@ use crate::fail::{self, Fail};
 use crate::handed::Stood;
 use crate::keys::{Hex, Keys};
 use crate::line::Looked;
-use crate::script::{Answer, CLAIM, CLAIM_ALL, LOOK, RELEASE, text};
+use crate::script::{Answer, CLAIM, CLAIM_ALL, LOOK, RELEASE};
 use crate::servers::{Servers, Visit};
 use crate::stated::{Stated, Text, millis, split, tell_claim};
 use crate::wake::{Ear, Wakes};
@@ -103,7 +103,7 @@ impl RedisStore {
 
     pub(crate) async fn look(&self, name: &LockName, keys: &Keys) -> fail::Result<Looked> {
         let value = self.0.servers.run(&LOOK, &keys.line(), &[]).await?;
-        Looked::parse(name, &keys.plain, value)
+        Looked::parse(name, keys.plain(), value)
     }
 
     /// What the server said of a claim.
@@ -148,7 +148,7 @@ impl RedisStore {
             return Ok(Ok(Stated::granted(grant, at).standing(claim, 0)));
         }
         let waits = claim.turn != Turn::Now;
-        let slot = servers.slot(&keys.plain);
+        let slot = servers.slot(keys.plain());
         let mut ear = wakes.ear(node, slot);
         // A push may come before the answer, so it is expected before the claim is sent.
         let mut hears = wakes.hears(&ear);
@@ -184,7 +184,7 @@ impl RedisStore {
             let by = Arc::downgrade(&visit.live);
             let stood = Stood { sent, at: stated.at, reshape: claim.reshape, by };
             wakes.look_at(claim.id, stood, hears.then(|| self.after(retry)));
-            let foreign = (hears && stated.foreign).then(|| channel_of(settings.database, &keys.plain));
+            let foreign = (hears && stated.foreign).then(|| channel_of(settings.database, keys.plain()));
             wakes.mind(claim.id, foreign);
         } else {
             wakes.forget(claim.id);
@@ -253,7 +253,7 @@ impl Store for RedisStore {
     async fn claim(&self, claim: &Claim) -> Result<Standing> {
         let keys = self.keys(&claim.name)?;
         let fails = self.failed(Op::Claim, Some(&claim.name));
-        let mut route = self.0.servers.route(&keys.plain);
+        let mut route = self.0.servers.route(keys.plain());
         let mut stands = false;
         let (visit, standing) = loop {
             let visit = route.here().await.map_err(&fails)?;
@@ -279,7 +279,7 @@ impl Store for RedisStore {
         }
         let of = claims.iter().map(|claim| self.keys(&claim.name)).collect::<Result<Vec<_>>>()?;
         let Some(first) = of.first() else { return Ok(Together::All(Vec::new())) };
-        let slot = |keys: &Keys| self.0.servers.slot(&keys.plain);
+        let slot = |keys: &Keys| self.0.servers.slot(keys.plain());
         if of.iter().any(|keys| slot(keys) != slot(first)) {
             let what = "claiming names of several slots of a cluster in one step";
             let help = "names with the same part in braces share a slot: {orders}:1, {orders}:2";
@@ -296,7 +296,7 @@ impl Store for RedisStore {
         call.arg(untold);
         claims.iter().for_each(|claim| call.write_arg_fmt(Text { claim, channel: "", run: 0 }));
         let fails = self.failed(Op::Claim, None);
-        let mut route = self.0.servers.route(&first.plain);
+        let mut route = self.0.servers.route(first.plain());
         let (visit, value) = loop {
             let visit = route.here().await.map_err(&fails)?;
             let claimed = match visit.node.link.may_grant(&visit.live) {
@@ -360,10 +360,10 @@ impl Store for RedisStore {
         let fails = self.failed(Op::Release, Some(name));
         let untold = self.untold(&keys, &[]);
         let Shared { servers, wakes, .. } = &*self.0;
-        let mut route = servers.route(&keys.plain);
+        let mut route = servers.route(keys.plain());
         let value = loop {
             let visit = route.here().await.map_err(&fails)?;
-            let Ear { channel, .. } = wakes.ear(&visit.node, servers.slot(&keys.plain));
+            let Ear { channel, .. } = wakes.ear(&visit.node, servers.slot(keys.plain()));
             let mut call = RELEASE.call(3 + untold.len(), 3 * keys.base.len() + 200);
             keys.tell(&mut call);
             keys.tell_tombstone(id, &mut call);
@@ -380,11 +380,10 @@ impl Store for RedisStore {
         };
         wakes.forget(id);
         // The fast way has no more to say.
-        let what = match value {
-            Value::Array(_) => Answer::new(value).and_then(|mut answer| answer.text()),
-            word => text(word),
-        };
-        match what.map_err(&fails)?.as_str() {
+        if value == Value::Int(1) {
+            return Ok(Release::Released);
+        }
+        match Answer::new(value).and_then(|mut answer| answer.text()).map_err(&fails)?.as_str() {
             "R" => Ok(Release::Released),
             "W" => Ok(Release::Withdrawn),
             "O" => Ok(Release::NotHeld),

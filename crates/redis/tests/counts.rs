@@ -103,7 +103,7 @@ async fn a_lock_that_nobody_wants_costs_two_scripts_of_few_commands() {
 }
 
 #[tokio::test]
-async fn a_hundred_renewals_are_one_script_of_two_commands_each_and_seldom_a_third() {
+async fn a_hundred_renewals_are_one_script_of_one_command_each_and_seldom_a_second() {
     let Some((server, stores)) = warm(1).await else { return };
     let claims: Vec<Claim> = (0..250).map(|at| claim(&format!("renewed:{at}"), Turn::Any)).collect();
     for claim in &claims {
@@ -118,8 +118,8 @@ async fn a_hundred_renewals_are_one_script_of_two_commands_each_and_seldom_a_thi
         assert_eq!(scripts(&renewed), 3, "{renewed:?}");
         counted.push(all(&renewed));
     }
-    // Each script asks for the time, and the third command prolongs the tombstone.
-    assert_eq!(counted, [3, 2, 2, 2, 3].map(|each| 3 + 3 + each * 250));
+    // Each script asks for the time and for all values, and the second command prolongs the tombstone.
+    assert_eq!(counted, [2, 1, 1, 1, 2].map(|each| 3 * 3 + each * 250));
 }
 
 /// So many processes wait for one name, and pass it on.

@@ -15,9 +15,10 @@ const MOST_MILLIS: u64 = 60_000;
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 const WORDS: [&str; 8] = ["x", "y", "", "0", "7", "-1", "2.5", "x y"];
 /// A command, and what may follow its key: `w` a word, `n` a number, `s` a score and a word, `-` nothing.
-const COMMANDS: [(&str, &[&str]); 25] = [
+const COMMANDS: [(&str, &[&str]); 26] = [
     ("GET", &["", "w"]),
     ("SET", &["w", "w NX", "w PX 600000", "w NX PX 600000", "w PX 0", "w PX x", "w MAYBE", ""]),
+    ("MGET", &["", "w"]),
     ("GETSET", &["w"]),
     ("DEL", &["", "w"]),
     ("EXISTS", &["", "w"]),

@@ -9,7 +9,6 @@ use crate::workspace::{Package, Workspace};
 
 /// Other people's crates whose types may appear, and why. Everything else that a crate imports may not.
 const MAY_APPEAR: &[(&str, &str)] = &[
-    ("bytes", "shared bytes, which all clients of stores have in common"),
     ("futures_util", "boxed futures and streams, which every executor takes"),
     ("serde", "the traits by which values are read and written everywhere"),
     ("tokio", "its `sync` part alone, which works on every executor"),

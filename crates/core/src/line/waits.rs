@@ -23,7 +23,9 @@ impl Watch {
             Self::Hold(id) => (b'h', id.to_bytes()),
             Self::Any(version) => (b'a', u128::from(version).to_be_bytes()),
         };
-        Cursor::new([&[tag][..], &number].concat())
+        let mut bytes = [tag; 17];
+        bytes[1..].copy_from_slice(&number);
+        Cursor::new(bytes)
     }
 
     /// What a cursor says; `None` when it is not of this kind.

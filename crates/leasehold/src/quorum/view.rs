@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::{BufMut as _, Bytes, BytesMut};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use leasehold_core::{Closure, Cursor, Entry, LockName, Op, Result, Snapshot};
 
@@ -17,16 +16,16 @@ const PAGE: usize = 1000;
 
 /// The cursors of several nodes as one.
 pub(super) fn pack(cursors: &[(usize, Cursor)]) -> Cursor {
-    let mut bytes = BytesMut::new();
+    let mut bytes = Vec::new();
     for (index, cursor) in cursors {
         let cursor = cursor.as_bytes();
         // More nodes than 256 or longer cursors make no sense; whoever has them polls.
         let (Ok(index), Ok(length)) = (u8::try_from(*index), u16::try_from(cursor.len())) else { continue };
-        bytes.put_u8(index);
-        bytes.put_u16(length);
-        bytes.put_slice(cursor);
+        bytes.push(index);
+        bytes.extend(length.to_be_bytes());
+        bytes.extend_from_slice(cursor);
     }
-    Cursor::new(bytes.freeze())
+    Cursor::new(bytes)
 }
 
 fn unpack(cursor: &Cursor) -> Vec<(usize, Cursor)> {
@@ -35,7 +34,7 @@ fn unpack(cursor: &Cursor) -> Vec<(usize, Cursor)> {
     while let [index, high, low, rest @ ..] = bytes {
         let length = usize::from(u16::from_be_bytes([*high, *low]));
         let Some((cursor, rest)) = rest.split_at_checked(length) else { break };
-        cursors.push((usize::from(*index), Cursor::new(Bytes::copy_from_slice(cursor))));
+        cursors.push((usize::from(*index), Cursor::new(cursor)));
         bytes = rest;
     }
     cursors

@@ -14,7 +14,7 @@ if not ARGV[3] then
     end
     if gone then
       if redis.call('PEXPIRE', KEYS[3], '9999') == 0 then redis.pcall('SET', KEYS[3], '1', 'PX', '9999') end
-      return 'R'
+      return 1
     end
   end
 end

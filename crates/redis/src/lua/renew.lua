@@ -2,22 +2,23 @@
 -- text, which costs less than a word for each: id, a bar, + if its tombstone is prolonged, and its ttl in 9 characters; then
 -- the tenure of each, unless all are as they were granted.
 -- Answers what became of each, a digit for each lease.
-local time = redis.call('TIME')
-local became, tombs = {}, #ARGV[1] / 43
-local before, lasts, remembered
-for at = 1, #ARGV[1] / 43 do
-  local lease = string.sub(ARGV[1], 43 * at - 42, 43 * at)
-  local ttl = string.sub(lease, 35)
-  if ttl ~= before then
+local time, keys, leases = call('TIME'), KEYS, ARGV[1]
+local tombs = #leases / 43
+-- What is no text is told as nothing, and is none of ours.
+local became = call('MGET', unpack(keys, 1, tombs))
+local before, buried, lasts, remembered
+for at = 1, tombs do
+  local how = sub(leases, 43 * at - 9, 43 * at)
+  if how ~= before then
+    local ttl = sub(how, 2)
     -- Until the next renewal that prolongs it, which is the fourth from here, and as long after it as any.
-    before, lasts, remembered = ttl, string.format('%.0f', ttl - 1), string.format('%.0f', 5 * ttl + 9999)
+    lasts, remembered = string.format('%d', ttl - 1), string.format('%d', 5 * ttl + 9999)
+    before, buried = how, sub(how, 1, 1) == '+'
   end
-  local what = renew(KEYS[at], string.sub(lease, 1, 33), lasts, ARGV[at + 1] or '')
-  if type(what) == 'table' then return what end
-  if string.sub(lease, 34, 34) == '+' then
+  became[at] = renew(keys[at], became[at], sub(leases, 43 * at - 42, 43 * at - 10), lasts, ARGV[at + 1] or '')
+  if buried then
     tombs = tombs + 1
-    if what == 1 then redis.call('PEXPIRE', KEYS[tombs], remembered) end
+    if became[at] == '1' then call('PEXPIRE', keys[tombs], remembered) end
   end
-  became[at] = what
 end
 return {time[1] * 1000000 + time[2], table.concat(became)}

@@ -1,5 +1,4 @@
 -- Prolongs one plain lease, and not its tombstone. KEYS: the plain key. ARGV: its id with a bar, its ttl, its tenure.
 local time = redis.call('TIME')
-local became = renew(KEYS[1], ARGV[1], string.format('%.0f', ARGV[2] - 1), ARGV[3])
-if type(became) == 'table' then return became end
-return {time[1] * 1000000 + time[2], became .. ''}
+local became = renew(KEYS[1], call('MGET', KEYS[1])[1], ARGV[1], string.format('%d', ARGV[2] - 1), ARGV[3])
+return {time[1] * 1000000 + time[2], became}

@@ -9,7 +9,7 @@ local function try(...)
   end
   return true
 end
-try('TIME') try('GET', k) try('EXISTS', k) try('PTTL', k) try('TYPE', k)
+try('TIME') try('GET', k) try('MGET', k) try('EXISTS', k) try('PTTL', k) try('TYPE', k)
 try('PUBLISH', ARGV[1], '')
 if ARGV[2] ~= '' then try('SPUBLISH', ARGV[2], '') end
 -- What cannot be taken away is not left lying about.

@@ -25,7 +25,7 @@ pub(super) struct NeedsMemory(pub(super) bool);
 /// Carries out a command that asks for keys alone; `None` if there is no such command.
 pub(super) fn obey(keys: &mut Keys, verb: &str, words: &[Vec<u8>]) -> Option<Said> {
     let least = match verb {
-        "GET" | "PTTL" | "TYPE" | "HGETALL" | "ZCARD" | "DEL" | "EXISTS" => 1,
+        "GET" | "PTTL" | "TYPE" | "HGETALL" | "ZCARD" | "DEL" | "EXISTS" | "MGET" => 1,
         "GETSET" | "SET" | "PEXPIRE" | "PEXPIREAT" | "HGET" | "HDEL" | "HMGET" | "ZREM" | "ZSCORE" => 2,
         "HSET" | "ZADD" | "ZRANGE" | "ZREVRANGE" | "ZRANGEBYSCORE" | "ZREVRANGEBYSCORE" => 3,
         _ => return None,
@@ -38,6 +38,10 @@ pub(super) fn obey(keys: &mut Keys, verb: &str, words: &[Vec<u8>]) -> Option<Sai
     let (key, rest) = (words[0].as_slice(), &words[1..]);
     Some(match verb {
         "GET" => keys.text(key).map(|text| text.map_or(Reply::Nil, Reply::text)),
+        "MGET" => {
+            let texts = words.iter().map(|key| keys.text(key).ok().flatten().map_or(Reply::Nil, Reply::text));
+            Ok(Reply::Many(texts.collect()))
+        }
         "SET" => set(keys, key, rest),
         "GETSET" => {
             let old = keys.text(key).map(|text| text.map_or(Reply::Nil, Reply::text));
