@@ -43,9 +43,14 @@ enum Stage {
 }
 
 impl Acquire {
-    pub(crate) fn new(client: Arc<Client>, terms: Terms, wait: Option<Duration>, wants_busy: bool) -> Self {
+    pub(crate) fn new(
+        client: Arc<Client>,
+        terms: Arc<Terms>,
+        wait: Option<Duration>,
+        wants_busy: bool,
+    ) -> Self {
         let seq = client.next_seq();
-        let (ticket, terms) = (Ticket::new(), Arc::new(terms));
+        let ticket = Ticket::new();
         let span = event::acquire_span(&client, &terms, wait);
         let (scope, asked) = (None, None);
         Self { client, stage: Stage::New, ticket, seq, terms, wait, wants_busy, scope, asked, span }

@@ -176,7 +176,7 @@ impl Gathering<'_> {
     async fn one(&self, terms: &Arc<Terms>, held: &[Lease]) -> Result<Lease, Stopped> {
         let wait = self.until.map(|until| until.since(self.client.clock().now()));
         let wants_busy = self.asks != Asks::Tries { wants_busy: false };
-        let acquire = pin!(Acquire::new(self.client.clone(), Terms::clone(terms), wait, wants_busy));
+        let acquire = pin!(Acquire::new(self.client.clone(), terms.clone(), wait, wants_busy));
         if held.is_empty() {
             return Ok(acquire.await?);
         }

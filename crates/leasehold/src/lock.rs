@@ -2,7 +2,7 @@
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -49,6 +49,8 @@ pub struct Lock {
     pub(crate) scope: Option<Scope>,
     /// Why it cannot be asked for, as far as the configuration says.
     refused: Option<ConfigError>,
+    /// What all this comes to, for who waits and for who tries, once it was asked for.
+    terms: [OnceLock<Arc<Terms>>; 2],
 }
 
 /// What became of a [`Lock::try_run`].
@@ -76,6 +78,7 @@ impl Lock {
             aftermath: Aftermath::NONE,
             scope: None,
             refused: None,
+            terms: Default::default(),
         }
     }
 
@@ -109,34 +112,34 @@ impl Lock {
     /// it. Defaults to 30 s; 100 ms to 24 h, and a store may ask for more.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
-        self
+        self.changed()
     }
 
     /// How long before the end the lease counts as endangered once renewals fail. Defaults to a sixth of the
     /// ttl; at most half of it counts.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = Some(grace);
-        self
+        self.changed()
     }
 
     /// After this long the lease is lost even if it could be renewed, so that a hung holder does not keep it for
     /// ever. Defaults to no limit.
     pub fn max_hold(mut self, most: Duration) -> Self {
         self.max_hold = Some(most);
-        self
+        self.changed()
     }
 
     /// What others may read: at most 1,000 bytes without control characters.
     pub fn note(mut self, note: impl AsRef<str>) -> Self {
         self.note = Note::parse(note.as_ref());
-        self
+        self.changed()
     }
 
     /// Waits in strict order of arrival. By default a newcomer may take a free lock, though not past somebody
     /// who has waited long.
     pub fn fair(mut self) -> Self {
         self.fair = true;
-        self
+        self.changed()
     }
 
     /// Keeps the lease beyond its ttl while any copy of [`Leasehold::life`](crate::Leasehold::life) is open in any
@@ -144,13 +147,13 @@ impl Lock {
     /// before anybody else gets in. The holder's own validity ends as ever.
     pub fn anchored(mut self) -> Self {
         self.anchored = true;
-        self
+        self.changed()
     }
 
     /// Takes this share of the name instead of all of it.
     pub(crate) fn sharing(mut self, share: Result<Share, ConfigError>) -> Self {
         self.share = share;
-        self
+        self.changed()
     }
 
     /// The share that it takes, if that can be asked for.
@@ -163,14 +166,14 @@ impl Lock {
     /// last holder that are still under way arrive before the next one starts. (Chubby and Consul call it lock-delay.)
     pub fn lock_delay(mut self, delay: Duration) -> Self {
         self.aftermath.delay = delay;
-        self
+        self.changed()
     }
 
     /// Keeps the name shut until this long after the grant, however soon it is given back or the holder dies: a task
     /// that takes a second runs once although five hosts ask within ten. Defaults to no time.
     pub fn at_least(mut self, least: Duration) -> Self {
         self.aftermath.at_least = least;
-        self
+        self.changed()
     }
 
     pub(crate) fn client(&self) -> &Arc<Client> {
@@ -208,8 +211,23 @@ impl Lock {
         })
     }
 
+    /// The same, made once.
+    fn shared_terms(&self, now: bool) -> Result<Arc<Terms>> {
+        let kept = &self.terms[usize::from(now)];
+        if let Some(terms) = kept.get() {
+            debug_assert_eq!(**terms, self.terms(now)?, "what changes a lock ends with `changed`");
+            return Ok(terms.clone());
+        }
+        let terms = Arc::new(self.terms(now)?);
+        Ok(kept.get_or_init(|| terms).clone())
+    }
+
+    fn changed(self) -> Self {
+        Self { terms: Default::default(), ..self }
+    }
+
     async fn ask(&self, wait: Option<Duration>, now: bool, wants_busy: bool) -> Result<Lease> {
-        let terms = self.terms(now)?;
+        let terms = self.shared_terms(now)?;
         match &self.scope {
             // Boxed, so that those who use no scope do not carry its state in each of their futures.
             Some(scope) => Box::pin(scope.acquire(&self.client, terms, wait, wants_busy)).await,

@@ -270,7 +270,7 @@ impl Scope {
     pub(crate) async fn acquire(
         &self,
         client: &Arc<Client>,
-        terms: Terms,
+        terms: Arc<Terms>,
         wait: Option<Duration>,
         wants_busy: bool,
     ) -> Result<Lease> {

@@ -183,7 +183,7 @@ impl Leasehold {
             note: tenure.note,
             succeeds: Some(claim.id),
         };
-        Acquire::new(self.client.clone(), terms, None, false).await
+        Acquire::new(self.client.clone(), terms.into(), None, false).await
     }
 }
 
