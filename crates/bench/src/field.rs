@@ -27,6 +27,8 @@ pub struct Effort {
     pub rounds: usize,
     /// How long one is, in milliseconds.
     pub millis: u64,
+    /// In how many parts it is run, each in turns with the others: the speed of a shared machine changes from second to second.
+    pub parts: usize,
 }
 
 impl<'a> Field<'a> {
@@ -102,9 +104,11 @@ impl<'a> Field<'a> {
             }
         }
         // The first round is to get warm.
-        for round in 0..=effort.rounds {
-            let order =
-                Order { millis: if round == 0 { effort.millis / 4 } else { effort.millis }, ..order.clone() };
+        for round in 0..=effort.rounds * effort.parts {
+            let order = Order {
+                millis: if round == 0 { effort.millis / 4 } else { effort.millis / effort.parts as u64 },
+                ..order.clone()
+            };
             for (number, subject, laps) in &mut turns {
                 let field = &mut fields[*number];
                 let (lap, _) = field.once(*subject, &order)?;
@@ -115,7 +119,10 @@ impl<'a> Field<'a> {
         }
         Ok(std::array::from_fn(|field| {
             let its = turns.iter().filter(|(number, ..)| *number == field);
-            its.map(|(_, subject, laps)| (*subject, Figures::median(laps))).collect()
+            its.map(|(_, subject, laps)| {
+                (*subject, Figures::median(&laps.chunks(effort.parts).map(Figures::mean).collect::<Vec<_>>()))
+            })
+            .collect()
         }))
     }
 }

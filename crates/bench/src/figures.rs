@@ -37,11 +37,20 @@ impl Figures {
     /// The median of each.
     #[must_use]
     pub fn median(laps: &[Self]) -> Self {
-        let of = |figure: fn(&Self) -> f64| {
-            let mut all: Vec<f64> = laps.iter().map(figure).collect();
+        Self::of_each(laps, |all| {
             all.sort_by(f64::total_cmp);
             all.get(all.len() / 2).copied().unwrap_or_default()
-        };
+        })
+    }
+
+    /// The mean of each.
+    #[must_use]
+    pub fn mean(laps: &[Self]) -> Self {
+        Self::of_each(laps, |all| all.iter().sum::<f64>() / all.len() as f64)
+    }
+
+    fn of_each(laps: &[Self], one: fn(&mut [f64]) -> f64) -> Self {
+        let of = |figure: fn(&Self) -> f64| one(&mut laps.iter().map(figure).collect::<Vec<_>>());
         Self {
             rate: of(|lap| lap.rate),
             p50: of(|lap| lap.p50),

@@ -1,4 +1,4 @@
-//! How fast locks are taken and given back: by us, by others, and by a bare socket, which nobody can beat. All in one run,
+//! How fast locks are taken and given back: by us, by others, and by a bare socket. All in one run,
 //! in turns, since a figure of another day or machine says nothing.
 //!
 //! Whoever is measured is a process of its own, which is told what to do by a line of JSON ([`order`]); so a client in any

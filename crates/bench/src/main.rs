@@ -46,7 +46,7 @@ fn main() -> Result<(), Trouble> {
     if let Some(Part::Play { what, url, one_thread }) = part {
         return subjects::play(&what, &url, one_thread);
     }
-    let tables = parts::measure(Effort { rounds, millis }, &only)?;
+    let tables = parts::measure(Effort { rounds, millis, parts: 1 }, &only)?;
     if let Some(out) = out.filter(|_| only.is_empty()) {
         leasehold_bench::page::write(&out, &about, &tables)?;
     }

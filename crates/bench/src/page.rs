@@ -11,7 +11,7 @@ use crate::pictures::draw;
 const HEAD: &str = "\
 # Speed
 
-How fast locks are taken and given back: by Leasehold, by others, and by a bare socket, which no client can beat. All run
+How fast locks are taken and given back: by Leasehold, by others, and by a bare socket. All run
 side by side, in turns, since a figure of another day or machine says nothing: **compare only inside a table**.
 
 Written by `cargo xtask bench`. Why an aim is not reached, and what it would take, stands in
@@ -23,8 +23,10 @@ const METHOD: &str = "\
 
 - Whoever is measured is a process of its own that takes locks and gives them back for a second (three, where one lock of
   another store than Redis is waited for), then waits while the others do. There are five such rounds after one to get warm; each figure is the median of its five.
+  In the first three tables each lap is run in four parts, in turns.
 - A *bare socket* has as many commands under way as others have tasks, all written beforehand, and only counts the replies.
-- *Our scripts* are recorded from our own client while it takes one lock, and said again without it.
+- *Our scripts* are recorded from our own client while it takes one lock, and said again without it, lock by lock. A busy
+  client of ours has many locks share a script, which is how it can be faster than a bare socket that does not.
 - Processor time is read from the kernel, for all threads of a process. It says more than seconds where the machine has
   other work.
 - A Redis is emptied after each lap, so nobody pays for dropping our tombstones, which outlive a lock by 10 s.

@@ -35,9 +35,10 @@ const MANY: usize = 256;
 pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
     let (server, second) = (Redis::default().start()?, Redis::default().start()?);
     let mut field = Field::at(&server, ALL, 1)?;
-    let one = field.measure(&Order::apart(1), effort)?;
+    let finely = Effort { parts: 4, ..effort };
+    let one = field.measure(&Order::apart(1), finely)?;
     let [many, again] =
-        Field::measure_all([&mut field, &mut Field::at(&second, AGAIN, 1)?], &Order::apart(MANY), effort)?;
+        Field::measure_all([&mut field, &mut Field::at(&second, AGAIN, 1)?], &Order::apart(MANY), finely)?;
     let counted =
         field.measure(&Order { counts: true, ..Order::apart(MANY) }, Effort { rounds: 1, ..effort })?;
     Ok(vec![rates(&one, &many), costs(&many, &counted), repeated(&many, &again)])
@@ -93,7 +94,8 @@ fn rates(one: &All, many: &All) -> Table {
 }
 
 fn costs(many: &All, counted: &All) -> Table {
-    let server = |subject| of(many, RAW_SPEAKING).server / of(many, subject).server;
+    let server = |subject| of(many, OURS).server / of(many, subject).server;
+    let alone = of(many, RAW_SPEAKING).server / of(many, RAW).server;
     Table {
         file: "costs",
         title: "What such a lock costs",
@@ -125,6 +127,7 @@ fn costs(many: &All, counted: &All) -> Table {
                 "processor time of the server over that of `SET NX` and compare-and-delete",
                 server(RAW),
             ),
+            Aim::most(1.75, ".. for a lock that shares its scripts with no other", alone),
             Aim::most(
                 0.75,
                 "processor time of the server over that of Redisson's commands",

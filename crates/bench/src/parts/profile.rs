@@ -26,7 +26,7 @@ const OWNERS: [(&str, &[&str]); 6] = [
     ("crate `redis`", &["redis::", "combine::"]),
     ("tokio", &["tokio"]),
 ];
-const TASKS: usize = 64;
+const TASKS: usize = 256;
 
 pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
     if find("valgrind").is_none() {
@@ -39,7 +39,7 @@ pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
 
 fn of_the_server(order: &Order) -> Result<Table, Trouble> {
     let mut bars = Vec::new();
-    for subject in [RAW, RAW_COUNTING, RAW_REENTRANT, RAW_LEAST, RAW_SPEAKING] {
+    for subject in [RAW, RAW_COUNTING, RAW_REENTRANT, RAW_LEAST, RAW_SPEAKING, OURS] {
         let counts = tempfile::NamedTempFile::new()?;
         let mut server = Redis { under: valgrind(counts.path()), ..Redis::default() }.start()?;
         let pairs = lap(subject, &mut command(subject, &url(&server))?, order)?;
@@ -56,8 +56,8 @@ fn of_the_server(order: &Order) -> Result<Table, Trouble> {
         title: "Instructions of a Redis for a lock",
         text: "What each promise costs. A token by `INCR` falls when the server forgets; ours go by its clock as well. We \
                also look whether somebody stands in line, and keep a tombstone, so that a claim that arrives twice or late \
-               is not granted again. The last row tells besides whose the lock is, and carries all that a claim needs to \
-               wait.",
+               is not granted again. Our scripts tell besides whose the lock is, and carry all that a claim needs to \
+               wait. In the last row the locks of many tasks share a script.",
         columns: vec!["instructions", "over the first"],
         rows: bars.iter().map(|(name, count)| (*name, vec![short(*count), short(count / plain)])).collect(),
         picture: Picture::Bars("instructions of the server for a lock", bars),
