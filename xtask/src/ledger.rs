@@ -61,6 +61,8 @@ pub(crate) const MEASURED: &[&str] = &[
     "crates/leasehold/src/party",
     "crates/leasehold/src/pursuit.rs",
     "crates/leasehold/src/watchdog",
+    "crates/redis/src/batch.rs",
+    "crates/redis/src/claims.rs",
     "crates/redis/src/link.rs",
     "crates/redis/src/lua/",
     "crates/redis/src/renewals.rs",
@@ -81,8 +83,13 @@ const SIMULATED: &[&str] = &[
     "crates/leasehold/src/watchdog",
     "crates/leasehold/src/janitor.rs",
 ];
-const REDIS: &[&str] =
-    &["crates/redis/src/lua/", "crates/redis/src/store.rs", "crates/redis/src/renewals.rs"];
+const REDIS: &[&str] = &[
+    "crates/redis/src/lua/",
+    "crates/redis/src/batch.rs",
+    "crates/redis/src/claims.rs",
+    "crates/redis/src/store.rs",
+    "crates/redis/src/renewals.rs",
+];
 /// Names, URLs, files, frames: whatever comes in.
 const READ: &[&str] = &[
     "fuzz/src/",

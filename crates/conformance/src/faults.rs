@@ -225,6 +225,18 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = &[
     ),
     ("redis_admits_one_more", "leasehold-harness", "primitives", "redis_is_linearizable"),
     (
+        "redis_batch_grants_twice",
+        "leasehold-redis",
+        "trouble",
+        "batches::only_what_is_free_is_granted_and_only_once",
+    ),
+    (
+        "redis_batch_releases_any",
+        "leasehold-redis",
+        "trouble",
+        "batches::only_its_own_lease_is_given_back_and_who_waits_hears_of_it",
+    ),
+    (
         "redis_takes_foreign_keys",
         "leasehold-redis",
         "trouble",

@@ -80,6 +80,8 @@ pub const PLANTED: &[Planted] = planted! {
     "redis_leaves_the_key_free": "readers keep out who knows the plain key only",
     "redis_admits_one_more": "random programs on a real server are held to their histories",
     "redis_takes_foreign_keys": "what is not ours is never changed",
+    "redis_batch_grants_twice": "of two claims for one name that share a script one waits",
+    "redis_batch_releases_any": "a release that shares a script gives back its own lease only",
     "redis_keeps_silent_connection": "a connection that has gone silent costs no lease",
     "quorum_of_half": "two majorities share a node",
     "quorum_adds_up": "a lease is what a majority took under one proposal",

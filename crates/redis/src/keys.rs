@@ -29,7 +29,15 @@ impl Keys {
     ///
     /// When the plain key would be one of our others.
     pub(crate) fn of(prefix: &str, name: &LockName) -> Result<Self> {
-        let base = ["lh:{", prefix, name.as_str(), "}"].concat();
+        Self::written_over(String::new(), prefix, name)
+    }
+
+    /// The same, in the room that the [`base`](Self::base) of others had.
+    pub(crate) fn written_over(mut base: String, prefix: &str, name: &LockName) -> Result<Self> {
+        let parts = ["lh:{", prefix, name.as_str(), "}"];
+        base.clear();
+        base.reserve(parts.iter().map(|part| part.len()).sum());
+        base.extend(parts);
         let within = "lh:{".len()..base.len() - 1;
         let plain = &base[within.clone()];
         if plain.starts_with("lh:{") || plain.starts_with("leasehold:") {

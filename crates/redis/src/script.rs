@@ -32,6 +32,8 @@ scripts! {
     CLAIM_ALL = ["words", "claim_all", "line", "law", "claim_all_end"];
     /// Ends a claim.
     RELEASE = ["words", "tokens", "pass_on", "release_fast", "line", "release"];
+    /// Gives plain leases back and grants others, where nobody else wants them.
+    BATCH = ["batch"];
     /// Prolongs plain leases.
     RENEW = ["words", "renew_one", "renew"];
     /// Prolongs one of them without its tombstone, which may be at another node for now.
@@ -65,7 +67,7 @@ impl Script {
     /// The call by hash, which every server but a new one understands. So many keys are to follow, and the arguments, of
     /// about so many bytes in all.
     pub(crate) fn call(&self, keys: usize, bytes: usize) -> Cmd {
-        let mut call = Cmd::with_capacity(16, bytes + 64);
+        let mut call = Cmd::with_capacity(keys + 12, bytes + 64);
         call.arg("EVALSHA").arg(&self.hash).arg(keys);
         call
     }
@@ -106,6 +108,12 @@ fn broken(source: &'static str) -> Cow<'static, str> {
     if fault!("redis_admits_one_more") {
         let (all, more) = ("> math.min(limit, c.of) then", "> math.min(limit, c.of) + 1 then");
         return source.replace(all, more).into();
+    }
+    if fault!("redis_batch_grants_twice") {
+        return source.replace(".. lease, 'NX', 'PX'", ".. lease, 'PX'").into();
+    }
+    if fault!("redis_batch_releases_any") {
+        return source.replace("if owns and not", "if not").into();
     }
     if fault!("cluster_skips_unheard") {
         return source.replace(" and string.sub(channel, 9, 9) ~= '~'", "").into();

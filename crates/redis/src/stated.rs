@@ -4,8 +4,8 @@ use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 use leasehold_core::{
-    Aftermath, Claim, Cursor, Grant, Overruled, PLACE_LIFE, Result, ServerTime, Share, Standing, State,
-    Token, Turn, Watch,
+    Aftermath, Claim, ClaimId, Cursor, Grant, Overruled, PLACE_LIFE, Result, ServerTime, Share, Standing,
+    State, Token, Turn, Watch,
 };
 use redis::{Cmd, RedisWrite as _, Value};
 
@@ -37,13 +37,16 @@ impl Stated {
         Self { state: State::Granted(grant), at, wants: false, retry: None, foreign: false }
     }
 
+    /// Granted the fast way: as asked for, with the time as its token.
+    pub(crate) fn simply(claim: &Claim, token: Token) -> Self {
+        Self::granted(Grant { token, tokens: 1, ttl: claim.ttl }, ServerTime::from_micros(token.get()))
+    }
+
     pub(crate) fn parse(claim: &Claim, keys: &Keys, value: Value) -> fail::Result<Result<Self, Overruled>> {
         if let Value::BulkString(first) = &value {
-            // The fast way: granted as asked for, with the time as its token.
             let first = std::str::from_utf8(first).ok().and_then(|first| first.parse().ok());
             let token = first.and_then(Token::new).ok_or_else(|| Fail::garbled("a token is out of range"))?;
-            let grant = Grant { token, tokens: 1, ttl: claim.ttl };
-            return Ok(Ok(Self::granted(grant, ServerTime::from_micros(token.get()))));
+            return Ok(Ok(Self::simply(claim, token)));
         }
         let mut answer = Answer::new(value)?;
         let what = answer.text()?;
@@ -137,22 +140,45 @@ fn short_millis(duration: Duration) -> u32 {
 /// Writes what the script that states a claim is told: the plain lease that it would be, if one tells all there is to it,
 /// and the claim, with whether it may be told of its grant instead of asking for it.
 pub(crate) fn tell_claim(claim: &Claim, channel: &str, passes_on: bool, call: &mut Cmd) {
-    let tells_all = is_plain(claim) && claim.succeeds.is_none() && claim.proposed.is_none();
-    if tells_all && claim.tokens <= 1 {
-        let Claim { id, owner, reshape, ttl, note, seen, not_after, .. } = claim;
-        let (id, ttl) = (Hex(*id), u64::from(short_millis(*ttl)));
-        let (owner, note) = (Doubled(Packed(owner)), Doubled(note.text().unwrap_or("")));
-        // Its token and the time of the grant are the same number.
-        call.write_arg_fmt(format_args!("{id}|1|%s|1|{ttl}|%s|{reshape}|{owner}|%s|1|{note}"));
-        call.arg(ttl.saturating_sub(1)).arg(2 * ttl + 9999);
-        let after = seen.map_or(0, Token::get);
-        let until = not_after.map_or(END_OF_DIGITS, |last| last.as_micros().min(END_OF_DIGITS));
-        call.write_arg_fmt(format_args!("{after:016}{until:016}"));
+    if is_simple(claim) {
+        tell_lease(claim, Some(claim.id), call);
+        tell_moments(claim.seen, claim.not_after, call);
     } else {
         call.arg(&[""; 4]);
     }
-    let is_told = tells_all && passes_on && claim.turn == Turn::Fifo;
+    let is_told = tells_all(claim) && passes_on && claim.turn == Turn::Fifo;
     call.write_arg_fmt(Text { claim, channel, run: if is_told { claim.tokens.max(1) } else { 0 } });
+}
+
+fn tells_all(claim: &Claim) -> bool {
+    is_plain(claim) && claim.succeeds.is_none() && claim.proposed.is_none()
+}
+
+/// Whether a free name is granted to it without the law: as a plain lease, with the time as its one token.
+pub(crate) fn is_simple(claim: &Claim) -> bool {
+    tells_all(claim) && claim.tokens <= 1
+}
+
+/// Writes the lease of such a claim, behind this id, and for how long it and its tombstone live.
+pub(crate) fn tell_lease(claim: &Claim, id: Option<ClaimId>, call: &mut Cmd) {
+    let Claim { owner, reshape, ttl, note, .. } = claim;
+    let (id, ttl) = (Perhaps(id.map(Hex)), u64::from(short_millis(*ttl)));
+    let (owner, note) = (Doubled(Packed(owner)), Doubled(note.text().unwrap_or("")));
+    // Its token and the time of the grant are the same number.
+    call.write_arg_fmt(format_args!("{id}|1|%s|1|{ttl}|%s|{reshape}|{owner}|%s|1|{note}"));
+    call.arg(ttl.saturating_sub(1)).arg(2 * ttl + 9999);
+}
+
+/// Whether [`tell_lease`] writes the same of both.
+pub(crate) fn is_same_lease(one: &Claim, other: &Claim) -> bool {
+    (&one.owner, one.reshape, one.ttl, &one.note) == (&other.owner, other.reshape, other.ttl, &other.note)
+}
+
+/// Writes between which moments of the server's clock it may be granted so.
+pub(crate) fn tell_moments(seen: Option<Token>, not_after: Option<ServerTime>, call: &mut Cmd) {
+    let after = seen.map_or(0, Token::get);
+    let until = not_after.map_or(END_OF_DIGITS, |last| last.as_micros().min(END_OF_DIGITS));
+    call.write_arg_fmt(format_args!("{after:016}{until:016}"));
 }
 
 /// The last moment that a clock tells with 16 digits.

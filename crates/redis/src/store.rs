@@ -9,23 +9,21 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::{
     Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Error, Expiry, Fencing, Leave, Ledger,
-    LockName, MOST_LASTING, Minting, Op, Overruled, PLACE_LIFE, Queueing, Reach, Release, Renew, Renewal,
-    Result, Ruling, Shares, Snapshot, Standing, State, Store, StoreErrorKind, StoreUrl, Together, Turn,
-    Unsupported, Wake, Watch,
+    LockName, Minting, Op, Overruled, Queueing, Reach, Release, Renew, Renewal, Result, Ruling, Shares,
+    Snapshot, Standing, Store, StoreErrorKind, StoreUrl, Together, Turn, Unsupported, Wake, Watch,
 };
 use redis::{RedisWrite as _, Value};
 
+use crate::batch::Batches;
 use crate::config::Settings;
 use crate::dial::{Dial, Dialer};
-use crate::events::channel_of;
 use crate::fail::{self, Fail};
-use crate::handed::Stood;
-use crate::keys::{Hex, Keys};
+use crate::keys::Keys;
 use crate::line::Looked;
-use crate::script::{Answer, CLAIM, CLAIM_ALL, LOOK, RELEASE};
+use crate::script::{Answer, CLAIM_ALL, LOOK};
 use crate::servers::{Servers, Visit};
-use crate::stated::{Stated, Text, millis, split, tell_claim};
-use crate::wake::{Ear, Wakes};
+use crate::stated::{Stated, Text, split};
+use crate::wake::Wakes;
 
 /// Locks in a Redis, Valkey or Tair server. Clones share one connection.
 ///
@@ -37,6 +35,7 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) servers: Servers,
     pub(crate) wakes: Arc<Wakes>,
+    pub(crate) batches: Batches,
     pub(crate) clock: Clock,
 }
 
@@ -77,7 +76,7 @@ impl RedisStore {
         };
         let opened: fail::Result<_> = opened();
         let (servers, wakes) = opened.map_err(|fail| fail.into_error(Op::Open, None, &settings.label))?;
-        Ok(Self(Arc::new(Shared { settings, servers, wakes, clock })))
+        Ok(Self(Arc::new(Shared { settings, servers, wakes, batches: Batches::default(), clock })))
     }
 
     pub(crate) fn keys(&self, name: &LockName) -> Result<Keys> {
@@ -113,88 +112,9 @@ impl RedisStore {
         stated.map_err(|overruled| overruled.into_error(&self.0.settings.label, claim))
     }
 
-    /// States a claim once, at the server where its name is. Pushes for it go to this ear, or to nobody.
-    async fn claim_once(
-        &self,
-        visit: &Visit,
-        claim: &Claim,
-        keys: &Keys,
-        ear: Option<&Ear>,
-    ) -> fail::Result<Result<Stated, Overruled>> {
-        let untold = self.untold(keys, claim.succeeds.as_slice());
-        let mut call = CLAIM.call(4 + untold.len(), 5 * keys.base.len() + 560);
-        keys.tell(&mut call);
-        keys.tell_tombstone(claim.id, &mut call);
-        // Those who propose for different names must not refuse each other.
-        call.arg(claim.proposed.map_or_else(|| self.0.servers.tokens(keys), |_| keys.proposals().into()));
-        call.arg(untold);
-        tell_claim(claim, ear.map_or("", |ear| &ear.channel), self.passes_on(), &mut call);
-        Stated::parse(claim, keys, visit.run(&CLAIM, &call).await?)
-    }
-
-    /// States a claim at this server. Says whether it may stand there, if that went wrong later.
-    async fn claim_at(
-        &self,
-        visit: &Visit,
-        claim: &Claim,
-        keys: &Keys,
-        stands: &mut bool,
-    ) -> fail::Result<Result<Standing, Overruled>> {
-        let Shared { wakes, clock, servers, settings } = &*self.0;
-        let node = &visit.node;
-        node.link.may_grant(&visit.live)?;
-        if let Some((grant, at)) = wakes.handed(claim, &visit.live, clock.now()) {
-            wakes.forget(claim.id);
-            return Ok(Ok(Stated::granted(grant, at).standing(claim, 0)));
-        }
-        let waits = claim.turn != Turn::Now;
-        let slot = servers.slot(keys.plain());
-        let mut ear = wakes.ear(node, slot);
-        // A push may come before the answer, so it is expected before the claim is sent.
-        let mut hears = wakes.hears(&ear);
-        let mut sent = clock.now();
-        let mut claimed = if waits && hears { wakes.expect(claim.id, sent, Some(&ear)) } else { 0 };
-        let mut stated = match self.claim_once(visit, claim, keys, hears.then_some(&ear)).await? {
-            Ok(stated) => stated,
-            Err(overruled) => return Ok(Err(overruled)),
-        };
-        *stands = true;
-        let pending = |stated: &Stated| {
-            stated.wants || (waits && matches!(stated.state, State::Waiting { .. } | State::Closed(_)))
-        };
-        // Nobody needs to be told anything who gets what he asked for, so only now it is time to listen. Without it
-        // waits are slower, and right all the same.
-        if pending(&stated) && (!hears || !waits) {
-            let heard = Box::pin(wakes.listen(node, slot)).await;
-            hears = heard.is_ok();
-            ear = heard.unwrap_or(ear);
-            sent = clock.now();
-            claimed = wakes.expect(claim.id, sent, Some(&ear));
-            if hears {
-                stated = match Box::pin(self.claim_once(visit, claim, keys, Some(&ear))).await? {
-                    Ok(stated) => stated,
-                    Err(overruled) => return Ok(Err(overruled)),
-                };
-            }
-        }
-        if pending(&stated) {
-            // The own place too: whoever does not refresh it in time stands nowhere after it lapsed.
-            let retry = stated.retry.unwrap_or(PLACE_LIFE);
-            let retry = if stated.wants { retry } else { retry.min(PLACE_LIFE) };
-            let by = Arc::downgrade(&visit.live);
-            let stood = Stood { sent, at: stated.at, reshape: claim.reshape, by };
-            wakes.look_at(claim.id, stood, hears.then(|| self.after(retry)));
-            let foreign = (hears && stated.foreign).then(|| channel_of(settings.database, keys.plain()));
-            wakes.mind(claim.id, foreign);
-        } else {
-            wakes.forget(claim.id);
-        }
-        Ok(Ok(stated.standing(claim, claimed)))
-    }
-
-    /// Whether a name may go straight to the next in line. A grant that replicas must have is asked for, and so is one that a
+    /// Whether a name may go straight to the next in line, or be granted in a batch. A grant that replicas must have is asked for, and so is one that a
     /// server may have to refuse after a restart; and the counter of tokens of a cluster is no one key.
-    fn passes_on(&self) -> bool {
+    pub(crate) fn passes_on(&self) -> bool {
         let Shared { settings, servers, .. } = &*self.0;
         !servers.is_cluster() && settings.min_replicas == 0 && settings.restart_delay.is_zero()
     }
@@ -205,7 +125,7 @@ impl RedisStore {
     }
 
     /// Where too few replicas have what was just granted, it is given back.
-    async fn replicate(&self, visit: &Visit, claims: &[&Claim]) -> Result<()> {
+    pub(crate) async fn replicate(&self, visit: &Visit, claims: &[&Claim]) -> Result<()> {
         let wanted = self.0.settings.min_replicas;
         if wanted == 0 {
             return Ok(());
@@ -251,25 +171,13 @@ impl Store for RedisStore {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<Standing> {
-        let keys = self.keys(&claim.name)?;
-        let fails = self.failed(Op::Claim, Some(&claim.name));
-        let mut route = self.0.servers.route(keys.plain());
-        let mut stands = false;
-        let (visit, standing) = loop {
-            let visit = route.here().await.map_err(&fails)?;
-            match self.claim_at(&visit, claim, &keys, &mut stands).await {
-                Ok(standing) => break (visit, standing),
-                Err(fail) => {
-                    let on = route.turn(&visit, fail).await;
-                    on.map_err(|fail| if stands { fail.unknown() } else { fail }).map_err(&fails)?;
-                }
-            }
-        };
-        let standing = standing.map_err(|overruled| overruled.into_error(&self.0.settings.label, claim))?;
-        if matches!(standing.state, State::Granted(_)) {
-            self.replicate(&visit, &[claim]).await?;
+        let _under_way = self.0.batches.under_way();
+        let granted = self.claim_in_batch(claim).await;
+        match granted.map_err(self.failed(Op::Claim, Some(&claim.name)))? {
+            Some(token) => Ok(Stated::simply(claim, token).standing(claim, 0)),
+            // On the heap, or all who go in a batch would carry the room for it about.
+            None => Box::pin(self.claim_alone(claim)).await,
         }
-        Ok(standing)
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
@@ -356,41 +264,13 @@ impl Store for RedisStore {
     }
 
     async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
-        let keys = self.keys(name)?;
+        let _under_way = self.0.batches.under_way();
         let fails = self.failed(Op::Release, Some(name));
-        let untold = self.untold(&keys, &[]);
-        let Shared { servers, wakes, .. } = &*self.0;
-        let mut route = servers.route(keys.plain());
-        let value = loop {
-            let visit = route.here().await.map_err(&fails)?;
-            let Ear { channel, .. } = wakes.ear(&visit.node, servers.slot(keys.plain()));
-            let mut call = RELEASE.call(3 + untold.len(), 3 * keys.base.len() + 200);
-            keys.tell(&mut call);
-            keys.tell_tombstone(id, &mut call);
-            call.arg(&untold);
-            call.write_arg_fmt(Hex(id));
-            call.arg(&*channel);
-            if let Leave::Closed { lasting, note } = &leave {
-                call.arg(millis((*lasting).min(MOST_LASTING))).arg(note.text().unwrap_or(""));
-            }
-            match visit.run(&RELEASE, &call).await {
-                Ok(value) => break value,
-                Err(fail) => route.turn(&visit, fail).await.map_err(&fails)?,
-            }
-        };
-        wakes.forget(id);
-        // The fast way has no more to say.
-        if value == Value::Int(1) {
+        if leave == Leave::Open && self.release_in_batch(name, id).await.map_err(fails)? {
+            self.0.wakes.forget(id);
             return Ok(Release::Released);
         }
-        match Answer::new(value).and_then(|mut answer| answer.text()).map_err(&fails)?.as_str() {
-            "R" => Ok(Release::Released),
-            "W" => Ok(Release::Withdrawn),
-            "O" => Ok(Release::NotHeld),
-            // What is not ours is not held by us.
-            "T" => Ok(Release::NotHeld),
-            _ => Err(fails(Fail::garbled("an unknown release"))),
-        }
+        Box::pin(self.release_alone(name, id, leave)).await
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {

@@ -172,6 +172,11 @@ impl Wakes {
         claimed
     }
 
+    /// Whether a claim has had to wait.
+    pub(crate) fn expects(&self, id: ClaimId) -> bool {
+        self.lock().waits.contains_key(&id)
+    }
+
     /// Notes where a claim stands, and when to look again even if no push comes.
     pub(crate) fn look_at(&self, id: ClaimId, stood: Stood, until: Option<BootTime>) {
         if let Some(wait) = self.lock().waits.get_mut(&id) {

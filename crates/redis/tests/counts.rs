@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
+use leasehold_conformance::by_hand::{end, granted};
 use leasehold_core::{Claim, Clock, Leave, Release, Renew, State, Store, Turn};
 use leasehold_redis::RedisStore;
 
@@ -120,6 +122,21 @@ async fn a_hundred_renewals_are_one_script_of_one_command_each_and_seldom_a_seco
     }
     // Each script asks for the time and for all values, and the second command prolongs the tombstone.
     assert_eq!(counted, [2, 1, 1, 1, 2].map(|each| 3 * 3 + each * 250));
+}
+
+#[tokio::test]
+async fn locks_that_are_taken_at_once_share_their_scripts_and_cost_three_commands_each() {
+    let Some((server, stores)) = warm(1).await else { return };
+    let (store, mut counts, mut counted) = (&*stores[0], Counts::new(&server), BTreeMap::new());
+    // The server learns the script in the first round.
+    for _ in 0..2 {
+        let claims: Vec<Claim> = (0..28).map(|at| claim(&format!("busy:{at}"), Turn::Any)).collect();
+        join_all(claims.iter().map(|claim| granted(store, claim))).await;
+        join_all(claims.iter().map(|claim| end(store, claim))).await;
+        counted = counts.since();
+    }
+    // Three go alone, by which the client is busy; each of the two batches has four commands of its own.
+    assert_eq!((scripts(&counted), all(&counted)), (2 * (3 + 1), 3 * 11 + 2 * 4 + 25 * 3), "{counted:?}");
 }
 
 /// So many processes wait for one name, and pass it on.

@@ -7,11 +7,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::os::fd::OwnedFd;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use fastrand::Rng;
+use futures_util::future::{Either, join_all, select};
 use leasehold_core::{
     Capabilities, Claim, ClaimId, Cursor, Doctor, Doubt, Error, Leave, Ledger, LockName, Op, Release, Renew,
     Renewal, Result, Snapshot, Standing, State, Store, StoreError, StoreErrorKind, Together,
@@ -44,11 +46,13 @@ pub enum Point {
     WokenInVain,
     /// The store doubts what it granted, for no reason.
     DoubtInVain,
+    /// So much else is under way that a claim or a release goes in a batch.
+    Crowded,
 }
 
 impl Point {
     /// All of them.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::LeavesLate,
         Self::HeardLate,
         Self::StatedTwice,
@@ -58,6 +62,7 @@ impl Point {
         Self::ShortRun,
         Self::WokenInVain,
         Self::DoubtInVain,
+        Self::Crowded,
     ];
 }
 
@@ -125,6 +130,18 @@ impl Buggified {
         answer
     }
 
+    async fn crowded<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
+        if !self.points.fires(Point::Crowded) {
+            return call.await;
+        }
+        let name = LockName::parse("crowd")?;
+        let others = (0..3).map(|id| self.store.release(&name, ClaimId::from_bytes([id; 16]), Leave::Open));
+        match select(join_all(others), pin!(call)).await {
+            Either::Left((_, call)) => call.await,
+            Either::Right((answer, _)) => answer,
+        }
+    }
+
     fn unknown(&self, op: Op) -> Error {
         let error = StoreError::new(StoreErrorKind::Unavailable, op, self.to_string());
         error.saying("its answer was not looked at").unknown().into()
@@ -139,7 +156,7 @@ impl Store for Buggified {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<Standing> {
-        let mut standing = self.lingering(self.store.claim(claim)).await?;
+        let mut standing = self.lingering(self.crowded(self.store.claim(claim))).await?;
         if self.points.fires(Point::StatedTwice) {
             standing = self.store.claim(claim).await.map_err(|_| self.unknown(Op::Claim))?;
         }
@@ -177,7 +194,7 @@ impl Store for Buggified {
     }
 
     async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
-        let release = self.lingering(self.store.release(name, id, leave)).await?;
+        let release = self.lingering(self.crowded(self.store.release(name, id, leave))).await?;
         if self.points.fires(Point::ReleaseUnknown) { Err(self.unknown(Op::Release)) } else { Ok(release) }
     }
 

@@ -17,6 +17,7 @@ macro_rules! server {
     };
 }
 
+mod batches;
 mod clock;
 mod connection;
 mod foreign;

@@ -1,0 +1,231 @@
+//! Claims and releases that a busy client makes at the same moment share one script.
+//!
+//! Most of what a lock costs the server is the same for all: to start a script, to read the clock, to take a token, to be told
+//! whose it is. Nobody waits for company: a batch leaves when its task gets to run, as the commands would have. It serves only
+//! what nobody else wants; all others are left as they were and ask alone, which costs them a round trip.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use leasehold_core::{Claim, ClaimId, LockName, ServerTime, StoreErrorKind, Token};
+use redis::{Cmd, Value};
+use tokio::sync::SetOnce;
+
+use crate::fail::{Fail, Result};
+use crate::keys::{Keys, TOKENS};
+use crate::script::{Answer, BATCH};
+use crate::stated::{is_same_lease, is_simple, tell_lease, tell_moments};
+use crate::store::RedisStore;
+
+/// A client is busy with so many claims and releases under way.
+const BUSY: usize = 4;
+/// So many share a script: more would keep the server from everybody else for too long.
+const MOST: usize = 64;
+/// For each one of a batch that was mostly in vain so many go alone: their names are likely wanted by others as well.
+const REST: usize = 16;
+
+/// The batches of one client.
+#[derive(Debug, Default)]
+pub(crate) struct Batches {
+    under_way: AtomicUsize,
+    next: Mutex<Next>,
+}
+
+#[derive(Debug, Default)]
+struct Next {
+    /// The one that was begun last. It may have left.
+    batch: Option<Arc<Batch>>,
+    /// How many go alone before another is begun.
+    rest: usize,
+}
+
+#[derive(Debug)]
+struct Batch {
+    /// `None` once it has left.
+    load: Mutex<Option<Load>>,
+    served: SetOnce<Result<Served>>,
+}
+
+/// What a batch asks for.
+#[derive(Debug, Default)]
+struct Load {
+    releases: Vec<(LockName, ClaimId)>,
+    claims: Vec<(LockName, ClaimId)>,
+    /// The first of each run of claims on the same terms, and how many they are.
+    runs: Vec<(Claim, usize)>,
+    /// The highest and the earliest of all.
+    seen: Option<Token>,
+    not_after: Option<ServerTime>,
+}
+
+/// What came of a batch; by default nothing.
+#[derive(Debug, Default)]
+struct Served {
+    releases: Vec<bool>,
+    claims: Vec<bool>,
+    token: Option<Token>,
+}
+
+/// A claim or a release, until it is answered or given up.
+pub(crate) struct UnderWay<'a>(&'a AtomicUsize);
+
+impl Drop for UnderWay<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Batches {
+    pub(crate) fn under_way(&self) -> UnderWay<'_> {
+        self.under_way.fetch_add(1, Ordering::Relaxed);
+        UnderWay(&self.under_way)
+    }
+}
+
+impl RedisStore {
+    /// The token of a claim that was granted in a batch. `None` if it has to be stated alone.
+    pub(crate) async fn claim_in_batch(&self, claim: &Claim) -> Result<Option<Token>> {
+        if !is_simple(claim) || self.0.wakes.expects(claim.id) {
+            // It would overtake the release, and find the name taken by a lease that was dropped before.
+            if let Some(batch) = self.batch_that_releases(&claim.name) {
+                batch.served.wait().await;
+            }
+            return Ok(None);
+        }
+        let Some((batch, place)) = self.join(|load| load.claim(claim)) else { return Ok(None) };
+        let served = batch.served.wait().await.as_ref().map_err(Fail::clone)?;
+        Ok(served.token.filter(|_| served.claims.get(place) == Some(&true)))
+    }
+
+    /// Whether a lease was given back in a batch. If not, that has to be asked alone.
+    pub(crate) async fn release_in_batch(&self, name: &LockName, id: ClaimId) -> Result<bool> {
+        let Some((batch, place)) = self.join(|load| load.release(name, id)) else { return Ok(false) };
+        let served = batch.served.wait().await.as_ref().map_err(Fail::clone)?;
+        Ok(served.releases.get(place) == Some(&true))
+    }
+
+    fn batch_that_releases(&self, name: &LockName) -> Option<Arc<Batch>> {
+        let batch = lock(&self.0.batches.next).batch.clone()?;
+        let releases = lock(&batch.load).as_ref()?.releases.iter().any(|(other, _)| other == name);
+        releases.then_some(batch)
+    }
+
+    /// Adds something to the batch that leaves next, if there is to be one. Gives that, and the place in it.
+    fn join(&self, add: impl FnOnce(&mut Load) -> usize) -> Option<(Arc<Batch>, usize)> {
+        let batches = &self.0.batches;
+        let mut next = self.passes_on().then(|| lock(&batches.next))?;
+        if let Some(batch) = &next.batch
+            && let Some(load) = lock(&batch.load).as_mut().filter(|load| load.len() < MOST)
+        {
+            return Some((batch.clone(), add(load)));
+        }
+        next.rest = next.rest.saturating_sub(1);
+        if next.rest > 0 || batches.under_way.load(Ordering::Relaxed) < BUSY {
+            return None;
+        }
+        let mut load =
+            Load { releases: Vec::with_capacity(MOST), claims: Vec::with_capacity(MOST), ..Load::default() };
+        let place = add(&mut load);
+        let batch = Arc::new(Batch { load: Mutex::new(Some(load)), served: SetOnce::new() });
+        next.batch = Some(batch.clone());
+        drop(next);
+        // A task of its own, since whoever began it may give up.
+        tokio::spawn(self.clone().send(Leaving(batch.clone())));
+        Some((batch, place))
+    }
+
+    async fn send(self, leaving: Leaving) {
+        let Some(load) = lock(&leaving.0.load).take() else { return };
+        let served = self.ask_for(&load).await;
+        if served.as_ref().is_ok_and(|served| 2 * served.count() < load.len()) {
+            lock(&self.0.batches.next).rest = REST * load.len();
+        }
+        drop(leaving.0.served.set(served));
+    }
+
+    async fn ask_for(&self, load: &Load) -> Result<Served> {
+        let Some(call) = load.call(self.prefix()) else { return Ok(Served::default()) };
+        let visit = self.servers().route(TOKENS).here().await?;
+        match visit.run(&BATCH, &call).await {
+            Ok(answer) => Served::parse(load, answer).map_err(Fail::unknown),
+            Err(fail) if fail.outcome_unknown() => Err(fail),
+            // It may have been refused for the key of one of them.
+            Err(_) => Ok(Served::default()),
+        }
+    }
+}
+
+/// Answers those in a batch whose task ends before its time, with the runtime that it ran on.
+struct Leaving(Arc<Batch>);
+
+impl Drop for Leaving {
+    fn drop(&mut self) {
+        if !self.0.served.initialized() {
+            lock(&self.0.load).take();
+            let fail = Fail::new(StoreErrorKind::Unavailable, "the runtime of the store has ended");
+            drop(self.0.served.set(Err(fail.unknown())));
+        }
+    }
+}
+
+impl Load {
+    fn len(&self) -> usize {
+        self.releases.len() + self.claims.len()
+    }
+
+    fn release(&mut self, name: &LockName, id: ClaimId) -> usize {
+        self.releases.push((name.clone(), id));
+        self.releases.len() - 1
+    }
+
+    fn claim(&mut self, claim: &Claim) -> usize {
+        match self.runs.last_mut() {
+            Some((first, count)) if is_same_lease(first, claim) => *count += 1,
+            _ => self.runs.push((claim.clone(), 1)),
+        }
+        self.seen = self.seen.max(claim.seen);
+        self.not_after = self.not_after.into_iter().chain(claim.not_after).min();
+        self.claims.push((claim.name.clone(), claim.id));
+        self.claims.len() - 1
+    }
+
+    /// `None` if a name among them can have no keys, which is told to whoever asks for it alone.
+    fn call(&self, prefix: &str) -> Option<Cmd> {
+        let mut call = BATCH.call(1 + 3 * self.len(), 160 * (self.len() + self.runs.len()));
+        call.arg(TOKENS);
+        let mut room = String::new();
+        for (name, id) in self.releases.iter().chain(&self.claims) {
+            let keys = Keys::written_over(room, prefix, name).ok()?;
+            keys.tell(&mut call);
+            keys.tell_tombstone(*id, &mut call);
+            room = keys.base;
+        }
+        call.arg(self.releases.len());
+        tell_moments(self.seen, self.not_after, &mut call);
+        for (first, count) in &self.runs {
+            tell_lease(first, None, call.arg(count));
+        }
+        Some(call)
+    }
+}
+
+impl Served {
+    fn parse(load: &Load, answer: Value) -> Result<Self> {
+        let mut answer = Answer::new(answer)?;
+        let (token, digits) = (Token::new(answer.natural()?), answer.text()?);
+        if digits.len() != load.len() {
+            return Err(Fail::garbled("another number of answers than were asked for"));
+        }
+        let mut each = digits.bytes().map(|digit| digit == b'1');
+        let releases = each.by_ref().take(load.releases.len()).collect();
+        Ok(Self { releases, claims: each.collect(), token })
+    }
+
+    fn count(&self) -> usize {
+        self.releases.iter().chain(&self.claims).filter(|served| **served).count()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
