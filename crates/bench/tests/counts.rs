@@ -8,9 +8,9 @@ use leasehold_bench::spoken::{self, Template};
 use leasehold_harness::servers::redis::{Redis, url};
 use leasehold_harness::servers::there;
 
-/// For a lock that one task takes and gives back: many share four of its 32, by how many chance has answered together. Fewer
-/// are wanted: whoever gets there lowers it.
-const MOST_ALLOCATIONS: f64 = 32.9;
+/// For a lock that one task takes and gives back: those of many share half of its 26, by how many chance has put in one batch.
+/// Fewer are wanted: whoever gets there lowers it.
+const MOST_ALLOCATIONS: f64 = 26.9;
 /// So many locks in a lap, and what the lap itself asks for is lost among them.
 const ENOUGH: u64 = 200;
 /// What goes to the server for it, of which a name of 12 characters is said eight times; 135 of them frame its 20 words.
