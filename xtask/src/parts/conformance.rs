@@ -1,12 +1,12 @@
 //! The part `conformance`: each store against the numbered contract, and what its suite skips.
 
-use super::runner::{Home, Manner, run as run_tests};
+use super::runner::{Home, Manner, VARIANTS, run as run_tests};
 use crate::Result;
 use crate::command::Line;
 use crate::context::Session;
 
 /// Half of a case's time is its server's start, or a wait.
-const AT_ONCE: Manner = Manner { threads: Some(5) };
+const AT_ONCE: Manner = Manner { threads: Some(5), but: VARIANTS };
 
 pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
     run_tests(session, Home::Conformance, &[], AT_ONCE)?;
@@ -15,6 +15,7 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
         let list = Line::cargo("test --quiet --workspace --all-features --test conformance -- --skipped");
         let listed = session.observe(&list.path(session.context.tools().folder()))?;
         session.notes.extend(skips(&listed.output));
+        session.notes.push(format!("left to cargo xtask prove conformance: {}", VARIANTS.join(" ")));
     }
     Ok(())
 }

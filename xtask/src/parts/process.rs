@@ -6,7 +6,7 @@ use crate::context::Session;
 
 /// Such tests wait for signals and deadlines of a second or two; many at once on a small machine would make
 /// each other late.
-const AT_ONCE: Manner = Manner { threads: Some(4) };
+const AT_ONCE: Manner = Manner { threads: Some(4), but: &[] };
 
 pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
     let missing = session.context.tools().missing().to_vec();

@@ -9,12 +9,16 @@ use crate::workspace::{Package, Workspace};
 pub(crate) const PROCESS: &[&str] = &["leasehold-cli", "leasehold-harness"];
 /// The name of the test targets that hold a store to the contract.
 pub(crate) const CONFORMANCE: &str = "conformance";
+/// The suites on newer servers and beside ShedLock's table, which take three minutes each: `prove conformance` runs them.
+pub(crate) const VARIANTS: &[&str] = &["newer::", "beside::"];
 
 /// How the tests of a part are run.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Manner {
     /// How many at once; `None` for as many as the runner likes.
     pub(crate) threads: Option<usize>,
+    /// Parts of the names of those that are left to a proof.
+    pub(crate) but: &'static [&'static str],
 }
 
 impl Context {
@@ -30,6 +34,8 @@ impl Context {
         if let Some(threads) = self.threads.or(manner.threads) {
             last.extend(["--test-threads".to_owned(), threads.to_string()]);
         }
+        last.extend((self.nextest && !manner.but.is_empty()).then(|| "--".to_owned()));
+        last.extend(manner.but.iter().flat_map(|name| ["--skip", name].map(str::to_owned)));
         let line =
             Line::cargo(words).args(packages.iter().copied()).args(["--all-features", "--no-fail-fast"]);
         line.args(targets.iter().cloned()).args(last)

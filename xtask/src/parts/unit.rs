@@ -5,7 +5,7 @@ use crate::Result;
 use crate::context::Session;
 
 /// They wait more than they work: two at once leave a small machine idle for half of the time.
-const AT_ONCE: Manner = Manner { threads: Some(4) };
+const AT_ONCE: Manner = Manner { threads: Some(4), but: &[] };
 
 pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
     run_tests(session, Home::Unit, &["--lib", "--bins"], AT_ONCE)

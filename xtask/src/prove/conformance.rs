@@ -1,10 +1,12 @@
-//! The proof `conformance`: many more random operations on each store, each go from seeds of its own.
+//! The proof `conformance`: the suites that the tests leave out, and many more random operations on each store, each go from
+//! seeds of its own.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use super::Proof;
 use crate::Result;
+use crate::parts::runner::VARIANTS;
 use crate::stopwatch::Stopwatch;
 use crate::tally::Tally;
 
@@ -16,6 +18,9 @@ const ROUNDS: u64 = 60;
 const RANDOM: &str = "random";
 
 pub(super) fn run(proof: &mut Proof) -> Result<bool> {
+    if !one_go(proof, VARIANTS, ROUNDS / 10, proof.seed)? {
+        return Ok(false);
+    }
     let watch = Stopwatch::start();
     let mut go = 0;
     while match proof.seconds {
@@ -23,7 +28,7 @@ pub(super) fn run(proof: &mut Proof) -> Result<bool> {
         None => go < GOES,
     } {
         // Round `n` of a go takes the seed `n` above the first.
-        if !one_go(proof, proof.seed.wrapping_add(go * ROUNDS))? {
+        if !one_go(proof, &[RANDOM], ROUNDS, proof.seed.wrapping_add(go * ROUNDS))? {
             return Ok(false);
         }
         go += 1;
@@ -32,7 +37,7 @@ pub(super) fn run(proof: &mut Proof) -> Result<bool> {
     Ok(true)
 }
 
-fn one_go(proof: &mut Proof, seed: u64) -> Result<bool> {
+fn one_go(proof: &mut Proof, cases: &[&str], rounds: u64, seed: u64) -> Result<bool> {
     let mut command = Command::new("cargo");
     // Through cargo test: what the suite says of its rounds is shown there.
     command.args([
@@ -44,8 +49,9 @@ fn one_go(proof: &mut Proof, seed: u64) -> Result<bool> {
         "--test",
         "conformance",
     ]);
-    command.args(["--", RANDOM]).current_dir(proof.root()).stdin(Stdio::null());
-    command.env("LEASEHOLD_ROUNDS", ROUNDS.to_string()).env("LEASEHOLD_SEED", seed.to_string());
+    proof.tools()?.lend(&mut command)?;
+    command.arg("--").args(cases).current_dir(proof.root()).stdin(Stdio::null());
+    command.env("LEASEHOLD_ROUNDS", rounds.to_string()).env("LEASEHOLD_SEED", seed.to_string());
     let output = command.output()?;
     let said =
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
