@@ -11,8 +11,11 @@ use tokio_postgres::Client;
 
 use crate::link::{bound, numbered};
 
-/// Then all are forgotten. A plan that was made for a table of ten rows reads all of it, also when a burst of locks has left a
-/// hundred thousand, until the server next takes stock.
+/// A plan that is made for a table of ten rows reads all of it, and is kept when a burst of locks has left thousands: that took a
+/// third of the rate. Where there is no index a plan then looks so dear that it would be compiled.
+const BY_INDEX: &str =
+    "SELECT set_config(name, 'off', false) FROM pg_settings WHERE name IN ('enable_seqscan', 'jit')";
+/// Then all are forgotten, which makes room for what is said by then.
 const KEPT: Duration = Duration::from_secs(5);
 /// What is said less often in that time is not worth the round trip that prepares it.
 const OFTEN: u32 = 8;
@@ -31,6 +34,8 @@ pub(crate) struct Prepared {
     said: HashMap<Arc<str>, Said>,
     /// How many of them are prepared.
     count: usize,
+    /// Whether the session was told to go by indexes.
+    by_index: bool,
     until: BootTime,
     clock: Clock,
 }
@@ -57,6 +62,9 @@ impl Prepared {
                     None
                 }
                 Said::Times(_) => {
+                    if !std::mem::replace(&mut self.by_index, true) {
+                        client.batch_execute(BY_INDEX).await?;
+                    }
                     let types: Vec<_> = values.iter().map(|value| bound(value).1).collect();
                     let prepared = client.prepare_typed(&numbered(text), &types).await?;
                     (*said, may) = (Said::Prepared(prepared.clone()), false);

@@ -39,6 +39,8 @@ async fn prepared(url: &str) -> i64 {
         let mut said = link.run(&["SELECT count(*) FROM pg_prepared_statements".into()]).await.unwrap();
         most = most.max(said[0][0].int().unwrap());
     }
+    let mut scans = link.run(&["SHOW enable_seqscan".into()]).await.unwrap();
+    assert_eq!(scans[0][0].text().unwrap() == "off", most > 0, "plans that are kept go by indexes");
     most
 }
 
