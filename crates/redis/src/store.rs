@@ -112,8 +112,9 @@ impl RedisStore {
         stated.map_err(|overruled| overruled.into_error(&self.0.settings.label, claim))
     }
 
-    /// Whether a name may go straight to the next in line, or be granted in a batch. A grant that replicas must have is asked for, and so is one that a
-    /// server may have to refuse after a restart; and the counter of tokens of a cluster is no one key.
+    /// Whether a name may go straight to the next in line, or be granted in a batch. A grant that replicas must have is asked
+    /// for alone, and so is one that a server may have to refuse after a restart; and the counter of tokens of a cluster is no
+    /// one key.
     pub(crate) fn passes_on(&self) -> bool {
         let Shared { settings, servers, .. } = &*self.0;
         !servers.is_cluster() && settings.min_replicas == 0 && settings.restart_delay.is_zero()
