@@ -3,7 +3,7 @@
 #     cargo xtask package image        or  podman build --tag leasehold .
 #     podman run --rm --env LEASEHOLD_STORE=redis://cache-1 leasehold status report:daily
 #
-# docs/install.md tells what of this was tried.
+# docs/install.md lists what is tested.
 
 FROM docker.io/library/rust:1.95.0-bookworm AS build
 WORKDIR /src

@@ -1,4 +1,5 @@
-//! At most two mails are sent at once, by however many workers; permits of a dead worker come back after the ttl.
+//! A semaphore limits any number of workers to two concurrent emails. A dead worker's permit expires after
+//! the TTL.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;

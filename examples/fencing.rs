@@ -1,11 +1,11 @@
-//! Why a token: a holder that was frozen beyond its lease is refused by what it writes to.
+//! Fencing tokens: a resource rejects a write from a holder that was suspended past its lease.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::{Clock, Leasehold, MemoryStore, Result, Token};
 
-/// Something that can be written to, and remembers the highest token that came by.
+/// A resource that remembers the highest token it has seen.
 #[derive(Default)]
 struct Ledger {
     highest: Option<Token>,
@@ -26,7 +26,8 @@ impl Ledger {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    // The machine of the first worker sleeps for a minute: its clock, and with it the store's, goes on.
+    // Simulate a one-minute suspend of the first worker's machine by advancing the clock shared with the
+    // store.
     let clock = Clock::system();
     let store = Arc::new(MemoryStore::with_clock(clock.clone()));
     let first = Leasehold::builder().clock(clock.clone()).store(store.clone());

@@ -1,4 +1,5 @@
-//! One leader of three: each works in its term, and the next one follows when it resigns.
+//! Leader election among three candidates. Each works during its term, and the next takes over when it
+//! resigns.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use leasehold::{Leasehold, MemoryStore, Result};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    // Clients of one store, as three processes would be.
+    // Clients that share one store stand in for three processes.
     let store = Arc::new(MemoryStore::new());
     let campaign = async |who: &str| {
         let client = Leasehold::builder().store(store.clone());
@@ -19,7 +20,7 @@ async fn main() -> Result<()> {
                 () = term.cancelled().cancelled_owned() => println!("{who} winds down"),
                 () = tokio::time::sleep(Duration::from_millis(50)) => println!("{who} has led long enough"),
             }
-            // `()` instead would campaign again, for ever.
+            // Returning `()` instead would campaign forever.
             ControlFlow::Break(())
         });
         lead.await

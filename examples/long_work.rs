@@ -1,4 +1,5 @@
-//! Work in steps under a lease by hand: renewed in the background, checked before each step, stopped when lost.
+//! A long job with an explicit lease: renewed in the background, checked before each step, and stopped if
+//! lost.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ async fn main() -> Result<()> {
     let client = Leasehold::memory();
     let lease = client.lock("reindex").ttl(Duration::from_secs(3)).note("nightly").acquire().await?;
     for chunk in 1..=3 {
-        // At least a second must be left before the next step; no step takes longer.
+        // No step takes longer than a second, so require that much time on the lease.
         lease.ensure(Duration::from_secs(1)).await?;
         tokio::select! {
             () = index(chunk) => println!("chunk {chunk} under token {}", lease.check()?),

@@ -1,4 +1,4 @@
-//! A program without async work: it blocks its only thread, and keeps its lease all the same.
+//! A program without an async runtime blocks its only thread, and its lease is still renewed.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A daily report on five servers: whoever comes first builds it, and the others are told what came of it.
+//! A daily report on five servers: the first builds it, and the others read its result.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use leasehold::{Leasehold, OnceOutcome, OnceRun, Result};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    // With `connect("sqlite:/var/lib/app/locks.db")` the servers may be processes.
+    // With `connect("sqlite:/var/lib/app/locks.db")`, the servers can be separate processes.
     let client = Leasehold::memory();
     for server in 1..=5 {
         let report = client.once_per("daily", "report").ttl(Duration::from_secs(120));
         match report.run(build_report).await? {
-            // An error leaves no mark: the next server may try.
+            // An error leaves no marker, so the next server can try.
             OnceOutcome::Ran(pages) => println!("server {server} built {} pages", pages?),
             OnceOutcome::AlreadyDone { by, remembered, .. } => {
                 println!(
@@ -26,7 +26,7 @@ async fn main() -> Result<()> {
 }
 
 async fn build_report(run: &OnceRun) -> Result<u32> {
-    // Before each step that matters; and send the token with what you write.
+    // Check before each critical step, and send the token with every write.
     run.check()?;
     run.remember_text("17")?;
     Ok(17)

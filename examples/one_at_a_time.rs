@@ -1,4 +1,4 @@
-//! Two workers, one order: each does its work alone, and waits for the other at most five seconds.
+//! A mutex: two workers process the same order one at a time, each waiting up to five seconds.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use leasehold::{Leasehold, Result};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    // With `connect("sqlite:/var/lib/app/locks.db")` the two workers may be two processes.
+    // With `connect("sqlite:/var/lib/app/locks.db")`, the workers can be separate processes.
     let client = Leasehold::memory();
     let work = async |worker: &str| {
         client

@@ -1,4 +1,4 @@
-//! Pay once, whatever happens: the token is checked and the payment is written in one transaction.
+//! An exactly-once payment: one transaction checks the fencing token and records the payment.
 
 use std::error::Error;
 use std::time::Duration;
@@ -22,7 +22,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("paid: {}", pay(&mut db, &lease)?);
     lease.release().await?;
 
-    // A second one finds nothing to pay; and one that was frozen, with an older token, would be refused.
+    // A second holder finds nothing to pay. A suspended holder with an older token would be rejected.
     let lease = payment.acquire_within(Duration::from_secs(5)).await?;
     println!("paid again: {}", pay(&mut db, &lease)?);
     lease.release().await?;
@@ -30,8 +30,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Says whether it was this call that paid. Whoever takes the card gets the business id as its key, `payment:1`, so
-/// that a retry is the same payment.
+/// Returns whether this call made the payment. Give the card provider the business ID, `payment:1`, as its
+/// idempotency key, so that a retry is the same payment.
 fn pay(db: &mut Connection, lease: &Lease) -> Result<bool, Box<dyn Error>> {
     let token = lease.check()?;
     let transaction = db.transaction()?;

@@ -1,4 +1,4 @@
-//! Many read, one writes; and a reader that finds something to change becomes the writer without anybody in between.
+//! A read-write lock, including a reader that upgrades to a writer without releasing the lock.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ async fn main() -> Result<()> {
     one.release().await?;
     two.release().await?;
 
-    // Of those that may come to write only one reads at a time, beside any number of plain readers.
+    // One upgradeable reader at a time can hold the lock, alongside any number of plain readers.
     let mut lease = config.upgradeable().acquire().await?;
     println!("reading under {}", lease.token());
     let token = lease.upgrade_within(Duration::from_secs(30)).await?;

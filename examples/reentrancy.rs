@@ -1,4 +1,4 @@
-//! A function that takes a lock which its caller may hold already: the scope travels with the work.
+//! Reentrant locking: through a scope, a function acquires a lock that its caller may already hold.
 
 use leasehold::{Leasehold, Result, Scope};
 
@@ -14,7 +14,7 @@ async fn main() -> Result<()> {
     client.close().await
 }
 
-/// Counted: the same lease, the same token, and no deadlock.
+/// Shares the caller's lease and token instead of deadlocking.
 async fn charge(me: &Scope) -> Result<()> {
     let customer = me.lock("customer:7").acquire().await?;
     println!("charging under token {}", customer.token());

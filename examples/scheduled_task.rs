@@ -1,4 +1,5 @@
-//! A short task on five hosts whose clocks differ a little: it runs once, not five times one after the other.
+//! A short scheduled task on five hosts with slightly different clocks runs once instead of five times in a
+//! row.
 
 use std::time::Duration;
 
@@ -9,9 +10,9 @@ async fn main() -> Result<()> {
     let client = Leasehold::memory();
     let task = client
         .lock("cleanup")
-        // A run that hangs is stopped after this long.
+        // Cancel a hung run after this long.
         .max_hold(Duration::from_secs(600))
-        // A run that takes a second, or is killed, keeps others out for as long as clocks may differ.
+        // Even if the run finishes early or is killed, exclude other hosts for the maximum clock skew.
         .at_least(Duration::from_secs(30));
     for host in 1..=5 {
         match task

@@ -1,4 +1,4 @@
-//! Two accounts at once, all or none: transfers in opposite directions never wait for each other.
+//! Locks two accounts together, so that transfers in opposite directions cannot deadlock.
 
 use std::time::Duration;
 

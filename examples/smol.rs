@@ -1,4 +1,4 @@
-//! The same futures on another executor: the client keeps its timers and I/O on a thread of its own.
+//! The same API on the smol executor. The client runs its timers and I/O on its own thread.
 
 use std::time::Duration;
 

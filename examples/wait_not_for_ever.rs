@@ -1,4 +1,4 @@
-//! Waiting, but not for ever: whoever gives up is told who has the lock.
+//! Acquires with a timeout. The timeout error identifies the holder.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ async fn main() -> Result<()> {
         Err(Error::TimedOut { waited, busy }) => println!("busy for {waited:.1?}: {busy}"),
         Err(error) => return Err(error),
     }
-    // Without waiting, and without an error.
+    // `try_acquire` does not wait, and returns `None` instead of an error.
     if client.lock("import").try_acquire().await?.is_none() {
         println!("not now");
     }

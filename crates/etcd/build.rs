@@ -1,4 +1,4 @@
-//! Compiles the protocol, without `protoc`: a newcomer's first build needs nothing but Rust.
+//! Compiles the etcd protocol without `protoc`, so that the build needs only Rust.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let files = protox::compile([PROTO], ["proto"])?;
     let built = tonic_prost_build::configure().build_transport(true);
     built.clone().build_server(false).compile_fds(files.clone())?;
-    // The other end, which only tests have: servers that say what no real one can be made to say on time.
+    // Server stubs for tests, which script responses that a real server cannot produce on demand.
     let out = PathBuf::from(env::var("OUT_DIR")?).join("served");
     fs::create_dir_all(&out)?;
     built.build_client(false).out_dir(out).compile_fds(files)?;

@@ -1,5 +1,5 @@
-//! Fuzzing of whatever reads texts and bytes of others. What must hold of them stands in each crate, in `properties`, where
-//! unit tests hold it for a moment; here it is held for as long as one likes, over inputs that reach new code.
+//! Coverage-guided fuzzing of the parsers of untrusted input. Each crate defines its invariants in a
+//! `properties` module, which its unit tests also run briefly.
 //!
 //! `cargo xtask prove fuzz` builds and runs it.
 
@@ -9,10 +9,10 @@ use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
 
-/// It panics where it does not hold.
+/// A check that panics if the input violates an invariant.
 type Property = fn(&[u8]);
 
-/// For each folder of `corpus`, what must hold of the inputs that come of it.
+/// The properties to check for each directory in `corpus`.
 const TARGETS: &[(&str, &[Property])] = &[
     ("arguments", &[leasehold_cli::properties::arguments]),
     ("config", &[leasehold::config::properties::file]),
@@ -37,7 +37,7 @@ const TARGETS: &[(&str, &[Property])] = &[
     ("values", &[leasehold_core::properties::line_of_words, leasehold_etcd::properties::values]),
 ];
 
-/// What this run is about.
+/// The properties of the target that `LEASEHOLD_FUZZ` selects.
 static CHOSEN: LazyLock<&[Property]> = LazyLock::new(|| {
     let name = std::env::var("LEASEHOLD_FUZZ").unwrap_or_default();
     let found = TARGETS.iter().find(|(target, _)| *target == name);

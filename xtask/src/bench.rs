@@ -1,21 +1,21 @@
-//! `cargo xtask bench`: us, our peers and a bare socket in one run; what comes of it is written to `docs/bench`.
+//! `cargo xtask bench`: benchmarks Leasehold, other libraries and a raw socket, and writes `docs/bench`.
 
 use std::process::Command;
 
-use crate::Result;
-use crate::ledger::{MEASURED, SPEED, digest_in};
+use crate::ledger::{MEASURED, SPEED, digest};
 use crate::prove::{Proof, conduct};
+use crate::{Result, sources};
 
-/// Measures everybody in turns. Run nothing else meanwhile
+/// Benchmarks each implementation in turn. Run it on an otherwise idle machine
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Measures only these parts, and writes no page
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     only: Vec<String>,
-    /// How many laps each runs
+    /// Rounds per implementation
     #[arg(long, value_name = "N", default_value_t = 5)]
     rounds: u32,
-    /// How long one is, in milliseconds
+    /// Length of a round, in milliseconds
     #[arg(long, value_name = "N", default_value_t = 1000)]
     millis: u32,
 }
@@ -28,7 +28,8 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         tools.lend(&mut command)?;
         command.args(["--rounds", &args.rounds.to_string(), "--millis", &args.millis.to_string()]);
         if args.only.is_empty() {
-            let about = format!("{}; code `{}`", proof.about, digest_in(proof.root(), MEASURED)?);
+            let about =
+                format!("{}; code `{}`", proof.about, digest(MEASURED, &sources::read(proof.root())?)?);
             command.args(["--out", SPEED.trim_end_matches("/README.md"), "--about", &about]);
         } else {
             command.args(["--only", &args.only.join(",")]);

@@ -1,4 +1,4 @@
-//! One command of a part: run with its output in the part's log, and shown as a line to run again.
+//! Runs a command with its output in a log, and formats it as a shell line for rerunning.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -6,20 +6,40 @@ use std::fs::File;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
+
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use crate::Result;
 use crate::stopwatch::Stopwatch;
 
-/// A command, as it is run and as it is shown.
+static INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+
+/// Makes Ctrl-C stop the running commands, which have process groups of their own and do not receive it.
+pub(crate) fn catch_interrupts() -> Result<()> {
+    for signal in [SIGHUP, SIGINT, SIGTERM] {
+        signal_hook::flag::register(signal, Arc::clone(&INTERRUPTED))?;
+    }
+    Ok(())
+}
+
+pub(crate) fn interrupted() -> bool {
+    INTERRUPTED.load(Ordering::Relaxed)
+}
+
+/// A command line that can be run and displayed.
 #[derive(Debug, Clone)]
 pub(crate) struct Line {
     program: String,
     args: Vec<String>,
     envs: Vec<(String, String)>,
+    unshown_envs: Vec<(String, String)>,
     deadline: Option<Duration>,
     path: Option<PathBuf>,
-    /// Where its standard output goes, if not into the log.
+    folder: Option<PathBuf>,
+    /// The file for standard output, if it does not go to the log.
     answers: Option<PathBuf>,
 }
 
@@ -32,8 +52,8 @@ pub(crate) enum Ended {
     Late,
 }
 
-/// What `cargo run` told this program of itself. A cargo that we start has to run without it: build scripts that look at
-/// it would run again, and much be compiled anew, whenever somebody has built by hand in between.
+/// Returns the package variables set by `cargo run`. Remove them before starting cargo: otherwise build
+/// scripts that read them rerun after every manual build and trigger recompilation.
 pub(crate) fn told_by_cargo() -> impl Iterator<Item = OsString> {
     let is_told = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     std::env::vars_os().map(|(name, _)| name).filter(move |name| name.to_str().is_some_and(is_told))
@@ -45,13 +65,15 @@ impl Line {
             program: program.to_owned(),
             args: Vec::new(),
             envs: Vec::new(),
+            unshown_envs: Vec::new(),
             deadline: None,
             path: None,
+            folder: None,
             answers: None,
         }
     }
 
-    /// `cargo` with these words.
+    /// Creates a `cargo` command with these space-separated arguments.
     pub(crate) fn cargo(words: &str) -> Self {
         Self::new("cargo").args(words.split_whitespace())
     }
@@ -66,40 +88,50 @@ impl Line {
         self
     }
 
-    /// Stops it, and all that it started, when it takes longer.
+    /// Sets a variable that is not needed to run the command again by hand.
+    pub(crate) fn unshown_env(mut self, name: &str, value: &str) -> Self {
+        self.unshown_envs.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Sets a timeout, after which the command's process group is killed.
     pub(crate) fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = Some(deadline);
         self
     }
 
-    /// Looks for programs here as well.
+    /// Prepends a directory to `PATH`.
     pub(crate) fn path(mut self, folder: Option<&Path>) -> Self {
         self.path = folder.map(Path::to_owned);
         self
     }
 
-    /// Writes its standard output into this file, and only what else it says into the log.
+    /// Runs it in this directory instead of the caller's.
+    pub(crate) fn folder(mut self, folder: &Path) -> Self {
+        self.folder = Some(folder.to_owned());
+        self
+    }
+
+    /// Redirects standard output to `file`. Standard error still goes to the log.
     pub(crate) fn answers(mut self, file: &Path) -> Self {
         self.answers = Some(file.to_owned());
         self
     }
 
-    /// Runs it in `folder` with all that it says in `log`.
+    /// Runs the command in `folder` and writes its output to `log`.
     pub(crate) fn run(&self, folder: &Path, log: &File) -> Result<Ended> {
         let mut command = Command::new(&self.program);
         told_by_cargo().for_each(|name| _ = command.env_remove(name));
-        command.args(&self.args).envs(self.envs.iter().map(|(name, value)| (name, value)));
-        command.current_dir(folder).stdin(Stdio::null());
+        // The output is parsed, and a developer's own store settings must not reach a test.
+        command.env("CARGO_TERM_COLOR", "never").env_remove("LEASEHOLD_STORE").env_remove("LEASEHOLD_SCOPE");
+        command.args(&self.args).envs(self.envs.iter().chain(&self.unshown_envs).cloned());
+        command.current_dir(self.folder.as_deref().unwrap_or(folder)).stdin(Stdio::null());
         let answers = self.answers.as_ref().map_or_else(|| log.try_clone(), File::create)?;
         command.stdout(answers).stderr(log.try_clone()?);
         if let Some(extra) = &self.path {
             command.env("PATH", with_folder(extra)?);
         }
-        let Some(deadline) = self.deadline else {
-            let status = command.status().map_err(|error| format!("{}: {error}", self.program))?;
-            return Ok(Ended::of(status));
-        };
-        // A group of its own, so that what it started ends with it.
+        // Use a new process group, so that the command's children can be killed with it.
         let mut child =
             command.process_group(0).spawn().map_err(|error| format!("{}: {error}", self.program))?;
         let watch = Stopwatch::start();
@@ -107,18 +139,21 @@ impl Line {
             if let Some(status) = child.try_wait()? {
                 return Ok(Ended::of(status));
             }
-            if watch.elapsed() >= deadline {
+            if interrupted() || self.deadline.is_some_and(|deadline| watch.elapsed() >= deadline) {
                 end_group(&mut child)?;
                 return Ok(Ended::Late);
             }
-            std::thread::sleep(Duration::from_millis(20));
+            // Most tests take a few milliseconds.
+            std::thread::sleep(
+                (watch.elapsed() / 10).clamp(Duration::from_millis(2), Duration::from_millis(50)),
+            );
         }
     }
 }
 
 fn with_folder(extra: &Path) -> Result<OsString> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    Ok(std::env::join_paths(std::env::split_paths(&path).chain([extra.to_owned()]))?)
+    Ok(std::env::join_paths([extra.to_owned()].into_iter().chain(std::env::split_paths(&path)))?)
 }
 
 fn end_group(child: &mut Child) -> Result<()> {
@@ -140,8 +175,11 @@ impl Ended {
 }
 
 impl fmt::Display for Line {
-    /// The line to run it again, ready for a shell.
+    /// Formats the command as a shell line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(folder) = &self.folder {
+            write!(f, "cd {} && ", quoted(&folder.to_string_lossy()))?;
+        }
         for (name, value) in &self.envs {
             write!(f, "{name}={} ", quoted(value))?;
         }

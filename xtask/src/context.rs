@@ -1,4 +1,4 @@
-//! What a part works with: the workspace, its log, and what it has found so far.
+//! The state of a test part: the workspace, its log and its results so far.
 
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
@@ -13,21 +13,27 @@ use crate::servers::Tools;
 use crate::tally::{self, Tally};
 use crate::workspace::Workspace;
 
-/// How many lines of a failure are shown when they are its last.
+/// Number of trailing output lines shown when a command fails.
 const TAIL: usize = 60;
-/// How many lines are shown of what failed tests said.
-const FAILURES: usize = 200;
 
-/// What every part may look at.
+/// How much is tested. Each tier includes the smaller ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Tier {
+    Quick,
+    Default,
+    Full,
+}
+
+/// The workspace and the options of a run.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) workspace: Workspace,
-    /// Whether nextest is there; else tests run through cargo test.
-    pub(crate) nextest: bool,
-    /// How many tests at once, if the caller said so.
+    pub(crate) tier: Tier,
+    pub(crate) store: Option<String>,
+    pub(crate) filter: Vec<String>,
+    pub(crate) strict: bool,
     pub(crate) threads: Option<usize>,
-    /// The tools that process tests use, once somebody has asked for them.
-    pub(crate) tools: std::cell::OnceCell<Tools>,
+    pub(crate) tools: OnceLock<Tools>,
 }
 
 impl Context {
@@ -39,9 +45,13 @@ impl Context {
         &self.workspace.target_directory
     }
 
-    /// Where the tools that process tests use are, installed now if they were not there.
+    /// The servers and tools for this run, downloaded on first use.
     pub(crate) fn tools(&self) -> &Tools {
-        self.tools.get_or_init(|| Tools::provide(self.root(), self.target()))
+        let store = if self.tier == Tier::Quick { Some("sqlite") } else { self.store.as_deref() };
+        self.tools.get_or_init(|| match store {
+            Some(store) => Tools::provide_for(self.root(), self.target(), store),
+            None => Tools::provide(self.root(), self.target()),
+        })
     }
 }
 
@@ -51,16 +61,16 @@ pub(crate) struct Session<'a> {
     pub(crate) context: &'a Context,
     log: File,
     log_path: PathBuf,
-    /// What the part found wrong, ready to be shown.
+    /// Failure messages.
     pub(crate) problems: Vec<String>,
-    /// What is worth a look, but wrong for nobody.
+    /// Messages that are not failures.
     pub(crate) notes: Vec<String>,
     /// What could not run, with the reason.
     pub(crate) not_run: Vec<String>,
     pub(crate) tally: Tally,
 }
 
-/// How one command of a part went.
+/// The result of one command.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) ended: Ended,
@@ -81,23 +91,43 @@ impl<'a> Session<'a> {
         self.context.workspace.short(&self.log_path)
     }
 
-    /// Runs a command that must end well, and says whether it did.
+    /// Runs a command, records a problem if it fails, and returns whether it succeeded.
     pub(crate) fn must(&mut self, line: &Line) -> Result<bool> {
-        let Outcome { ended, output } = self.observe(line)?;
-        self.tally += Tally::of(&output);
-        self.not_run.extend(tally::skipped(&output));
-        match ended {
-            Ended::Well => return Ok(true),
-            Ended::Badly => self.fail(line, "", &output),
-            Ended::Late => self.fail(line, "it did not end in time\n", &output),
-        }
-        Ok(false)
+        let outcome = self.observe(line)?;
+        Ok(self.judge(line, &outcome))
     }
 
-    /// Runs a command whose end is for the caller to judge; its tests are not counted.
+    /// Returns the log's path with another extension.
+    pub(crate) fn beside_log(&self, extension: &str) -> PathBuf {
+        self.log_path.with_extension(extension)
+    }
+
+    /// Logs a command that ran elsewhere.
+    pub(crate) fn log(&mut self, line: &Line, output: &str) -> Result<()> {
+        self.log.seek(SeekFrom::End(0))?;
+        Ok(write!(self.log, "$ {line}\n{output}")?)
+    }
+
+    fn judge(&mut self, line: &Line, Outcome { ended, output }: &Outcome) -> bool {
+        self.tally += Tally::of(output);
+        self.not_run.extend(tally::skipped(output));
+        match ended {
+            Ended::Well => return true,
+            Ended::Badly => self.fail(line, "", output),
+            Ended::Late => self.fail(line, "time limit exceeded\n", output),
+        }
+        false
+    }
+
+    /// Runs a command and returns its outcome, without recording failures or counting tests.
     pub(crate) fn observe(&mut self, line: &Line) -> Result<Outcome> {
         let start = self.log.seek(SeekFrom::End(0))?;
         writeln!(self.log, "$ {line}")?;
+        // Incremental state takes gigabytes and slows a first build; only the quick tier gains from it.
+        let line = match self.context.tier {
+            Tier::Quick => line.clone(),
+            Tier::Default | Tier::Full => line.clone().env("CARGO_INCREMENTAL", "0"),
+        };
         let ended = line.run(self.context.root(), &self.log)?;
         self.log.seek(SeekFrom::Start(start))?;
         let mut output = Vec::new();
@@ -105,7 +135,7 @@ impl<'a> Session<'a> {
         Ok(Outcome { ended, output: String::from_utf8_lossy(&output).into_owned() })
     }
 
-    /// The same for several commands, of which some run at a time; the log has them in order.
+    /// Like `observe`, for several commands with `at_once` running in parallel. Logs them in order.
     pub(crate) fn observe_all(&mut self, lines: &[Line], at_once: usize) -> Result<Vec<Outcome>> {
         let (root, next) = (self.context.root().to_owned(), AtomicUsize::new(0));
         let outcomes: Vec<OnceLock<Result<Outcome, String>>> =
@@ -125,35 +155,33 @@ impl<'a> Session<'a> {
         let mut all = Vec::with_capacity(lines.len());
         for (line, outcome) in lines.iter().zip(outcomes) {
             let outcome = outcome.into_inner().unwrap_or_else(|| Err(format!("{line}: it was not run")))?;
-            self.log.seek(SeekFrom::End(0))?;
-            write!(self.log, "$ {line}\n{}", outcome.output)?;
+            self.log(line, &outcome.output)?;
             all.push(outcome);
         }
         Ok(all)
     }
 
-    /// Runs a command that must end well, and keeps what it answers in a file beside the log; gives that file's path.
+    /// Runs a command that must succeed, saves its standard output next to the log, and returns that path.
     pub(crate) fn keep(&mut self, line: &Line, name: &str) -> Result<Option<String>> {
-        let path = self.log_path.with_extension(name);
-        let ended = line.clone().answers(&path).run(self.context.root(), &self.log)?;
+        let path = self.beside_log(name);
+        let Outcome { ended, output } = self.observe(&line.clone().answers(&path))?;
         if ended != Ended::Well {
-            self.fail(line, "it did not answer\n", "");
+            self.fail(line, "", &output);
             return Ok(None);
         }
         Ok(Some(path.to_string_lossy().into_owned()))
     }
 
-    /// Keeps the end of what a command said as a problem, with the line to run it again.
+    /// Records a problem with the end of a command's output and the line to rerun it.
     pub(crate) fn fail(&mut self, line: &Line, why: &str, output: &str) {
         let excerpt: String = excerpt(output).iter().map(|line| format!("{line}\n")).collect();
-        let rerun =
-            format!("to run it again:\n  {line}\nall that it said is in {}", self.log_path().display());
+        let rerun = format!("to run it again:\n  {line}\nfull output: {}", self.log_path().display());
         self.problems.push(format!("{excerpt}{why}{rerun}"));
     }
 }
 
-/// Runs a command with a log of its own.
-fn alone(line: &Line, folder: &Path) -> Result<Outcome> {
+/// Runs a command with a temporary log.
+pub(crate) fn alone(line: &Line, folder: &Path) -> Result<Outcome> {
     let mut log = tempfile::tempfile()?;
     let ended = line.run(folder, &log)?;
     log.seek(SeekFrom::Start(0))?;
@@ -162,33 +190,19 @@ fn alone(line: &Line, folder: &Path) -> Result<Outcome> {
     Ok(Outcome { ended, output: String::from_utf8_lossy(&output).into_owned() })
 }
 
-/// What to show of a failure: what nextest says from its summary on, where it quotes the tests that failed; else
-/// the end.
-fn excerpt(output: &str) -> Vec<String> {
-    let mut lines = Vec::new();
-    let mut in_backtrace = false;
-    for line in output.lines().map(tally::plain) {
-        // It tells little of a test, and hides much.
-        in_backtrace |= line.trim() == "stack backtrace:";
-        if !in_backtrace && !is_progress(&line) {
-            lines.push(line);
-        } else if line.trim_start().starts_with("note: ") {
-            in_backtrace = false;
-        }
-    }
-    match lines.iter().rposition(|line| line.trim_start().starts_with("Summary [")) {
-        Some(summary) => lines.into_iter().skip(summary).take(FAILURES).collect(),
-        None => lines.split_off(lines.len().saturating_sub(TAIL)),
-    }
+/// The end of a failed command's output, without cargo's progress lines.
+fn excerpt(output: &str) -> Vec<&str> {
+    let mut lines: Vec<&str> = output.lines().filter(|line| !line.is_empty() && !is_progress(line)).collect();
+    lines.split_off(lines.len().saturating_sub(TAIL))
 }
 
-/// Whether a line only says what cargo is about to do.
+/// Returns whether a line is a cargo progress message.
 fn is_progress(line: &str) -> bool {
     let words = ["Compiling", "Checking", "Documenting", "Downloading", "Downloaded", "Fresh", "Blocking"];
     words.iter().any(|word| line.trim_start().starts_with(word))
 }
 
-/// A duration as the tables show it.
+/// Formats a duration in seconds.
 pub(crate) fn seconds(duration: Duration) -> String {
     format!("{:.1} s", duration.as_secs_f64())
 }
@@ -198,13 +212,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_a_failure_the_failed_tests_or_the_end_are_shown() {
+    fn a_failure_shows_its_last_lines() {
         let long: String = (0..100).map(|number| format!("{number}\n   Compiling x\n")).collect();
-        assert_eq!(excerpt(&long).first().map(String::as_str), Some("40"));
-        let tests = format!("{long}   Summary [ 1s] 1 test run: 0 passed, 1 failed\n  FAIL x\n");
-        assert_eq!(excerpt(&tests).len(), 2);
-        let traced = format!("{tests}why\nstack backtrace:\n  0: x\n  at y\nnote: Some details\nend\n");
-        assert_eq!(excerpt(&traced).last().map(String::as_str), Some("end"));
-        assert_eq!(excerpt(&traced).len(), 4);
+        assert_eq!(excerpt(&long).first(), Some(&"40"));
+        assert_eq!(excerpt(&long).last(), Some(&"99"));
     }
 }

@@ -1,42 +1,37 @@
-//! The tables of `docs/proof.md`: what was proved, of which code, when and for how long. A proof writes its own rows, and
-//! the part `house` finds those that are older than the code that they tell of.
-
-use std::path::Path;
+//! The result tables of `docs/proof.md`. Each row holds a digest of the code that it tested, so that `release-check`
+//! can find outdated rows.
 
 use sha1_smol::Sha1;
 
-use crate::{Result, house, source};
+use crate::Result;
+use crate::sources::{self, Files};
 
-/// Where the tables are published.
 pub(crate) const PAGE: &str = "docs/proof.md";
-/// The heading of the table with the last run of each ..
 const LAST: &str = "## The last run of each proof";
-/// .. and of that with the longest, whatever its code.
-const LONGEST: &str = "## The longest run of each proof";
+/// Rows under this heading are never replaced.
+const FAILED: &str = "## Failed runs";
+/// The line between a table's header and its rows.
+const RULE: &str = "|---|---|---|---|---|\n";
 
-/// What the rows of a table follow.
-const HEAD: &str = "|---|---|---|---|---|\n";
-
-/// A proof that has a row.
+/// A proof whose result is published.
 pub(crate) struct Proven {
-    /// As it is called on the command line.
+    /// Its name on the command line.
     pub(crate) name: &'static str,
-    /// Where the code is that it can find wrong. Comments, tests and blanks do not count.
-    pub(crate) about: &'static [&'static str],
-    /// How many seconds are enough after a change, and how many it has at night. Some take as long as they take.
+    /// Path prefixes of the code that it tests.
+    pub(crate) code: &'static [&'static str],
+    /// How long it runs after a change, and how long at night. Zero means that it has no duration option.
     pub(crate) seconds: [u64; 2],
 }
 
-const fn proven(name: &'static str, about: &'static [&'static str], seconds: [u64; 2]) -> Proven {
-    Proven { name, about, seconds }
+const fn proven(name: &'static str, code: &'static [&'static str], seconds: [u64; 2]) -> Proven {
+    Proven { name, code, seconds }
 }
 
-/// All of them.
 pub(crate) const PROVEN: &[Proven] = &[
     proven("models", MODELLED, [60, 3600]),
     proven("simulation", SIMULATED, [60, 3600]),
     proven("planted", &["crates/core/src/fault.rs", "crates/conformance/src/faults.rs"], [0, 0]),
-    proven("fuzz", READ, [5, 600]),
+    proven("fuzz", PARSERS, [5, 600]),
     proven("museum", &["xtask/src/prove/museum.rs"], [0, 0]),
     proven("soak", ENGINE, [120, 1800]),
     proven("torture sqlite", &["crates/sqlite/src/"], [60, 600]),
@@ -50,9 +45,9 @@ pub(crate) const PROVEN: &[Proven] = &[
     proven("torture mysql", &["crates/mysql/src/", "crates/sql/src/"], [120, 1200]),
 ];
 
-/// What the page of `cargo xtask bench` is about, and where that page is.
+/// The code that `cargo xtask bench` measures.
 pub(crate) const MEASURED: &[&str] = &[
-    "crates/bench/src/",
+    "testing/bench/src/",
     "crates/leasehold/src/bell.rs",
     "crates/leasehold/src/engine.rs",
     "crates/leasehold/src/janitor.rs",
@@ -71,10 +66,14 @@ pub(crate) const MEASURED: &[&str] = &[
 ];
 pub(crate) const SPEED: &str = "docs/bench/README.md";
 
-const MODELLED: &[&str] =
-    &["crates/models/src/", "crates/core/src/line", "crates/core/src/quorum.rs", "crates/core/src/cohort.rs"];
+const MODELLED: &[&str] = &[
+    "testing/models/src/",
+    "crates/core/src/line",
+    "crates/core/src/quorum.rs",
+    "crates/core/src/cohort.rs",
+];
 const SIMULATED: &[&str] = &[
-    "crates/simulation/src/",
+    "testing/simulation/src/",
     "crates/core/src/line",
     "crates/redis/src/lua/",
     "crates/leasehold/src/lines.rs",
@@ -90,17 +89,15 @@ const REDIS: &[&str] = &[
     "crates/redis/src/store.rs",
     "crates/redis/src/renewals.rs",
 ];
-/// Names, URLs, files, frames: whatever comes in.
-const READ: &[&str] = &[
+const PARSERS: &[&str] = &[
     "fuzz/src/",
     "crates/core/src/name.rs",
     "crates/core/src/url",
     "crates/core/src/words.rs",
     "crates/leasehold/src/config/",
-    "crates/conformance/src/history/file.rs",
+    "crates/history/src/file.rs",
     "crates/cli/src/guard/frame.rs",
 ];
-/// What keeps a lease, ends it and gives it back.
 const ENGINE: &[&str] = &[
     "crates/leasehold/src/lines.rs",
     "crates/leasehold/src/party",
@@ -109,142 +106,119 @@ const ENGINE: &[&str] = &[
     "crates/leasehold/src/janitor.rs",
 ];
 
-/// A row of either table.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub(crate) struct Row {
-    /// Which proof, as it is called on the command line.
     pub(crate) proof: String,
-    /// What it says that it did and saw.
-    pub(crate) seen: String,
-    /// How long it took, in seconds.
-    pub(crate) took: u64,
+    pub(crate) summary: String,
+    pub(crate) seconds: u64,
     /// Commit, date, seed and machine.
     pub(crate) about: String,
-    /// The digest of the code that it is about.
-    pub(crate) code: String,
+    pub(crate) digest: String,
 }
 
 impl Row {
     fn parse(line: &str) -> Option<Self> {
-        let cells: Vec<&str> =
-            line.trim().strip_prefix('|')?.strip_suffix('|')?.split('|').map(str::trim).collect();
-        let [proof, seen, took, about, code] = cells[..] else { return None };
-        let took = took.strip_suffix(" s")?.parse().ok()?;
-        let (proof, code) = (proof.trim_matches('`').to_owned(), code.trim_matches('`').to_owned());
-        Some(Self { proof, seen: seen.to_owned(), took, about: about.to_owned(), code })
+        let cells: Vec<&str> = line.strip_prefix('|')?.split('|').map(str::trim).collect();
+        let [proof, summary, seconds, about, digest, ""] = cells[..] else { return None };
+        let seconds = seconds.strip_suffix(" s")?.parse().ok()?;
+        let [proof, digest] = [proof, digest].map(|cell| cell.replace('`', ""));
+        Some(Self { proof, summary: summary.to_owned(), seconds, about: about.to_owned(), digest })
     }
 
     fn line(&self) -> String {
-        let Self { proof, seen, took, about, code } = self;
+        let Self { proof, summary, seconds, about, digest } = self;
         // A bar would end the cell.
-        let [seen, about] = [seen, about].map(|text| text.replace('|', "/"));
-        format!("| `{proof}` | {seen} | {took} s | {about} | `{code}` |")
+        let [summary, about] = [summary, about].map(|text| text.replace('|', "/"));
+        format!("| `{proof}` | {summary} | {seconds} s | {about} | `{digest}` |\n")
     }
 }
 
-/// The digest of all that a proof is about; `files` are those of the project, by path and text.
-pub(crate) fn digest<'a>(about: &[&str], files: impl Iterator<Item = (&'a str, &'a str)>) -> String {
-    let mut files: Vec<_> =
-        files.filter(|(path, _)| about.iter().any(|start| path.starts_with(start))).collect();
-    files.sort_unstable();
+/// Hashes the files that start with one of `prefixes`. Paths, whitespace, Rust comments and test modules do not count.
+pub(crate) fn digest(prefixes: &[&str], files: &Files) -> Result<String> {
     let mut hash = Sha1::new();
-    for (path, text) in files {
-        let code = if Path::new(path).extension().is_some_and(|end| end == "rs") {
-            // Texts are code as well, which `shipped` leaves blank.
-            let code = source::shipped(text);
-            source::texts(&text[..code.len()]).concat() + &code
+    for (path, text) in files.iter().filter(|(path, _)| prefixes.iter().any(|start| path.starts_with(start)))
+    {
+        if path.ends_with(".rs") {
+            hash.update(sources::tokens(path, text)?.concat().as_bytes());
         } else {
-            text.to_owned()
-        };
-        hash.update(path.as_bytes());
-        code.split_whitespace().for_each(|word| hash.update(word.as_bytes()));
+            text.split_whitespace().for_each(|word| hash.update(word.as_bytes()));
+        }
     }
-    hash.digest().to_string()[..8].to_owned()
+    Ok(hash.digest().to_string()[..8].to_owned())
 }
 
-/// The same of the files below this folder.
-pub(crate) fn digest_in(root: &Path, about: &[&str]) -> Result<String> {
-    let files = house::sources(root)?;
-    Ok(digest(about, files.iter().map(|(path, text)| (path.as_str(), text.as_str()))))
-}
-
-/// The rows of one table.
 fn rows<'a>(page: &'a str, heading: &str) -> impl Iterator<Item = Row> + 'a {
     let after = page.split_once(heading).map_or("", |(_, after)| after);
     let table = after.split_once("\n## ").map_or(after, |(table, _)| table);
     table.lines().filter_map(Row::parse)
 }
 
-/// The page with this row in the place of the older one, in both tables if it took longest.
-pub(crate) fn with(page: &str, row: &Row) -> Option<String> {
-    let longest = rows(page, LONGEST).find(|other| other.proof == row.proof);
-    let page = in_table(page, LAST, row)?;
-    if longest.is_some_and(|longest| longest.took > row.took) {
-        Some(page)
-    } else {
-        in_table(&page, LONGEST, row)
-    }
+/// Returns the page with this run recorded, or `None` if a table is missing.
+pub(crate) fn record(page: &str, row: &Row, passed: bool) -> Option<String> {
+    insert(page, if passed { LAST } else { FAILED }, row)
 }
 
-fn in_table(page: &str, heading: &str, row: &Row) -> Option<String> {
-    let mut all: Vec<Row> = rows(page, heading).filter(|other| other.proof != row.proof).collect();
-    all.push(row.clone());
-    let order = |row: &Row| PROVEN.iter().position(|proven| proven.name == row.proof);
-    all.sort_by_key(order);
+fn insert(page: &str, heading: &str, row: &Row) -> Option<String> {
+    let stays = |other: &Row| heading == FAILED || other.proof != row.proof;
+    let mut all: Vec<Row> = rows(page, heading).filter(stays).chain([row.clone()]).collect();
+    all.sort_by_key(|row| PROVEN.iter().position(|proven| proven.name == row.proof));
     let (before, after) = page.split_once(heading)?;
-    let (text, table) = after.split_once(HEAD)?;
-    let old: usize = table.lines().take_while(|line| line.starts_with('|')).map(|line| line.len() + 1).sum();
-    let rows = all.iter().map(|row| row.line() + "\n").collect::<String>();
-    Some(format!("{before}{heading}{text}{HEAD}{rows}{}", table.get(old..).unwrap_or_default()))
+    let (text, table) = after.split_once(RULE)?;
+    let rest: String = table.split_inclusive('\n').skip_while(|line| line.starts_with('|')).collect();
+    Some(format!("{before}{heading}{text}{RULE}{}{rest}", all.iter().map(Row::line).collect::<String>()))
 }
 
-/// Proofs that are not on the page, or there with code that has changed since.
-pub(crate) fn stale<'a>(page: &str, files: &[(&'a str, &'a str)]) -> Vec<&'static str> {
-    let last: Vec<Row> = rows(page, LAST).collect();
-    let is_stale = |proven: &&Proven| {
-        let code = digest(proven.about, files.iter().copied());
-        !last.iter().any(|row| row.proof == proven.name && row.code == code)
-    };
-    PROVEN.iter().filter(is_stale).map(|proven| proven.name).collect()
+/// Returns the proofs that have no result for the current code.
+pub(crate) fn stale(files: &Files) -> Result<Vec<&'static str>> {
+    let page = files.get(PAGE).map_or("", String::as_str);
+    let mut stale = Vec::new();
+    for proven in PROVEN {
+        let digest = digest(proven.code, files)?;
+        if !rows(page, LAST).any(|row| row.proof == proven.name && row.digest == digest) {
+            stale.push(proven.name);
+        }
+    }
+    Ok(stale)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sources::fixture;
 
-    const EMPTY: &str = "# Proof\n\n## The last run of each proof\n\nText.\n\n| a | b | c | d | e |\n|---|---|---|---|---|\n\n\
-        ## The longest run of each proof\n\n| a | b | c | d | e |\n|---|---|---|---|---|\n\n## More\n\nText.\n";
-
-    fn row(proof: &str, took: u64, code: &str) -> Row {
-        let (seen, about) = ("1 | 2 stories".to_owned(), "abc, seed 1".to_owned());
-        Row { proof: proof.to_owned(), seen, took, about, code: code.to_owned() }
+    fn page_with(runs: &[(&str, u64, &str, bool)]) -> String {
+        let empty = [LAST, FAILED].map(|heading| format!("{heading}\n\nText.\n\n| a |\n{RULE}\n")).concat();
+        runs.iter().fold(empty + "End.\n", |page, &(proof, seconds, digest, passed)| {
+            let [proof, summary, about, digest] = [proof, "1 | 2", "seed 1", digest].map(str::to_owned);
+            record(&page, &Row { proof, summary, seconds, about, digest }, passed).unwrap()
+        })
     }
 
     #[test]
-    fn a_row_takes_the_place_of_the_older_one_and_the_longest_stays() {
-        let page = with(EMPTY, &row("simulation", 100, "aa")).unwrap();
-        let page = with(&page, &row("models", 7, "aa")).unwrap();
-        let page = with(&page, &row("simulation", 50, "bb")).unwrap();
-        let told =
-            |heading| rows(&page, heading).map(|row| (row.proof, row.took, row.code)).collect::<Vec<_>>();
-        let own = |proof: &str, took, code: &str| (proof.to_owned(), took, code.to_owned());
-        assert_eq!(told(LAST), [own("models", 7, "aa"), own("simulation", 50, "bb")]);
-        assert_eq!(told(LONGEST), [own("models", 7, "aa"), own("simulation", 100, "aa")]);
-        assert!(page.contains("Text.\n\n| a |") && page.ends_with("|\n\n## More\n\nText.\n"), "{page}");
+    fn keeps_the_last_run_and_every_failure() {
+        let soak =
+            [(1, false), (100, true), (2, false), (50, true)].map(|(took, ok)| ("soak", took, "a", ok));
+        let page = page_with(&[&soak[..], &[("models", 7, "a", true)]].concat());
+        let seconds = |heading| rows(&page, heading).map(|row| row.seconds).collect::<Vec<_>>();
+        assert_eq!([LAST, FAILED].map(seconds), [[7, 50], [1, 2]]);
+        assert!(page.contains("Text.\n\n| a |") && page.ends_with("|\n\nEnd.\n"), "{page}");
     }
 
     #[test]
-    fn what_is_told_of_older_code_is_stale_and_comments_make_no_code_older() {
-        let one = [("fuzz/src/a.rs", "fn a() { say(\"x\") }"), ("docs/a.md", "text")];
-        let code = |files: &[(&str, &str)]| digest(&["fuzz/src/"], files.iter().copied());
-        let told = |text| code(&[("fuzz/src/a.rs", text)]);
-        assert_eq!(told(one[0].1), code(&one));
-        assert_eq!(told("/// A.\nfn a() {\n    say(\"x\")\n}\n#[cfg(test)]\nmod tests {}"), code(&one));
-        assert_ne!(told("fn a() { say(\"y\") }"), code(&one));
-        assert_ne!(code(&[("fuzz/src/b.rs", one[0].1)]), code(&one));
-        let fuzz = PROVEN.iter().find(|proven| proven.name == "fuzz").unwrap();
-        let page = with(EMPTY, &row("fuzz", 1, &digest(fuzz.about, one.iter().copied()))).unwrap();
-        assert!(!stale(&page, &one).contains(&"fuzz") && stale(&page, &one).contains(&"models"));
-        assert!(stale(&page, &[("fuzz/src/a.rs", "fn b() {}")]).contains(&"fuzz"));
+    fn only_a_change_of_code_makes_a_result_stale() {
+        let digest = digest(PARSERS, &fixture(&[("fuzz/src/a.rs", "fn a() { b(1) }")])).unwrap();
+        let page = page_with(&[("fuzz", 1, &digest, true)]);
+        let is_stale =
+            |code| stale(&fixture(&[(PAGE, &page), ("fuzz/src/a.rs", code)])).unwrap().contains(&"fuzz");
+        assert!(!is_stale("/// A.\nfn a() {\n    b(1)\n}\n#[cfg(test)]\nmod tests {}"));
+        assert!(is_stale("fn a() { b(2) }"));
+    }
+
+    #[test]
+    fn every_path_prefix_matches_a_file() {
+        let files = sources::read(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap();
+        for prefix in PROVEN.iter().flat_map(|proven| proven.code).chain(MEASURED) {
+            assert!(files.keys().any(|path| path.starts_with(prefix)), "{prefix}");
+        }
     }
 }

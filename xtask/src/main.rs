@@ -1,19 +1,27 @@
-//! `cargo xtask`: the commands of the project's own workshop, one file each.
+//! `cargo xtask`: development commands, one module each.
 
 mod bench;
 mod command;
 mod context;
 mod deny;
-mod house;
+mod extended;
 mod ledger;
+mod mutants;
 mod nightly;
 mod package;
 mod parts;
 mod prove;
+mod release_check;
 mod report;
 mod servers;
-mod source;
+mod shell;
+// Shared by path: xtask must build while the other crates do not.
+#[path = "../../testing/harness/src/signals.rs"]
+#[expect(unreachable_pub, reason = "it is public in the harness")]
+mod signals;
+mod sources;
 mod stopwatch;
+mod structure;
 mod tally;
 mod test;
 mod torture;
@@ -23,7 +31,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// What a command of this workshop answers. Its errors are for people: a sentence each.
+/// The result of an xtask command. Errors are human-readable messages.
 type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 
 #[derive(Debug, Parser)]
@@ -35,27 +43,34 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Runs all tests, in parts
+    /// Runs the default tier of tests, or the quick or the full one
     Test(test::Args),
-    /// Runs the long form of a test, or measures something, and writes the result down
+    /// Runs the command's sweeps over every store: faults, limits, combined features, old and new binaries
+    Extended(extended::Args),
+    /// Runs an extended test or a measurement, and records the result
     Prove(prove::Args),
-    /// Lets everything befall a kind of store that is known to befall it, and says on one page what came of it
+    /// Injects every known fault into a store, and reports the results
     Torture(torture::Args),
     /// Runs every proof that has a row in docs/proof.md, or those whose code has changed since
     Nightly(nightly::Args),
-    /// Measures us, our peers and a bare socket in one run, and writes docs/bench
+    /// Benchmarks Leasehold, other libraries and a raw socket, and writes docs/bench
     Bench(bench::Args),
-    /// Makes what people install: an archive, a Debian package, an image
+    /// Checks that docs/proof.md and docs/bench describe the current code
+    ReleaseCheck,
+    /// Builds an archive, a Debian package or a container image
     Package(package::Args),
 }
 
 fn main() -> ExitCode {
+    signals::reset_for_children();
     let done = match Cli::parse().command {
         Command::Test(args) => test::run(&args),
+        Command::Extended(args) => extended::run(&args),
         Command::Prove(args) => prove::run(&args),
         Command::Torture(args) => torture::run(&args),
         Command::Nightly(args) => nightly::run(&args),
         Command::Bench(args) => bench::run(&args),
+        Command::ReleaseCheck => release_check::run(),
         Command::Package(args) => package::run(&args),
     };
     match done {

@@ -1,31 +1,28 @@
-//! `cargo xtask nightly`: every proof that has a row in `docs/proof.md`, one after the other.
+//! `cargo xtask nightly`: runs every proof that has a row in `docs/proof.md`, in turn.
 
 use std::process::Command;
 
-use crate::ledger::{self, PAGE, PROVEN, Proven};
+use crate::ledger::{self, PROVEN, Proven};
 use crate::workspace::Workspace;
-use crate::{Result, house};
+use crate::{Result, sources};
 
-/// Runs every proof that has a row in docs/proof.md, one after the other; that takes most of a night.
+/// Runs every proof that has a row in docs/proof.md; takes most of a night.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Only those whose code has changed since, and each as short as is enough after a change
+    /// Runs only the proofs whose code has changed, in their short form
     #[arg(long)]
     stale: bool,
-    /// From what all choices are made, to repeat them
+    /// The random seed, to repeat a run
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
 }
 
 pub(crate) fn run(args: &Args) -> Result<bool> {
-    let root = Workspace::load(false)?.workspace_root;
-    let files = house::sources(&root)?;
-    let files: Vec<_> = files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();
-    let stale = ledger::stale(&std::fs::read_to_string(root.join(PAGE))?, &files);
+    let stale = ledger::stale(&sources::read(&Workspace::load(false)?.workspace_root)?)?;
     let mut bad = Vec::new();
     for proven in PROVEN.iter().filter(|proven| !args.stale || stale.contains(&proven.name)) {
         let mut command = Command::new(std::env::current_exe()?);
-        command.args(words(proven, args.stale));
+        command.args(arguments(proven, args.stale));
         command.args(args.seed.iter().flat_map(|seed| ["--seed".to_owned(), seed.to_string()]));
         if !command.status()?.success() {
             bad.push(proven.name);
@@ -35,8 +32,8 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     Ok(bad.is_empty())
 }
 
-/// The command that runs it.
-fn words(proven: &Proven, short: bool) -> Vec<String> {
+/// Returns the xtask arguments that run a proof.
+fn arguments(proven: &Proven, short: bool) -> Vec<String> {
     let seconds = proven.seconds[usize::from(!short)];
     let line = match proven.name.split_once(' ') {
         Some((torture, store)) => format!("{torture} --store {store} --for {seconds}s"),
@@ -51,12 +48,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_is_run_by_a_command_that_there_is() {
+    fn every_command_line_parses() {
         for proven in PROVEN {
             for short in [true, false] {
-                let words = [vec!["cargo xtask".to_owned()], words(proven, short)].concat();
-                <crate::Cli as clap::Parser>::try_parse_from(&words)
-                    .unwrap_or_else(|error| panic!("{words:?}: {error}"));
+                let arguments = [vec!["cargo xtask".to_owned()], arguments(proven, short)].concat();
+                <crate::Cli as clap::Parser>::try_parse_from(&arguments)
+                    .unwrap_or_else(|error| panic!("{arguments:?}: {error}"));
             }
         }
     }

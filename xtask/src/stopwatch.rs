@@ -1,8 +1,8 @@
-//! How long something took: the one place here that reads a clock.
+//! Measures elapsed time. This is the only module of xtask that reads a clock.
 
 use std::time::{Duration, Instant};
 
-/// A watch that runs from when it was started.
+/// Measures the time since it was started.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Stopwatch(Instant);
 

@@ -1,42 +1,50 @@
-//! `cargo xtask test`: all tests, in parts.
+//! `cargo xtask test`: runs the parts of one tier.
 
-use std::cell::OnceCell;
 use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser as _};
+use clap::builder::{PossibleValue, PossibleValuesParser};
 
 use crate::Result;
-use crate::context::{Context, Session, seconds};
+use crate::command::{catch_interrupts, interrupted};
+use crate::context::{Context, Session, Tier};
+use crate::parts::runner::STORES;
 use crate::parts::{PARTS, Part};
 use crate::report::Report;
 use crate::stopwatch::Stopwatch;
+use crate::tally::Tally;
 use crate::workspace::Workspace;
 
-/// Closes the help.
 const MORE: &str = "\
-Parts run in the order above, whatever order they are named in. `cargo xtask test fmt house` runs two of them.
+Parts run in the order above, and servers download in the background. Each logs to target/xtask/PART.log, and a failure shows the command that repeats it. \
+.config/tests.toml assigns tests to tiers; target/xtask/tests.times.tsv lists the ids of the last run.";
 
-What a part says goes to target/xtask/<part>.log; of a part that fails the end is shown, with the exact line that \
-runs the failing command again. At the end stand the minutes of each part, their sum (over an hour is a failure), \
-what did not run and why, and how many tests passed.
-
-Tests run through nextest where it is installed, else, or with XTASK_NO_NEXTEST=1, through cargo test.";
-
-/// Runs all tests, in parts.
+/// Runs the tests.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MORE)]
 pub(crate) struct Args {
-    /// Which parts to run: all of them if none is named
-    #[arg(value_name = "PART", value_parser = names().map(|name| name))]
+    /// Parts to run [default: all parts of the tier]
+    #[arg(value_name = "PART", value_parser = names())]
     parts: Vec<String>,
-    /// Fails when something could not run
+    /// Only lints, unit tests and SQLite, compiled incrementally
+    #[arg(long, conflicts_with_all = ["full", "store"])]
+    quick: bool,
+    /// Also slow tests, all mutants, models, long simulations and every server version
+    #[arg(long)]
+    full: bool,
+    /// Only the tests of this store
+    #[arg(long, value_name = "NAME", value_parser = STORES)]
+    store: Option<String>,
+    /// Only the tests whose id contains this text; may be repeated
+    #[arg(long, value_name = "TEXT")]
+    filter: Vec<String>,
+    /// Fails if anything is skipped
     #[arg(long)]
     strict: bool,
-    /// Lists the parts and runs none
+    /// Lists the parts, each with its smallest tier, and runs none
     #[arg(long)]
     list: bool,
-    /// How many tests of a target run at once (each part has its own default)
+    /// The most tests to run at once [default: five per processor]
     #[arg(long, value_name = "N")]
     test_threads: Option<usize>,
 }
@@ -45,57 +53,85 @@ fn names() -> PossibleValuesParser {
     PARTS.iter().map(|part| PossibleValue::new(part.name).help(part.about)).collect::<Vec<_>>().into()
 }
 
+impl Args {
+    fn tier(&self) -> Tier {
+        match (self.quick, self.full) {
+            (true, _) => Tier::Quick,
+            (_, true) => Tier::Full,
+            _ => Tier::Default,
+        }
+    }
+
+    fn selects(&self, part: &Part) -> bool {
+        if !self.parts.is_empty() {
+            self.parts.iter().any(|name| name == part.name)
+        } else if !self.filter.is_empty() {
+            matches!(part.name, "build" | "tests")
+        } else {
+            part.tier <= self.tier() && (part.per_store || self.store.is_none())
+        }
+    }
+}
+
 pub(crate) fn run(args: &Args) -> Result<bool> {
     if args.list {
-        PARTS.iter().for_each(|part| println!("{:<12} {}", part.name, part.about));
+        for Part { name, tier, about, .. } in PARTS {
+            println!("{name:<11} {:<8} {about}", format!("{tier:?}").to_lowercase());
+        }
         return Ok(true);
     }
+    catch_interrupts()?;
     let context = Context {
         workspace: Workspace::load(false)?,
-        nextest: has_nextest(),
+        tier: args.tier(),
+        store: args.store.clone(),
+        filter: args.filter.clone(),
+        strict: args.strict,
         threads: args.test_threads,
-        tools: OnceCell::new(),
+        tools: OnceLock::new(),
     };
+    let parts: Vec<&Part> = PARTS.iter().filter(|part| args.selects(part)).collect();
     let mut report = Report::default();
-    for part in PARTS.iter().filter(|part| args.parts.is_empty() || args.parts.iter().any(|p| p == part.name))
-    {
-        run_part(part, &context, &mut report)?;
-    }
+    std::thread::scope(|scope| -> Result<()> {
+        // Servers download while the earlier parts compile.
+        if parts.iter().any(|part| part.name == "servers") {
+            scope.spawn(|| context.tools());
+        }
+        for part in parts {
+            let passed = run_part(part, &context, &mut report)?;
+            if !passed && part.name == "build" {
+                break;
+            }
+        }
+        Ok(())
+    })?;
     println!("{}", report.text(args.strict));
     Ok(report.is_good(args.strict))
 }
 
-fn run_part(part: &Part, context: &Context, report: &mut Report) -> Result<()> {
-    // Without a line end: a part may take minutes, and whoever waits wants to know for what.
-    print!("{:<12} ", part.name);
+fn run_part(part: &Part, context: &Context, report: &mut Report) -> Result<bool> {
+    // The name appears before the result, since a part may take minutes.
+    print!("{:<11} ", part.name);
     std::io::stdout().flush()?;
     let watch = Stopwatch::start();
     let mut session = Session::new(context, part.name)?;
     if let Err(error) = (part.run)(&mut session) {
-        session.problems.push(format!("error: {error}\nto run it again:\n  cargo xtask test {}", part.name));
+        session.problems.push(format!("error: {error}"));
+    }
+    if interrupted() {
+        return Err("interrupted".into());
     }
     let took = watch.elapsed();
     let Session { problems, notes, not_run, tally, .. } = session;
     let verdict = match (problems.is_empty(), not_run.is_empty()) {
         (false, _) => "FAILED",
-        (true, false) if tally.ran() == 0 => "NOT RUN",
-        (true, _) => "ok",
+        (true, false) => "partial",
+        (true, true) => "ok",
     };
-    let tests = if tally.ran() > 0 { format!("   {tally}") } else { String::new() };
-    println!("{verdict:<8} {:>9}{tests}", seconds(took));
-    notes.iter().for_each(|note| println!("  note: {note}"));
+    let counts = if tally == Tally::default() { String::new() } else { format!("   {tally}") };
+    println!("{verdict:<8}{:>5.1} min{counts}", took.as_secs_f64() / 60.0);
+    notes.iter().for_each(|note| println!("  {note}"));
     problems.iter().for_each(|problem| println!("  | {}", problem.replace('\n', "\n  | ")));
-    report.add(part.name, took, !problems.is_empty(), tally);
-    report.not_run(part.name, not_run);
-    Ok(())
-}
-
-fn has_nextest() -> bool {
-    // Lets the way through cargo test be tried on a machine that has both.
-    if std::env::var_os("XTASK_NO_NEXTEST").is_some() {
-        return false;
-    }
-    let mut nextest = Command::new("cargo");
-    nextest.args(["nextest", "--version"]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    nextest.status().is_ok_and(|status| status.success())
+    report.add(part.name, took, !problems.is_empty(), tally, not_run);
+    Ok(problems.is_empty())
 }

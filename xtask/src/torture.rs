@@ -1,4 +1,4 @@
-//! `cargo xtask torture`: everything that is known to befall a kind of store, for as long as one likes.
+//! `cargo xtask torture`: injects every known fault into a store, for a given duration.
 
 use std::process::Command;
 use std::time::Duration;
@@ -9,24 +9,24 @@ use jiff::SignedDuration;
 use crate::prove::{Proof, conduct};
 use crate::{Result, ledger};
 
-/// Lets everything befall a store that is known to befall it, and says on one page what came of it.
+/// Injects every known fault into a store, and reports the results.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Which kinds of stores, one after the other
+    /// Stores to test, in order
     #[arg(long, required = true, value_parser = PossibleValuesParser::new(stores()))]
     store: Vec<String>,
-    /// How long each
+    /// Duration per store
     #[arg(long = "for", value_name = "DUR", default_value = "10m")]
     lasting: SignedDuration,
-    /// From what the order of faults and all choices are made, to repeat them
+    /// The random seed, to repeat a run
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// How many faults strike at once, each on servers of its own
+    /// Number of faults to run in parallel, each on its own servers
     #[arg(long, value_name = "N", default_value_t = 2)]
     at_once: u32,
 }
 
-/// Those that have a row on the page of proofs.
+/// Returns the stores that have a torture row in `docs/proof.md`.
 fn stores() -> impl Iterator<Item = &'static str> {
     ledger::PROVEN.iter().filter_map(|proven| proven.name.strip_prefix("torture "))
 }
@@ -37,11 +37,18 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     for store in &args.store {
         let work = |proof: &mut Proof| {
             let tools = proof.tools()?;
-            let program = proof.build("leasehold-harness", "torture")?;
-            let mut command = Command::new(program);
-            tools.lend(&mut command)?;
-            command.args([store, "--seconds", &lasting.to_string(), "--seed", &proof.seed.to_string()]);
-            proof.run(command.args(["--at-once", &args.at_once.to_string()]))
+            let program = proof.build("leasehold-harness", "leasehold-harness")?;
+            // The MySQL store has two servers, which share the time.
+            let servers = if store == "mysql" { vec!["mariadb", "mysql"] } else { vec![store.as_str()] };
+            let seconds = lasting.div_ceil(servers.len() as u64).to_string();
+            let mut passed = true;
+            for server in servers {
+                let mut command = Command::new(&program);
+                tools.lend(&mut command)?;
+                command.args(["torture", server, "--seconds", &seconds, "--seed", &proof.seed.to_string()]);
+                passed &= proof.run(command.args(["--at-once", &args.at_once.to_string()]))?;
+            }
+            Ok(passed)
         };
         let about = "Whatever is known to befall it, in turns, while clients fight for its locks";
         good &= conduct(&format!("torture {store}"), about, (Some(lasting), args.seed, &[]), work)?;

@@ -1,4 +1,4 @@
-//! The account of one run: what its report and its record say.
+//! Collects the facts about one run for `--report` and the history record.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -32,42 +32,43 @@ impl Skipped {
     }
 }
 
-/// What is known of one run so far.
+/// The facts collected so far about one run.
 #[derive(Debug, Default)]
 pub(crate) struct Account {
-    /// By the wall clock, in microseconds.
+    /// When the lock was requested, in wall-clock microseconds.
     pub(crate) asked_at: u64,
     pub(crate) waited: Option<Duration>,
     pub(crate) token: Option<u64>,
     pub(crate) holder: Option<String>,
-    /// When the command was started, and the same by the wall clock.
+    /// When the command started, on the boot clock and in wall-clock microseconds.
     pub(crate) started: Option<(BootTime, u64)>,
     pub(crate) ran: Option<Duration>,
     pub(crate) status: Option<ExitStatus>,
-    /// Why it was stopped, if it was.
+    /// Why the command was stopped, if it was.
     pub(crate) why: Option<Why>,
     pub(crate) skipped: Option<Skipped>,
-    /// The slot, and whether it is done as far as is known.
+    /// The `--once` slot, and whether it is known to be done.
     pub(crate) slot: Option<(String, bool)>,
-    /// For how long the name was left shut.
+    /// The length of the cooldown that the run left behind.
     pub(crate) shut: Option<Duration>,
-    /// Who had it.
+    /// The holder that made the lock busy.
     pub(crate) busy: Option<Busy>,
-    /// Who was seen to hold the name before, whether or not its turn came.
+    /// The last other holder that this run saw, whether or not it acquired the lock afterwards.
     pub(crate) seen: Option<Seen>,
 }
 
-/// Somebody else's lease, as a record tells of it: whoever dies or is cut off leaves none of its own.
+/// Another holder's lease. It goes into this run's record because a holder that dies or is partitioned writes
+/// no record of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Seen {
     pub(crate) host: String,
     pub(crate) token: u64,
-    /// When it was taken, and the same by our wall clock, in microseconds.
+    /// When the lease was acquired, on the boot clock and in local wall-clock microseconds.
     pub(crate) since: (BootTime, u64),
 }
 
 impl Seen {
-    /// The holder of what is busy, as it is known now.
+    /// Returns the holder of a busy lock, unless it is this client.
     pub(crate) fn of(busy: &Busy, clock: &Clock) -> Option<Self> {
         let holder = busy.holder.as_ref().filter(|holder| !holder.is_you)?;
         let (host, token) = (holder.host.clone(), holder.token.get());
@@ -77,7 +78,7 @@ impl Seen {
 }
 
 impl Account {
-    /// How it ended, in one word.
+    /// Returns the `outcome` value of the run.
     pub(crate) fn outcome(&self, result: &Result<u8, Failure>) -> &'static str {
         match (result, self.status) {
             _ if self.skipped.is_some() => "skipped",
@@ -96,7 +97,8 @@ impl Account {
         }
     }
 
-    /// What kind of record it makes, if any: of what never came to a decision there is none.
+    /// Returns the kind of history record to write, or `None` if an error or signal ended the run before it
+    /// ran or skipped.
     pub(crate) fn kind(&self, result: &Result<u8, Failure>) -> Option<RecordKind> {
         match self.outcome(result) {
             "ok" | "failed" | "at_most" | "resigned" | "lost" | "not_started" => Some(RecordKind::Run),
@@ -105,7 +107,7 @@ impl Account {
         }
     }
 
-    /// What a record says of it. Others read it for as long as the store keeps it, so it is short.
+    /// Builds the history record. It is short because the store retains it and other runs read it.
     pub(crate) fn record(&self, result: &Result<u8, Failure>, host: &str, now: BootTime) -> Value {
         let outcome = self.outcome(result);
         let seen = self.seen.as_ref().map(|Seen { host, token, since: (since, at) }| {
@@ -120,7 +122,7 @@ impl Account {
         })
     }
 
-    /// What `--report` says of it: every key always there, what is not known is null.
+    /// Builds the `--report` object. Every key is always present; unknown values are null.
     pub(crate) fn report(
         &self,
         result: &Result<u8, Failure>,

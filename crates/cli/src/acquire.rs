@@ -1,10 +1,13 @@
-//! `leasehold acquire` and `try`: a lease that outlives this process, for a script.
+//! `leasehold acquire` and `try`: acquire a lease for a script. The lease outlives this process.
+
+mod pauses;
 
 use std::io::{self, Write as _};
 use std::sync::Arc;
+use std::time::Duration;
 
-use leasehold::config::{Config, Wait};
-use leasehold::{Clock, Code, Error, Lease, Leasehold, Owner};
+use leasehold::config::{Config, Wait, exact};
+use leasehold::{BootTime, Clock, Code, Error, Lease, Leasehold, Owner};
 use serde_json::json;
 
 use crate::args::{Global, RunArgs};
@@ -14,37 +17,42 @@ use crate::keeper::{Keeper, Watched};
 use crate::listener::Listener;
 use crate::log::Log;
 use crate::plan::Plan;
+use crate::script::exports::Exported;
 use crate::script_args::{AcquireArgs, Print, TakeArgs, TryArgs};
 use crate::signals::Signals;
 use crate::talk::Talk;
-use crate::{ancestry, exit, hold, nested, settings, waiting};
+use crate::{ancestry, exit, hold, nested, settings, view, waiting};
 
-const NOTHING_TAKEN: &str = "no lease was taken";
+const NOTHING_TAKEN: &str = "no lease was acquired";
+/// The longest time spent on checking whether the script itself is the holder.
+const OWN_LEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Takes a lease, waiting for it unless told otherwise.
+/// Acquires a lease. Waits for it unless `--no-wait` is given.
 pub(crate) async fn acquire(args: AcquireArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let AcquireArgs { take, wait, no_wait, fair } = args;
     if no_wait && wait.is_some() {
-        let failure = Failure::usage(Code::FLAG, "--wait and --no-wait exclude each other");
-        return Err(failure.hint("leasehold acquire --help   tells more"));
+        let failure = Failure::usage(Code::FLAG, "--wait cannot be used with --no-wait");
+        return Err(failure.hint("leasehold acquire --help   lists all options"));
     }
-    let Taking { mut plan, config, take } = Taking::new(take, global, |args| RunArgs { wait, fair, ..args })?;
-    plan.wait = if no_wait { None } else { plan.wait.or(Some(Wait::Forever)) };
-    Taking { plan, config, take }.go(global, talk).await
+    let mut taking = Taking::new(take, global, |args| RunArgs { wait, fair, ..args })?;
+    taking.plan.wait = if no_wait { None } else { taking.plan.wait.or(Some(Wait::Forever)) };
+    taking.go(global, talk).await
 }
 
-/// Takes a lease if nobody has it.
+/// Acquires a lease if the lock is free.
 pub(crate) async fn only_try(args: TryArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let mut taking = Taking::new(args.take, global, |args| args)?;
     taking.plan.wait = None;
     taking.go(global, talk).await
 }
 
-/// What is to be taken, and how it is told.
+/// One acquisition: the lock, its settings and the output format.
 struct Taking {
     plan: Plan,
     config: Config,
     take: TakeArgs,
+    /// When the wait began. Connecting counts as waiting.
+    began: BootTime,
 }
 
 impl Taking {
@@ -54,20 +62,21 @@ impl Taking {
         Log::ours().is_about(&name, &config)?;
         let plan = Plan::new(more(RunArgs { name, ttl, note, ..RunArgs::default() }), global, &config)?;
         if let Some(other) = plan.also.first() {
-            let message = format!("the configuration has {} held together with {other}", plan.name);
+            let message = format!("{} is configured to be held together with {other}", plan.name);
             let failure = Failure::new(Code::CONFIG, exit::CONFIG, message);
-            return Err(failure.hint(format!("leasehold run {} -- COMMAND   holds both", plan.name)));
+            let run = settings::command(global, &["run", plan.name.as_str()]);
+            return Err(failure.hint(format!("{run} -- COMMAND   holds both")));
         }
-        Ok(Self { plan, config, take })
+        Ok(Self { plan, config, take, began: Clock::system().now() })
     }
 
     async fn go(self, global: &Global, talk: Talk) -> Result<u8, Failure> {
-        let Self { plan, config, take } = &self;
+        let Self { plan, config, take, began } = &self;
         let watched = take.while_pid.map(Watched::find).transpose()?;
         let mut signals = Signals::catch()
             .map_err(|error| Failure::new(Code::BUG, exit::BUG, format!("cannot catch signals: {error}")))?;
         if let Some(around) = nested::around(plan, config).await {
-            return Err(around.refuse("its lease would have to end before the one around it"));
+            return Err(around.refuse("a lease from `acquire` could outlive the outer lease"));
         }
         let listener = Arc::new(Listener::new(talk));
         let owner = owner(watched);
@@ -78,6 +87,7 @@ impl Taking {
                 None => builder,
             }
         });
+        let open = hold::silence::within_wait(plan, *began, plan.wait, open);
         let opened = tokio::select! {
             biased;
             signal = signals.next_ending() => return Ok(exit::signalled(signal)),
@@ -86,7 +96,7 @@ impl Taking {
         let client = opened.map_err(|error| hold::failure(&error, NOTHING_TAKEN, false))?;
         let code = self.with(&client, watched, global, &mut signals, &listener, talk).await;
         let code = code.unwrap_or_else(|failure| {
-            // Said before what may take a while.
+            // Print the error first, because closing the client may be slow.
             talk.fail(&failure);
             failure.exit
         });
@@ -104,28 +114,14 @@ impl Taking {
         talk: Talk,
     ) -> Result<u8, Failure> {
         let plan = &self.plan;
-        let clock = Clock::system();
-        let asked = clock.now();
-        let lease = match waiting::acquire(client, plan, hold::acquire(client, plan), signals, listener, talk)
-            .await
-        {
-            waiting::Ended::Held(leases, _) => leases.into_first(),
-            waiting::Ended::Signalled(signal) => return Ok(exit::signalled(signal)),
-            waiting::Ended::Refused(Error::Busy(busy)) => {
-                return Err(plan
-                    .refused(&busy)
-                    .also(&format!("leasehold acquire {} --wait 10m   waits", plan.name)));
-            }
-            waiting::Ended::Refused(Error::TimedOut { waited, busy, .. }) => {
-                let waited = waited.max(clock.now().since(asked));
-                return Err(waiting::ran_out(client, plan, waited, &busy).await);
-            }
-            waiting::Ended::Refused(error) => return Err(hold::failure(&error, NOTHING_TAKEN, false)),
+        let lease = match self.take(client, global, signals, listener, talk).await? {
+            Ok(lease) => lease,
+            Err(signal) => return Ok(exit::signalled(signal)),
         };
         let handed = tokio::select! {
             biased;
             signal = signals.next_ending() => Err(signal),
-            handed = self.hand_over(&lease, watched, global) => Ok(handed),
+            handed = self.hand_over(client, &lease, watched, global, talk) => Ok(handed),
         };
         let given_back = match handed {
             Ok(Ok(())) => {
@@ -135,22 +131,118 @@ impl Taking {
             Ok(Err(failure)) => Err(failure),
             Err(signal) => Ok(exit::signalled(signal)),
         };
-        if let Err(error) = lease.release().await {
-            talk.warn(format_args!("{}: the lease could not be given back: {error}", plan.name));
-        }
-        given_back
+        let left = lease.remaining();
+        let effect = match lease.unused().release().await {
+            Ok(()) => "the lease was released",
+            Err(Error::Lost(_)) => "no lease is held",
+            Err(error) => {
+                let (name, left) = (&plan.name, human::rough(left));
+                talk.warn(format_args!(
+                    "{name}: the lease could not be released and may remain for {left}: {error}"
+                ));
+                "the lease may remain"
+            }
+        };
+        given_back.map_err(|mut failure: Failure| {
+            failure.rows.retain(|(label, _)| *label != "effect");
+            failure.row("effect", effect)
+        })
     }
 
-    /// Makes sure that it lasts, and tells of it. On an error it is nobody's, and to be given back.
+    /// Waits for the lease, and for any pause of the lock to end. The inner error is a signal that ended the wait.
+    async fn take(
+        &self,
+        client: &Leasehold,
+        global: &Global,
+        signals: &mut Signals,
+        listener: &Arc<Listener>,
+        talk: Talk,
+    ) -> Result<Result<Lease, i32>, Failure> {
+        let (plan, began, clock) = (&self.plan, self.began, Clock::system());
+        let deadline = match plan.wait {
+            Some(Wait::For(longest)) => Some(began.after(longest)),
+            Some(Wait::Forever) | None => None,
+        };
+        if plan.wait.is_some() {
+            self.warn_if_ours(client, talk).await;
+        }
+        loop {
+            let wait = plan.wait.map(|wait| hold::remaining(wait, clock.now().since(began)));
+            let acquire = hold::acquire_within(client, plan, wait);
+            let lease = match waiting::acquire(client, plan, Box::pin(acquire), signals, listener, talk).await
+            {
+                waiting::Ended::Held(leases, _) => leases.into_first(),
+                waiting::Ended::Signalled(signal) => return Ok(Err(signal)),
+                waiting::Ended::Refused(Error::Busy(busy)) => {
+                    let waits = settings::command(global, &["acquire", plan.name.as_str(), "--wait", "10m"]);
+                    return Err(plan.refused(&busy).also(&format!("{waits}   waits")));
+                }
+                waiting::Ended::Refused(Error::TimedOut { waited, busy, .. }) => {
+                    let waited = waited.max(clock.now().since(began));
+                    return Err(waiting::ran_out(client, plan, waited, &busy).await);
+                }
+                waiting::Ended::Refused(error) => return Err(hold::failure(&error, NOTHING_TAKEN, false)),
+            };
+            // Checked under the lock, because a pause may have begun during the wait.
+            let unless_paused = async {
+                let Some(mark) = pauses::current(client, plan).await.transpose() else {
+                    return Ok(Some(lease));
+                };
+                drop(lease);
+                let mark = mark.map_err(|error| hold::failure(&error, NOTHING_TAKEN, false))?;
+                pauses::wait_out(client, plan, mark, deadline, global, talk).await.map(|()| None)
+            };
+            tokio::select! {
+                biased;
+                signal = signals.next_ending() => return Ok(Err(signal)),
+                lease = unless_paused => if let Some(lease) = lease? {
+                    return Ok(Ok(lease));
+                },
+            }
+        }
+    }
+
+    /// Warns if the script is about to wait for a lease that it took itself.
+    async fn warn_if_ours(&self, client: &Leasehold, talk: Talk) {
+        let name = &self.plan.name;
+        let Some(earlier) = Exported::inherited().into_iter().rfind(|lease| lease.name == name.as_str())
+        else {
+            return;
+        };
+        if let Ok(Ok(Some(ticket))) =
+            tokio::time::timeout(OWN_LEASE_TIMEOUT, client.find(name, earlier.token)).await
+            && ticket.owner_id() == earlier.holder
+        {
+            talk.warn(format_args!(
+                "{name} is held by an earlier acquire of this script; waiting until that lease ends"
+            ));
+        }
+    }
+
+    /// Checks the lease's TTL, starts the renewer if requested, and prints the lease. The caller releases it on error.
     async fn hand_over(
         &self,
+        client: &Leasehold,
         lease: &Lease,
         watched: Option<Watched>,
         global: &Global,
+        talk: Talk,
     ) -> Result<(), Failure> {
         let failed = |error: &Error| hold::failure(error, NOTHING_TAKEN, false);
-        // A grant to one who has waited is short until it is renewed, and nobody else will.
-        lease.ensure(lease.ttl() / 4 * 3).await.map_err(|error| failed(&error))?;
+        let (requested, ttl) =
+            (self.plan.ttl, self.granted_ttl(client, lease).await.map_err(|error| failed(&error))?);
+        if ttl < requested {
+            let (name, requested_text, granted) = (&self.plan.name, exact(requested), exact(ttl));
+            let message = format!("{name}: the TTL is {granted}, not {requested_text}: {}", view::TTL_CAP);
+            // The script would schedule its renewals for a longer TTL than it has.
+            if watched.is_none() && ttl < requested / 4 * 3 {
+                let hint = format!(
+                    "raise maxSessionTimeout on the servers, use --ttl {granted}, or renew with --while-pid $$"
+                );
+                return Err(Failure::new(Code::CONFIG, exit::CONFIG, message).hint(hint));
+            }
+            talk.warn(message);
+        }
         let keeper = match watched {
             Some(watched) => {
                 let ticket = lease.ticket().await.map_err(|error| failed(&error))?;
@@ -158,9 +250,8 @@ impl Taking {
             }
             None => None,
         };
-        self.print(lease, global).map_err(|error| {
-            let message = format!("the token could not be printed: {error}");
-            Failure::new(Code::BUG, exit::BUG, message).row("effect", "the lease was given back")
+        self.print(lease, ttl, global).map_err(|error| {
+            Failure::new(Code::BUG, exit::BUG, format!("cannot print the token: {error}"))
         })?;
         if let Some(keeper) = keeper {
             keeper.let_go();
@@ -168,16 +259,25 @@ impl Taking {
         Ok(())
     }
 
-    fn print(&self, lease: &Lease, global: &Global) -> io::Result<()> {
-        let Plan { name, .. } = &self.plan;
+    /// Returns the requested TTL, or the TTL that the store enforces if that is shorter.
+    async fn granted_ttl(&self, client: &Leasehold, lease: &Lease) -> leasehold::Result<Duration> {
+        if !view::caps_ttl(client) {
+            return Ok(self.plan.ttl);
+        }
+        let holders = client.inspect(&self.plan.name).await?.holders;
+        let ours = holders.iter().find(|entry| entry.token == Some(lease.token()));
+        Ok(ours.map_or(self.plan.ttl, |entry| entry.ttl.min(self.plan.ttl)))
+    }
+
+    fn print(&self, lease: &Lease, ttl: Duration, global: &Global) -> io::Result<()> {
+        let Plan { name, store, .. } = &self.plan;
         let (token, holder) = (lease.token(), lease.owner_id());
         let text = if self.take.print == Some(Print::Sh) {
-            let (name, holder) = (human::shell_text(name.as_str()), human::shell_text(holder));
-            format!("export LEASE_NAME={name} LEASE_TOKEN={token} LEASE_HOLDER={holder}")
+            Exported::new(name, token, holder, store, &self.config.namespace().value).shell_line()
         } else if global.json {
             json!({
                 "v": 1, "name": name.as_str(), "token": token.get(), "holder": holder,
-                "ttl_ms": millis(lease.ttl()), "left_ms": millis(lease.remaining()),
+                "ttl_ms": millis(ttl), "left_ms": millis(lease.remaining()),
             })
             .to_string()
         } else {
@@ -188,11 +288,12 @@ impl Taking {
     }
 }
 
-/// Who holds it, as others read it: not this process, which is gone soon, but the script that called it.
+/// Returns the owner to record: the watched process or the calling script, because this process is about to
+/// exit.
 fn owner(watched: Option<Watched>) -> Option<Owner> {
     let parent = || ancestry::look(std::process::id()).map(|me| me.parent).filter(|parent| *parent > 1);
     let pid = watched.map(|watched| watched.pid).or_else(parent)?;
     let program = human::harmless(&ancestry::name(pid)?);
-    // The rest is as this process would say it of itself.
+    // The other fields are this process's own.
     Some(Owner { pid, program, ..Leasehold::memory().owner().clone() })
 }

@@ -1,4 +1,4 @@
-//! What past runs say about `--ttl` and `--at-most`.
+//! Suggests `--ttl` and `--at-most` values from past runs.
 
 use std::time::Duration;
 
@@ -13,37 +13,39 @@ const fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Typical jobs: up to how long they take, the ttl that suits them, and what they are. A longer ttl rides out a store that
-/// is away for longer, and keeps others out for longer when the machine dies: either may cost as much as the job itself.
+/// Typical jobs: maximum duration, suggested TTL and description. A longer TTL survives a longer store
+/// outage, but blocks other runs for longer if the machine dies. Either failure can cost as much as the job
+/// itself.
 pub(crate) const JOBS: &[(Duration, Duration, &str)] = &[
     (seconds(1), seconds(5), "a cache refresh, under a second"),
-    (seconds(20), seconds(30), "a short task, some seconds"),
+    (seconds(20), seconds(30), "a short task, a few seconds"),
     (seconds(90), seconds(5 * 60), "a report, about a minute"),
     (Duration::MAX, seconds(20 * 60), "a nightly batch, five minutes or more"),
 ];
 
-/// Of fewer runs nothing can be said.
+/// Minimum number of successful runs needed for a suggestion.
 const LEAST: usize = 5;
-/// What takes so many times as long as nearly all before it hangs.
+/// A run is assumed to hang once it takes this many times the 99th percentile.
 const HANGS: u32 = 3;
-/// What people write for `--at-most`.
+/// Round values for `--at-most`, in seconds.
 const ROUND: [u64; 13] = [5, 10, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14_400, 28_800];
 const DAY: u64 = 86_400;
 
-/// So many of the newest records are asked.
+/// Number of recent records to read.
 const ASKED: usize = 200;
 
-/// How long the last good runs of a name took, shortest first. What cannot be found out is left out.
+/// Returns the durations of recent successful runs, shortest first. Returns none if the history is
+/// unreadable.
 pub(crate) async fn good_runs(client: &Leasehold, name: &LockName) -> Vec<Duration> {
     let records = books::records(client, name, ASKED).await.unwrap_or_default();
     good(&runs(&records, &[], 0))
 }
 
-/// What good runs say, shortest first; `None` where there are too few.
+/// Suggested settings, derived from the durations of successful runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Advice {
     runs: usize,
-    /// 99 of 100 took at most so long.
+    /// The 99th percentile of the durations.
     nearly_all: Duration,
     ttl: Duration,
     at_most: Duration,
@@ -59,14 +61,15 @@ impl Advice {
         (good.len() >= LEAST).then_some(Self { runs: good.len(), nearly_all, ttl, at_most })
     }
 
-    /// For whoever looks at a lock.
+    /// Formats the suggestion for `status`.
     pub(crate) fn text(&self) -> String {
         let Self { runs, nearly_all, ttl, at_most } = self;
         let (took, ttl, at_most) = (rough(*nearly_all), exact(*ttl), exact(*at_most));
-        format!("99 % of {runs} good runs took at most {took}: --ttl {ttl} --at-most {at_most} suit that")
+        format!("99% of {runs} successful runs took at most {took}: use --ttl {ttl} --at-most {at_most}")
     }
 
-    /// For whoever is about to run with these flags: also what they would have done to the runs before.
+    /// Formats the suggestion for `--dry-run`, with the number of past runs that `at_most` would have
+    /// stopped.
     pub(crate) fn about(&self, good: &[Duration], at_most: Option<Duration>) -> String {
         let cut_short = at_most.map_or(0, |most| good.iter().filter(|took| **took > most).count());
         match at_most {
@@ -79,7 +82,7 @@ impl Advice {
     }
 }
 
-/// The table of `leasehold explain ttl`.
+/// Returns the table for `leasehold explain ttl`.
 pub(crate) fn table() -> String {
     let row = |(_, ttl, job): &(Duration, Duration, &str)| format!("  --ttl {:5}  {job}\n", exact(*ttl));
     JOBS.iter().map(row).collect()
@@ -109,7 +112,9 @@ mod tests {
         let advice = Advice::of(&good).unwrap();
         assert_eq!(advice.nearly_all, seconds(60));
         assert!(
-            advice.text().starts_with("99 % of 100 good runs took at most 1m00s: --ttl 5m --at-most 5m ")
+            advice
+                .text()
+                .starts_with("99% of 100 successful runs took at most 1m00s: use --ttl 5m --at-most 5m")
         );
         assert!(
             advice.about(&good, Some(seconds(120))).ends_with("; --at-most 2m would have stopped 1 of them")

@@ -1,13 +1,13 @@
-//! A timer that counts while the machine sleeps, as leases do.
+//! A timer that keeps counting while the machine is suspended, as leases do.
 
 use std::time::Duration;
 
 use leasehold::{BootTime, Clock};
 
-/// Wakes at a moment of the boot clock.
+/// A timer on the boot clock.
 ///
-/// tokio's timers stop with the machine: after an hour of sleep they would still wait for what was left, while
-/// the lease is long over. A timerfd on `CLOCK_BOOTTIME` goes off as soon as the machine is awake.
+/// tokio's timers stop during suspend, so they would still be waiting long after the lease has expired. A
+/// timerfd on `CLOCK_BOOTTIME` fires as soon as the machine resumes.
 #[derive(Debug)]
 pub(crate) struct Alarm {
     #[cfg(target_os = "linux")]
@@ -15,7 +15,7 @@ pub(crate) struct Alarm {
 }
 
 impl Alarm {
-    /// An alarm that is not set. Where the kernel has no such timer, it falls back on tokio's.
+    /// Creates an unset timer. Falls back to tokio's timers if the kernel has no such timerfd.
     #[cfg(target_os = "linux")]
     pub(crate) fn new() -> Self {
         use rustix::time::{TimerfdClockId, TimerfdFlags, timerfd_create};
@@ -24,17 +24,17 @@ impl Alarm {
         Self { timer: timer.and_then(|timer| crate::sys::readable(timer).ok()) }
     }
 
-    /// An alarm that is not set.
+    /// Creates an unset timer.
     #[cfg(not(target_os = "linux"))]
     pub(crate) fn new() -> Self {
         Self {}
     }
 
-    /// Returns at `at`, or never.
+    /// Waits until `at`, or forever if it is `None`.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped; each call sets the alarm anew.
+    /// This method is cancel safe. Each call sets the timer again.
     pub(crate) async fn at(&self, clock: &Clock, at: Option<BootTime>) {
         let Some(at) = at else { return std::future::pending().await };
         loop {

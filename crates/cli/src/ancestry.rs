@@ -1,24 +1,23 @@
-//! What the kernel says of other processes: whose child one is, when it was started, what it is called.
+//! Reads the parent, start time and name of other processes from `/proc`.
 
-/// A process, as `/proc` shows it.
+/// A process as described by `/proc`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Process {
     pub(crate) parent: u32,
-    /// In ticks since the machine was started. With the number it names one process for good, since numbers are
-    /// used again.
+    /// Start time in clock ticks since boot. Pids are reused, but pid and start time together are unique.
     pub(crate) started: u64,
 }
 
-/// More generations than any tree of processes has.
+/// Maximum number of ancestors to visit; deeper than any real process tree.
 const MOST_GENERATIONS: usize = 1000;
 
-/// The process with this number; `None` if there is none, and where nobody can tell.
+/// Returns the process with this pid, or `None` if it does not exist or `/proc` is unreadable.
 pub(crate) fn look(pid: u32) -> Option<Process> {
     parse(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
 fn parse(stat: &str) -> Option<Process> {
-    // The name stands in brackets and may hold anything, brackets too.
+    // The name is in parentheses and may contain any character, including parentheses.
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_ascii_whitespace();
     let parent = fields.nth(1)?.parse().ok()?;
@@ -26,13 +25,13 @@ fn parse(stat: &str) -> Option<Process> {
     Some(Process { parent, started })
 }
 
-/// What a process is called: for a script, the name of its file.
+/// Returns the name of a process. For a script, this is its file name.
 pub(crate) fn name(pid: u32) -> Option<String> {
     let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;
     Some(name.trim_end().to_owned()).filter(|name| !name.is_empty())
 }
 
-/// Whether a process is a descendant of another, neither of which has ended.
+/// Returns whether `pid` is a descendant of `from`. Both must still be running.
 pub(crate) fn descends(pid: u32, from: u32) -> bool {
     let mut at = pid;
     for _ in 0..MOST_GENERATIONS {

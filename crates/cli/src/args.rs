@@ -1,4 +1,4 @@
-//! The flags and arguments, and their help.
+//! The root command-line parser, global flags and help text.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -25,24 +25,24 @@ use crate::share::ShareArgs;
 
 const RUN_EXAMPLES: &str = "\
 Examples:
-  leasehold run report:daily -- ./report.sh           skip if another server has it
-  leasehold run deploy:prod --wait 5m -- ./deploy.sh  wait for your turn
-  leasehold run stock --busy fail -- ./stock.sh       exit 75 if another server has it
-  leasehold run report --once daily -- ./report.sh    once a day, whoever comes first
+  leasehold run report:daily -- ./report.sh           skip if another server holds the lock
+  leasehold run deploy:prod --wait 5m -- ./deploy.sh  wait up to 5 minutes for the lock
+  leasehold run stock --busy fail -- ./stock.sh       exit 75 if another server holds the lock
+  leasehold run report --once daily -- ./report.sh    once a day, on the first server to try
   leasehold run smtp --slots 5 -w 10m -- ./send.sh    five at once, the others wait
 
-The command ends before the lease does: TERM, then KILL, if it cannot be renewed (exit 79).
-Its exit code is passed on. More: leasehold explain exit-codes";
+If the lease cannot be renewed, the command gets TERM, then KILL, before it expires (exit 79).
+Otherwise leasehold exits with the command's code. More: leasehold explain exit-codes";
 
 const STATUS_EXAMPLES: &str = "\
-Exit code: 0 held · 1 free · 2 paused (with -q only the exit code)
+Exit code: 0 held · 1 free · 2 paused (-q prints nothing)
 
 Examples:
   leasehold status report:daily
   leasehold status report:daily --json | jq .holders[0].host";
 
 const PAUSE_EXAMPLES: &str = "\
-Nobody starts a command under a lock that is paused: run skips it, with exit code 0. Who holds one may finish.
+While a lock is paused, run skips its command and exits with 0. A current holder may finish.
 
 Examples:
   leasehold pause 'report:*' --for 2h --note 'ledger migration'
@@ -50,17 +50,17 @@ Examples:
 
 const FORGET_EXAMPLES: &str = "\
 Examples:
-  leasehold forget report:daily --once daily        what was done today may be done again
-  leasehold forget report:daily --once 2025-06-03   the same of another day
-  leasehold forget import --once order-10017        the same of a text";
+  leasehold forget report:daily --once daily        let today's job run again
+  leasehold forget report:daily --once 2025-06-03   delete the marker of another day
+  leasehold forget import --once order-10017        delete the marker of a key";
 
 const MAIN_EXAMPLES: &str = "\
 Examples:
   leasehold run report:daily -- ./report.sh     hold the lock report:daily while the command runs
-  leasehold status report:daily                 who holds it
-  leasehold explain                             topics, and the numbers of errors";
+  leasehold status report:daily                 show who holds it
+  leasehold explain                             list help topics and error codes";
 
-/// One of N servers runs it: distributed locks for commands.
+/// Distributed locks: run a command on one of N servers.
 #[derive(Debug, Parser)]
 #[command(name = "leasehold", version, after_help = MAIN_EXAMPLES, max_term_width = 100)]
 #[command(subcommand_help_heading = "Commands")]
@@ -73,172 +73,174 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Hold a lock while a command runs; skip if somebody else has it
+    /// Run a command under a lock; skip it if the lock is held
     #[command(
         override_usage = "leasehold run [OPTIONS] <NAME> -- <COMMAND> [ARGS]...\n       leasehold run [OPTIONS] <NAME> -c <SHELL LINE>"
     )]
     #[command(after_help = RUN_EXAMPLES)]
     Run(Box<RunArgs>),
-    /// Keep one of N copies of a command running; the others stand by
+    /// Run a command on one elected leader; other hosts stand by
     #[command(
         override_usage = "leasehold lead [OPTIONS] <NAME> -- <COMMAND> [ARGS]...\n       leasehold lead [OPTIONS] <NAME> -c <SHELL LINE>"
     )]
     #[command(visible_alias = "elect", after_help = LEAD_HELP)]
     Lead(Box<LeadArgs>),
-    /// Take a lease and print its token
+    /// Get a lease and print its token
     #[command(after_help = ACQUIRE_HELP)]
     Acquire(AcquireArgs),
     /// Short for `acquire --no-wait`
     #[command(after_help = TRY_HELP)]
     Try(TryArgs),
-    /// Am I still the holder? Exit 0 or 79, fast enough for every loop
+    /// Check that a lease is still held (exit 0 or 79); cheap in loops
     #[command(after_help = CHECK_HELP)]
     Check(CheckArgs),
-    /// Prolong a lease
+    /// Renew a lease
     #[command(after_help = RENEW_HELP)]
     Renew(HeldArgs),
-    /// Give a lease back
+    /// Release a lease
     #[command(after_help = RELEASE_HELP)]
     Release(HeldArgs),
-    /// All locks, one line each
+    /// List locks, one per line
     #[command(visible_aliases = ["ls", "ps"], after_help = LIST_HELP)]
     List(ListArgs),
-    /// One lock in full
+    /// Inspect one lock
     #[command(after_help = STATUS_EXAMPLES)]
     Status(StatusArgs),
-    /// Past runs of a lock: who, when, how long, and what became of them
+    /// Show a lock's past runs: host, start, duration and outcome
     #[command(after_help = HISTORY_HELP)]
     History(HistoryArgs),
-    /// What happens to locks, as it happens; or wait until something is true
+    /// Print lock events as they happen, or wait for a condition
     #[command(after_help = WATCH_HELP)]
     Watch(WatchArgs),
-    /// Who holds what, live on the whole screen
+    /// Show a live, full-screen view of locks
     #[cfg(feature = "top")]
     #[command(after_help = crate::look_args::TOP_HELP)]
     Top(crate::look_args::TopArgs),
-    /// End somebody else's lease (asks for its name)
+    /// Break another holder's lease (asks first)
     #[command(after_help = BREAK_HELP)]
     Break(BreakArgs),
-    /// The background renewer of --while-pid; nobody types it
+    /// The background renewer of --while-pid (internal)
     #[command(hide = true)]
     Keeper(KeeperArgs),
-    /// Keep everybody out for a while, such as for maintenance
+    /// Block new runs for a while, such as for maintenance
     #[command(after_help = PAUSE_EXAMPLES)]
     Pause(PauseArgs),
     /// End a pause
     Resume(ResumeArgs),
-    /// Drop a --once mark, so that the job may run again
+    /// Delete a --once marker so the job can run again
     #[command(after_help = FORGET_EXAMPLES)]
     Forget(ForgetArgs),
-    /// Check the store: rights, clocks, settings, and what to do about them
+    /// Check the store's permissions, clocks and settings; suggest fixes
     #[command(after_help = DOCTOR_HELP)]
     Doctor(DoctorArgs),
-    /// Measure acquire and release against the store's own limit
+    /// Benchmark acquire and release against a raw baseline
     #[command(after_help = BENCH_HELP)]
     Bench(BenchArgs),
-    /// See whether a lock holds while processes are killed and frozen
+    /// Stress-test a lock while processes are killed and frozen
     #[command(after_help = TORTURE_HELP)]
     Torture(TortureArgs),
-    /// Make the tables of a store now, or print the SQL that a database needs
+    /// Create the store's tables, or print the SQL that a database needs
     #[command(after_help = INIT_HELP)]
     Init(InitArgs),
-    /// The settings, and where each comes from
+    /// Show the settings and their origins
     Config(ConfigArgs),
-    /// Long text for an error code or a topic
+    /// Explain an error code or a topic
     Explain(ExplainArgs),
-    /// What a shell needs to complete this command line
+    /// Print a shell completion script
     #[command(after_help = COMPLETIONS_HELP)]
     Completions(CompletionsArgs),
-    /// The names that may stand where the cursor is; the scripts of shells ask for them
+    /// List lock names for the shell completion scripts (internal)
     #[command(hide = true)]
     LockNames(LockNamesArgs),
-    /// Pages for man
+    /// Get man pages
     #[command(after_help = MAN_HELP)]
     Man(ManArgs),
 }
 
-/// Flags of every command.
+/// Global flags.
 #[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Everywhere")]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// Where locks live: a URL, or a name from the config file [env: LEASEHOLD_STORE]
+    /// The lock store: a URL, or a name from the config file [env: LEASEHOLD_STORE]
     #[arg(short, long, global = true, value_name = "URL|NAME")]
     pub(crate) store: Option<String>,
-    /// Put names under a prefix, for example one per environment [env: LEASEHOLD_NAMESPACE]
+    /// Prefix lock names, for example per environment [env: LEASEHOLD_NAMESPACE]
     #[arg(long, global = true, value_name = "NS", hide_short_help = true)]
     pub(crate) namespace: Option<String>,
-    /// Refuse a store that cannot lock that widely: host or fleet [env: LEASEHOLD_SCOPE]
+    /// Require a store with at least this scope: host or fleet [env: LEASEHOLD_SCOPE]
     #[arg(long, global = true, value_name = "SCOPE", value_parser = Scope::from_str, hide_short_help = true)]
     pub(crate) scope: Option<Scope>,
-    /// Longest silence to accept from the store [default: 5s] [env: LEASEHOLD_TIMEOUT]
+    /// Timeout for a response from the store [default: 5s] [env: LEASEHOLD_TIMEOUT]
     #[arg(long, global = true, value_name = "DUR", value_parser = some_time, hide_short_help = true)]
     pub(crate) timeout: Option<Duration>,
-    /// Read this file before the usual ones [env: LEASEHOLD_CONFIG]
+    /// Config file that overrides the standard ones [env: LEASEHOLD_CONFIG]
     #[arg(long, global = true, value_name = "FILE", hide_short_help = true)]
     pub(crate) config: Option<PathBuf>,
-    /// Where leasehold's own messages go [default: stderr, or the journal if that is where it ends] [env: LEASEHOLD_LOG]
+    /// Where to log leasehold's own messages [default: stderr, or the journal if stderr goes there] [env:
+    /// LEASEHOLD_LOG]
     #[arg(long, global = true, value_name = "stderr|journal|syslog|FILE", value_parser = LogTo::from_str, hide_short_help = true)]
     pub(crate) log: Option<LogTo>,
-    /// Machine output, one object per line [env: LEASEHOLD_JSON]
+    /// Print JSON, one object per line [env: LEASEHOLD_JSON]
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// Colour: auto, always or never; NO_COLOR and CLICOLOR_FORCE are obeyed too
+    /// Color: auto, always or never; NO_COLOR and CLICOLOR_FORCE also apply
     #[arg(long, global = true, value_name = "WHEN", value_parser = Color::from_str, default_value = "auto", hide_default_value = true, hide_short_help = true)]
     pub(crate) color: Color,
     /// Errors only; -qq: nothing, exit code only
     #[arg(short, long, global = true, action = ArgAction::Count)]
     pub(crate) quiet: u8,
-    /// Say what is done and why; -vv: every request to the store
+    /// Explain each step; -vv: log every store request
     #[arg(short, long, global = true, action = ArgAction::Count)]
     pub(crate) verbose: u8,
-    /// Take any name of 1 to 512 bytes without control characters
+    /// Accept any name of 1 to 512 bytes without control characters
     #[arg(long, global = true, hide_short_help = true)]
     pub(crate) raw_name: bool,
 }
 
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct RunArgs {
-    /// What is locked, noun first: report:daily
+    /// The lock name, such as report:daily
     pub(crate) name: OsString,
-    /// What runs, as it is: no shell, nothing changed
+    /// The command to run, without a shell
     #[arg(last = true, required_unless_present = "shell", value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
-    /// Instead of -- COMMAND: a line for /bin/sh, in quotes
+    /// Run a /bin/sh command line instead of -- COMMAND
     #[arg(short = 'c', value_name = "SHELL LINE", conflicts_with = "command")]
     pub(crate) shell: Option<OsString>,
     #[command(flatten)]
     pub(crate) share: ShareArgs,
-    /// Wait in the queue, at most so long, instead of skipping
-    #[arg(short, long, help_heading = "When it is busy", value_name = "DUR|forever", value_parser = Wait::from_str)]
+    /// Wait in the queue up to this long instead of skipping
+    #[arg(short, long, help_heading = "If the lock is held", value_name = "DUR|forever", value_parser = Wait::from_str)]
     pub(crate) wait: Option<Wait>,
-    /// Strict order of arrival: nobody who came later goes first
-    #[arg(long, help_heading = "When it is busy")]
+    /// Acquire in strict arrival order (FIFO)
+    #[arg(long, help_heading = "If the lock is held")]
     pub(crate) fair: bool,
     /// skip: exit 0 [default] · fail: exit 75 · replace: stop the holder
-    #[arg(long, help_heading = "When it is busy", value_name = "skip|fail|replace", value_parser = OnBusy::from_str)]
+    #[arg(long, help_heading = "If the lock is held", value_name = "skip|fail|replace", value_parser = OnBusy::from_str)]
     pub(crate) busy: Option<OnBusy>,
-    /// If this machine dies, others get in after this long [default: 30s]
-    #[arg(long, help_heading = "How long", value_name = "DUR", value_parser = some_ttl)]
+    /// Lease lifetime, and delay after a host crash [default: 30s]
+    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = some_ttl)]
     pub(crate) ttl: Option<Duration>,
     /// Stop the command after this long (exit 124); 0: never
-    #[arg(long, help_heading = "How long", value_name = "DUR", value_parser = parse_duration)]
+    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = parse_duration)]
     pub(crate) at_most: Option<Duration>,
-    /// Lease lost: TERM, then KILL [default] · KILL now · only warn
-    #[arg(long, help_heading = "When things go wrong", value_name = "stop|kill|ignore", hide_short_help = true, value_parser = OnLost::from_str)]
+    /// If the lease is lost: TERM, then KILL [default] · KILL at once · only warn
+    #[arg(long, help_heading = "Failure handling", value_name = "stop|kill|ignore", hide_short_help = true, value_parser = OnLost::from_str)]
     pub(crate) on_lost: Option<OnLost>,
-    /// Time between TERM and KILL, taken from inside the lease [default: 10s, at most a third of ttl]
-    #[arg(long, help_heading = "When things go wrong", value_name = "DUR", value_parser = parse_duration)]
+    /// Time between TERM and KILL, counted within the lease [default: 10s, at most a third of ttl]
+    #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = parse_duration)]
     pub(crate) grace: Option<Duration>,
-    /// Store down at the start: exit 69 [default] · exit 0 · run anyway
-    #[arg(long, help_heading = "When things go wrong", value_name = "fail|skip|run", value_parser = StoreDown::from_str)]
+    /// Store down at startup: exit 69 [default] · exit 0 · run anyway
+    #[arg(long, help_heading = "Failure handling", value_name = "fail|skip|run", value_parser = StoreDown::from_str)]
     pub(crate) store_down: Option<StoreDown>,
-    /// The same lock is already held by a `run` around this one: reuse its lease [default] · exit 75
-    #[arg(long, hide_short_help = true, help_heading = "When things go wrong", value_name = "reuse|fail", value_parser = Nested::from_str)]
+    /// If an enclosing `run` holds the same lock: reuse its lease [default] · exit 75
+    #[arg(long, hide_short_help = true, help_heading = "Failure handling", value_name = "reuse|fail", value_parser = Nested::from_str)]
     pub(crate) nested: Option<Nested>,
-    /// Processes left behind by the command: hold the lock for them [default] · give it back · kill them
-    #[arg(long, help_heading = "When things go wrong", value_name = "wait|release|kill", hide_short_help = true, value_parser = Descendants::from_str)]
+    /// If the command leaves processes behind: keep the lock until they exit [default] · release it · kill
+    /// them
+    #[arg(long, help_heading = "Failure handling", value_name = "wait|release|kill", hide_short_help = true, value_parser = Descendants::from_str)]
     pub(crate) descendants: Option<Descendants>,
-    /// Shown to people who wait or look
+    /// A note shown by status and list
     #[arg(long, help_heading = "Output", value_name = "TEXT")]
     pub(crate) note: Option<String>,
     #[command(flatten)]
@@ -261,9 +263,9 @@ pub(crate) struct ConfigArgs {
 pub(crate) enum ConfigCommand {
     /// Print each setting
     Show {
-        /// What holds for this lock, rather than for all
+        /// Show the effective settings for this lock
         name: Option<OsString>,
-        /// Also print where each comes from
+        /// Also print each setting's origin
         #[arg(long)]
         origin: bool,
     },
@@ -271,12 +273,12 @@ pub(crate) enum ConfigCommand {
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ExplainArgs {
-    /// A code such as LH0031, or a topic; without it, the list of both
+    /// A code such as LH0031, or a topic; omit it to list both
     #[arg(value_name = "CODE|TOPIC")]
     pub(crate) subject: Option<String>,
 }
 
-/// When to use colour.
+/// When to use color.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Color {
     Auto,
@@ -292,7 +294,7 @@ impl FromStr for Color {
             "auto" => Ok(Self::Auto),
             "always" => Ok(Self::Always),
             "never" => Ok(Self::Never),
-            _ => Err(ConfigError::new(format!("{text:?} is not a choice"))
+            _ => Err(ConfigError::new(format!("invalid value {text:?}"))
                 .code(leasehold::Code::VALUE)
                 .help("write auto, always or never")),
         }
@@ -301,7 +303,7 @@ impl FromStr for Color {
 
 fn some_time(text: &str) -> Result<Duration, ConfigError> {
     match parse_duration(text)? {
-        Duration::ZERO => Err(too_short("0 would never hear an answer", "write one such as 5s")),
+        Duration::ZERO => Err(too_short("the timeout must be longer than 0", "write a duration such as 5s")),
         duration => Ok(duration),
     }
 }
@@ -309,7 +311,7 @@ fn some_time(text: &str) -> Result<Duration, ConfigError> {
 pub(crate) fn some_ttl(text: &str) -> Result<Duration, ConfigError> {
     let ttl = parse_duration(text)?;
     if ttl < crate::plan::LEAST_TTL {
-        return Err(too_short("a lease lasts at least 1s", "write one such as 30s"));
+        return Err(too_short("the TTL must be at least 1s", "write a duration such as 30s"));
     }
     Ok(ttl)
 }
@@ -332,13 +334,13 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let accepted = |table: &str, key: &str| {
             let path = folder.path().join("config.toml");
-            // A value of no type that any key takes: what is asked is whether the key is known.
+            // No key accepts this type. The test only checks whether the key is known.
             std::fs::write(&path, format!("{table}{key} = [[1]]\n")).unwrap();
             let flags = leasehold::config::Overrides { config: Some(path), ..Default::default() };
             let error = leasehold::config::Config::load(flags).unwrap_err();
             !error.message.contains("unknown field")
         };
-        // What belongs to one call and not to a machine has no key.
+        // Flags that apply to a single invocation have no config key.
         let of_one_call = [
             "config", "json", "color", "quiet", "verbose", "raw-name", "help", "version", "nested", "report",
             "dry-run", "c",
@@ -351,7 +353,8 @@ mod tests {
                     "--{name} has no help"
                 );
                 if !of_one_call.contains(&name) {
-                    // Who only looks is somebody who waits for an answer: a file says where messages of runs go.
+                    // `log` is a `[run]` key, because interactive commands should always print to the
+                    // terminal.
                     let table = if name == "log" { "[run]\n" } else { table };
                     assert!(accepted(table, &name.replace('-', "_")), "--{name} has no key in the file");
                 }

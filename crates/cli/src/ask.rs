@@ -1,4 +1,4 @@
-//! Questions to the `run` around this process, over its socket.
+//! Client for the control socket of the enclosing `run`.
 
 use std::io;
 use std::path::Path;
@@ -8,12 +8,12 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
-/// How long to wait for an answer that needs no store: whoever is silent for longer is stopped or frozen.
+/// Timeout for a request that needs no store access. A `run` that takes longer is stopped or frozen.
 pub(crate) const SOON: Duration = Duration::from_secs(1);
-/// The longest answer.
+/// Maximum size of a response.
 const MOST_BYTES: u64 = 64 << 10;
 
-/// Asks, and gives what is answered within `most`.
+/// Sends a request and returns the response. Times out after `most`.
 pub(crate) async fn ask(path: &Path, question: Question<'_>, most: Duration) -> io::Result<Value> {
     match tokio::time::timeout(most, dialogue(path, question)).await {
         Ok(answer) => answer,
@@ -21,7 +21,7 @@ pub(crate) async fn ask(path: &Path, question: Question<'_>, most: Duration) -> 
     }
 }
 
-/// What is asked: a verb and a path, and perhaps details.
+/// A request: HTTP method and path, and an optional JSON body.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Question<'a> {
     pub(crate) line: &'static str,
@@ -30,7 +30,7 @@ pub(crate) struct Question<'a> {
 
 async fn dialogue(path: &Path, Question { line, details }: Question<'_>) -> io::Result<Value> {
     let mut stream = UnixStream::connect(path).await?;
-    // What others answer about our leases is worth nothing.
+    // Another user's process cannot be trusted to report on our leases.
     if !is_trusted(stream.peer_cred()?.uid()) {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
@@ -43,7 +43,7 @@ async fn dialogue(path: &Path, Question { line, details }: Question<'_>) -> io::
     Ok(serde_json::from_str(body)?)
 }
 
-/// Whether a user may ask us, and be asked: the same one, or root.
+/// Returns whether a user may be the peer on the control socket: the same user or root.
 pub(crate) fn is_trusted(uid: u32) -> bool {
     uid == 0 || uid == rustix::process::geteuid().as_raw()
 }

@@ -1,4 +1,4 @@
-//! `leasehold bench`: how fast a store gives locks and takes them back, beside the fastest that it can do at all.
+//! `leasehold bench`: measures acquire and release throughput against the store's raw baseline.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use leasehold::config::exact;
 use leasehold::{Clock, Error, Leasehold, Result};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
 use crate::args::Global;
@@ -14,29 +13,30 @@ use crate::bench_rows::{Row, object, text};
 use crate::care_args::BenchArgs;
 use crate::failure::Failure;
 use crate::talk::{Talk, print};
-use crate::{exit, hold, human, settings};
+use crate::{exit, hold, human, settings, signals};
 
-/// What is compared takes turns, so that a busy moment is nobody's alone: in so many rounds at least ..
+/// Minimum number of rounds. The measurements are interleaved so that a load spike does not skew just one.
 const ROUNDS: u32 = 5;
-/// .. and none so long that Ctrl-C would seem to do nothing.
+/// Target length of one turn, short enough for Ctrl-C to take effect promptly.
 const TURN: Duration = Duration::from_millis(250);
-/// No lock is held for longer than it takes; it ends by itself if we are killed.
+/// TTL of the benchmark locks. They are released at once, so it only matters if this process is killed.
 const TTL: Duration = Duration::from_secs(10);
-const NOTHING_MEASURED: &str = "what was taken is given back, or ends by itself within seconds";
+const NOTHING_MEASURED: &str = "any lease that the benchmark acquired is released or expires within seconds";
 
-/// The number of the signal that asks us to stop; 0 for none.
+/// The signal that interrupted the benchmark, or 0.
 type Stop = Arc<AtomicI32>;
 
-/// Measures, and prints what came of it; what was measured before a signal is printed, too.
+/// Runs the benchmark and prints the results. After a signal, prints the partial results.
 pub(crate) async fn bench(args: BenchArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let config = settings::config(global)?;
     let (client, choice) = hold::connect(&config, None, NOTHING_MEASURED, talk).await?;
+    let interrupted = signals::interruption();
     let prefix = format!("leasehold-bench:{}:", std::process::id());
     talk.notice(
         "",
         format_args!(
-            "for {}, up to {} at once take and give back locks of their own ({prefix}*) as fast as {} answers; what \
-             they leave ends by itself within seconds",
+            "for {}, up to {} clients acquire and release their own locks ({prefix}*) as fast as {} \
+             responds; leftover data expires within seconds",
             exact(args.lasting),
             args.clients,
             human::store(client.store()),
@@ -52,8 +52,8 @@ pub(crate) async fn bench(args: BenchArgs, global: &Global, talk: Talk) -> Resul
         tokio::pin!(measuring);
         tokio::select! {
             done = &mut measuring => done,
-            // Whatever is under way then is given back.
-            number = signalled() => {
+            // Let the current turn finish, so that its locks are released.
+            number = interrupted => {
                 stop.store(number, Ordering::Relaxed);
                 measuring.await
             }
@@ -67,24 +67,6 @@ pub(crate) async fn bench(args: BenchArgs, global: &Global, talk: Talk) -> Resul
     hold::close(client, choice.timeout.value, talk).await;
     done.map_err(|error| hold::failure(&error, NOTHING_MEASURED, false))?;
     Ok(if signal == 0 { exit::OK } else { exit::signalled(signal) })
-}
-
-/// Returns once somebody asks us to stop.
-pub(crate) async fn signalled() -> i32 {
-    let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
-    let mut waits = JoinSet::new();
-    for kind in kinds {
-        if let Ok(mut wait) = signal(kind) {
-            waits.spawn(async move {
-                wait.recv().await;
-                kind.as_raw_value()
-            });
-        }
-    }
-    match waits.join_next().await {
-        Some(Ok(number)) => number,
-        _ => std::future::pending().await,
-    }
 }
 
 async fn measure(
@@ -116,7 +98,7 @@ async fn measure(
     Ok(())
 }
 
-/// So many take and give back, each a lock of its own, for one turn.
+/// Runs one turn in which `row.at_once` tasks each acquire and release their own lock.
 async fn locks(client: &Leasehold, prefix: &str, row: &mut Row, turn: Duration, stop: &Stop) -> Result<()> {
     let clock = Clock::system();
     let started = clock.now();
@@ -138,7 +120,7 @@ async fn locks(client: &Leasehold, prefix: &str, row: &mut Row, turn: Duration, 
         });
     }
     while let Some(done) = tasks.join_next().await {
-        // A task that panicked has said so; none is cancelled.
+        // A panic has already been printed, and no task is cancelled.
         let Ok(took) = done else { continue };
         for (acquire, release) in took? {
             row.acquire.push(acquire);

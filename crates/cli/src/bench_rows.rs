@@ -1,4 +1,4 @@
-//! What `bench` has measured, for people and for programs.
+//! Formats `bench` results as text and JSON.
 
 use std::time::Duration;
 
@@ -7,21 +7,21 @@ use serde_json::{Value, json};
 
 use crate::human::{self, millis};
 
-/// What was measured with so many at once.
+/// The measurements for one concurrency level.
 #[derive(Debug, Default)]
 pub(crate) struct Row {
     pub(crate) at_once: usize,
-    /// For how long locks were taken and given back, and how long each took.
+    /// Total time spent on Leasehold's locks. The next two fields hold each operation's latency.
     pub(crate) spent: Duration,
     pub(crate) acquire: Vec<Duration>,
     pub(crate) release: Vec<Duration>,
-    /// The same of the store's own cheapest means, if it has any: each a whole pair.
+    /// The same for the store's raw baseline, if it has one. Each sample is an acquire and release pair.
     pub(crate) raw_spent: Duration,
     pub(crate) raw: Vec<Duration>,
     pub(crate) raw_what: Option<&'static str>,
 }
 
-/// Half, nearly all, and all of some took at most so long.
+/// Latency percentiles.
 #[derive(Debug, PartialEq, Eq)]
 struct Spread {
     p50: Duration,
@@ -63,13 +63,13 @@ impl Row {
         self.raw_what.map(|_| Self::rate(self.raw.len(), self.raw_spent))
     }
 
-    /// How much of what the store can do at all.
+    /// Returns the throughput as a fraction of the raw baseline.
     fn of_raw(&self) -> Option<f64> {
         self.raw_per_s().filter(|raw| *raw > 0.0).map(|raw| self.pairs_per_s() / raw)
     }
 }
 
-/// A table: what we do, and what the store can do at all.
+/// Formats the results and the baseline as a table.
 pub(crate) fn text(store: &str, lasting: Duration, rows: &[Row], interrupted: bool) -> String {
     let early = if interrupted { ", interrupted" } else { "" };
     let mut text =
@@ -93,11 +93,11 @@ pub(crate) fn text(store: &str, lasting: Duration, rows: &[Row], interrupted: bo
         }
         pairs += row.acquire.len() + row.raw.len();
     }
-    text.push_str(&format!("{} locks taken and given back in all\n", grouped(pairs as f64)));
+    text.push_str(&format!("{} locks acquired and released in total\n", grouped(pairs as f64)));
     text
 }
 
-/// The same as one object: every key always there.
+/// Formats the results as one JSON object. Every key is always present.
 pub(crate) fn object(store: &str, lasting: Duration, rows: &[Row], interrupted: bool) -> String {
     let each = |row: &Row| {
         json!({
@@ -124,7 +124,7 @@ fn rounded(rate: f64) -> f64 {
     (rate * 10.0).round() / 10.0
 }
 
-/// Thousands apart: `31,204`.
+/// Formats a number with thousands separators: `31,204`.
 fn grouped(number: f64) -> String {
     let digits = format!("{number:.0}");
     let mut text = String::new();

@@ -1,14 +1,21 @@
-//! What a `run` does beside its lock: looks for pauses and marks, makes marks, keeps the account of itself.
+//! The bookkeeping of a `run`: checks pauses and `--once` markers, writes markers, and records the outcome.
 
-use std::cell::{Ref, RefCell};
+mod markers;
+
+use std::cell::{Cell, Ref, RefCell};
+use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::config::{OnFail, OnceAfter, exact};
-use leasehold::{BootTime, Busy, Clock, Leasehold, Mark, MarkKind, MarkOutcome, Result};
+use leasehold::config::{OnBusy, OnFail, OnPaused, OnceAfter, exact};
+use leasehold::marks::{Marker, PeriodSlot, eviction_warning};
+use leasehold::{
+    BootTime, Busy, Clock, Code, Error, Leasehold, LockName, LostReason, Mark, Op, RecordKind, Result,
+    StoreError, StoreErrorKind,
+};
 use serde_json::json;
 
 use crate::account::{Account, Seen, Skipped};
-use crate::books::{self, Conclude, Look, Make, Take};
+use crate::books::{self, Conclude, Look};
 use crate::failure::Failure;
 use crate::history::History;
 use crate::leases::Leases;
@@ -16,18 +23,27 @@ use crate::options::Once;
 use crate::overdue;
 use crate::pause;
 use crate::plan::Plan;
+use crate::run::NOT_RUN;
 use crate::supervise::Ended;
 use crate::talk::Talk;
-use crate::{exit, human};
+use crate::{exit, hold, human};
 
-/// The part of one run that is not its lock.
+/// The state of one run, apart from its lease.
 pub(crate) struct Beside<'a> {
     plan: &'a Plan,
     clock: Clock,
     talk: Talk,
     asked: BootTime,
-    /// The slot of `--once`, found out once: a long wait must not move a run into the next.
-    slot: Option<String>,
+    /// The `--once` slot. Computed once, so that a long wait cannot move the run into the next slot.
+    slot: Option<PeriodSlot>,
+    /// This run's marker, from when the store may have it until it is withdrawn.
+    marker: RefCell<Option<Marker>>,
+    /// Whether a write of the marker has begun and not returned. It goes on if its future is dropped.
+    writing_marker: Cell<bool>,
+    /// Whether the lease held until the command ended, and was then kept to write or withdraw a marker.
+    kept_for_marker: Cell<bool>,
+    /// The failure that replaces a skip's exit code 0.
+    refusal: RefCell<Option<Failure>>,
     account: RefCell<Account>,
 }
 
@@ -35,13 +51,31 @@ impl<'a> Beside<'a> {
     pub(crate) fn new(plan: &'a Plan, clock: Clock, talk: Talk) -> Self {
         let wall = clock.wall_micros();
         let slot = plan.options.once.as_ref().map(|once| once.slot(wall));
-        let account =
-            Account { asked_at: wall, slot: slot.clone().map(|slot| (slot, false)), ..Account::default() };
-        Self { plan, asked: clock.now(), clock, talk, slot, account: RefCell::new(account) }
+        if let Some(warning) = plan.options.once.as_ref().and_then(|once| once.spec.lookalike_warning()) {
+            talk.warn(format_args!("{}: --once {warning}. For a key, use --once-key", plan.name));
+        }
+        let key = slot.as_ref().map(|slot| (slot.key().to_owned(), false));
+        Self {
+            plan,
+            asked: clock.now(),
+            clock,
+            talk,
+            slot,
+            marker: RefCell::default(),
+            writing_marker: Cell::default(),
+            kept_for_marker: Cell::default(),
+            refusal: RefCell::default(),
+            account: RefCell::new(Account { asked_at: wall, slot: key, ..Account::default() }),
+        }
     }
 
-    /// Whether to ask for the lock at all. Who neither waits nor has a period finds out under the lock, in one look
-    /// rather than two: it takes the lock at once or never.
+    /// Turns a skip into a failure under `--paused fail`, or if a pause was unreadable.
+    pub(crate) fn verdict(&self, result: Result<u8, Failure>) -> Result<u8, Failure> {
+        self.refusal.take().map_or(result, Err)
+    }
+
+    /// Returns whether to try to acquire the lock. A run with no wait and no `--once` slot checks for pauses
+    /// only under the lock, which saves a round trip.
     pub(crate) async fn may_ask(&self, client: &Leasehold) -> Result<bool> {
         if self.looks_late() { Ok(true) } else { self.may_run(client).await }
     }
@@ -50,15 +84,25 @@ impl<'a> Beside<'a> {
         self.slot.is_none() && self.plan.wait.is_none()
     }
 
-    /// Whether the name of a run that found it busy is paused too: that is no failure, whatever `--busy` says.
+    /// Returns whether a lock that was found busy is also paused. The pause takes precedence over `--busy`.
     pub(crate) async fn is_paused_too(&self, client: &Leasehold) -> bool {
-        self.looks_late() && matches!(self.may_run(client).await, Ok(false))
+        if !self.looks_late() {
+            return false;
+        }
+        match self.may_run(client).await {
+            Ok(may_run) => !may_run,
+            Err(error) if matches!(&error, Error::Store(error) if error.kind == StoreErrorKind::Protocol) => {
+                self.refusal.replace(Some(hold::failure(&error, NOT_RUN, true)));
+                true
+            }
+            // The lock is busy, so the command does not run anyway.
+            Err(_) => false,
+        }
     }
 
-    /// Whether nothing stands in the way: neither a pause nor the mark of the slot. If something does, it is said
-    /// to whoever may want to know.
+    /// Returns `false` and reports the skip if a lock is paused or the `--once` slot is done.
     async fn may_run(&self, client: &Leasehold) -> Result<bool> {
-        let look = books::look(client, &self.plan.name, self.slot.as_deref(), false).await?;
+        let look = books::look(client, &self.plan.name, self.slot.as_ref(), false).await?;
         let Look { paused, done, .. } = look;
         let mut paused = paused.map(|mark| (&self.plan.name, mark));
         for name in &self.plan.also {
@@ -67,8 +111,7 @@ impl<'a> Beside<'a> {
             }
         }
         if let Some((name, mark)) = paused {
-            self.talk.tell(format_args!("skipped, {name} is {}", pause::said(&mark, &self.clock)));
-            self.skip(Skipped::Paused);
+            self.tell_paused(name, &mark, done.is_some());
             return Ok(false);
         }
         if let Some(mark) = done {
@@ -78,8 +121,28 @@ impl<'a> Beside<'a> {
         Ok(true)
     }
 
-    /// The same under the lock: whoever held it before may just have done it. With `--once-after start` it is
-    /// marked now.
+    /// Reports a skip because of a pause. If the slot is done anyway, the pause cost nothing and is no failure.
+    fn tell_paused(&self, name: &LockName, mark: &Mark, done: bool) {
+        let plan = self.plan;
+        self.skip(Skipped::Paused);
+        let paused = format!("{name} is {}", pause::said(mark, &self.clock));
+        let matters = !plan.leads && !done;
+        if matters && plan.options.paused == OnPaused::Fail {
+            let pattern = human::quoted(human::harmless(&mark.key).as_ref());
+            let mut failure = Failure::new(Code::BUSY, exit::TEMPFAIL, paused)
+                .row("effect", NOT_RUN)
+                .hint(format!("leasehold resume {pattern}   ends the pause"));
+            failure.retryable = true;
+            self.refusal.replace(Some(failure));
+        } else if matters && (plan.busy == OnBusy::Fail || plan.wait.is_some()) {
+            self.talk.warn(format_args!("skipped, {paused}; --paused fail makes this exit 75"));
+        } else {
+            self.talk.tell(format_args!("skipped, {paused}"));
+        }
+    }
+
+    /// Repeats the check under the lock, because the previous holder may just have completed the slot. With
+    /// `--once-after start`, also writes the marker.
     pub(crate) async fn may_start(&self, client: &Leasehold, lease: &Leases) -> Result<bool> {
         {
             let mut account = self.account.borrow_mut();
@@ -91,7 +154,7 @@ impl<'a> Beside<'a> {
             return Ok(false);
         }
         if self.once().is_some_and(|once| once.after == OnceAfter::Start)
-            && let Some(standing) = self.mark(client).await?
+            && let Some(standing) = self.mark_start(client, lease).await?
         {
             self.tell_done(&standing);
             return Ok(false);
@@ -102,16 +165,23 @@ impl<'a> Beside<'a> {
         Ok(true)
     }
 
-    /// Writes down that a term begins. Those who stand by do not look who leads, so nobody else could tell of a leader that
-    /// died; and terms are few.
+    /// Records the start of a leader's term. Standbys do not poll the leader, so a leader that dies would
+    /// otherwise leave no record. Terms are rare, so the write is cheap.
     async fn lead(&self, client: &Leasehold, lease: &Leases) {
         let (host, started_at) = (&client.owner().host, human::utc(self.clock.wall_micros()));
         let term = json!({"host": host, "token": lease.token().get(), "started_at": started_at, "ms": 0});
         let text = json!({"v": 1, "event": "leads", "held_by": term});
-        // It is not worth much of the lease.
+        // Spend at most a tenth of the TTL on this.
         let written = tokio::time::timeout(self.plan.ttl / 10, books::event(client, &self.plan.name, &text));
-        if !matches!(written.await, Ok(Ok(()))) {
-            self.talk.explain("no record of the beginning of this term");
+        match written.await {
+            Ok(Ok(())) => {}
+            // After this short timeout the write goes on in the background.
+            Ok(Err(Error::Unsupported(_))) | Err(_) => {
+                self.talk.explain("the start of this term is not recorded")
+            }
+            Ok(Err(error)) => {
+                self.talk.warn(format_args!("the start of this term may not be recorded: {error}"))
+            }
         }
     }
 
@@ -119,65 +189,7 @@ impl<'a> Beside<'a> {
         self.plan.options.once.as_ref()
     }
 
-    fn tell_done(&self, mark: &Mark) {
-        if let Some((_, done)) = &mut self.account.borrow_mut().slot {
-            *done = true;
-        }
-        self.skip(Skipped::Done);
-        let (name, slot) = (&self.plan.name, human::harmless(&mark.key));
-        let (by, ago) = (human::harmless(host_of(&mark.by)), human::rough(mark.age));
-        let once =
-            self.once().map_or_else(String::new, |once| human::quoted(once.period.to_string().as_ref()));
-        self.talk.tell(format_args!(
-            "skipped, {name} is done for {slot}, by {by} {ago} ago\n  again    leasehold forget {name} --once {once}"
-        ));
-    }
-
-    /// Makes the mark of the slot; answers the one that stands already.
-    async fn mark(&self, client: &Leasehold) -> Result<Option<Mark>> {
-        let (Some(once), Some(slot)) = (self.once(), self.slot.clone()) else { return Ok(None) };
-        let text =
-            json!({"v": 1, "period": once.period.to_string(), "tz": once.zone.to_string()}).to_string();
-        let mark = Mark {
-            kind: MarkKind::Once,
-            name: books::full(client, &self.plan.name)?,
-            key: slot,
-            by: client.owner().id(),
-            text,
-            lasting: once.keep,
-            age: Duration::ZERO,
-        };
-        let outcome = client.with_ledger(Make(mark)).await?;
-        if let Some((_, done)) = &mut self.account.borrow_mut().slot {
-            *done = true;
-        }
-        Ok(match outcome {
-            MarkOutcome::Made => None,
-            MarkOutcome::Already(standing) => Some(*standing),
-        })
-    }
-
-    /// Takes back the mark that was made before the start: the command never ran, or another host may try.
-    pub(crate) async fn unmark(&self, client: &Leasehold) {
-        let (Some(once), Some(slot)) = (self.once(), self.slot.clone()) else { return };
-        if once.after != OnceAfter::Start {
-            return;
-        }
-        let taken = match books::full(client, &self.plan.name) {
-            Ok(name) => client.with_ledger(Take { kind: MarkKind::Once, name, key: slot }).await,
-            Err(error) => Err(error.into()),
-        };
-        match taken {
-            Ok(_) => {
-                if let Some((_, done)) = &mut self.account.borrow_mut().slot {
-                    *done = false;
-                }
-            }
-            Err(error) => self.talk.warn(format_args!("{} stays marked as done: {error}", self.plan.name)),
-        }
-    }
-
-    /// What is known so far.
+    /// Returns the facts collected so far.
     pub(crate) fn account(&self) -> Ref<'_, Account> {
         self.account.borrow()
     }
@@ -187,7 +199,7 @@ impl<'a> Beside<'a> {
     }
 
     pub(crate) fn held_by(&self, busy: &Busy) {
-        // The record is one of the first name alone.
+        // The history record covers only the first lock.
         if self.plan.typed(&busy.name) == &self.plan.name {
             self.saw(Seen::of(busy, &self.clock));
         }
@@ -196,7 +208,7 @@ impl<'a> Beside<'a> {
         account.busy = Some(busy.clone());
     }
 
-    /// Who was seen to hold the name.
+    /// Remembers the last other holder that was seen.
     pub(crate) fn saw(&self, seen: Option<Seen>) {
         self.account.borrow_mut().seen = seen;
     }
@@ -212,54 +224,48 @@ impl<'a> Beside<'a> {
         account.why = ended.stopped.map(|(why, _)| why);
     }
 
-    /// What follows from how the command ended, while the lease still holds.
-    pub(crate) async fn settle(&self, client: &Leasehold, code: u8, stands: bool) {
-        if code != exit::OK {
-            if self.plan.options.on_fail == OnFail::Release {
-                self.unmark(client).await;
+    /// Releases the lease after the command has exited with `code`. Starts a cooldown if `--at-least` has not
+    /// elapsed.
+    pub(crate) async fn release(&self, lease: Leases, code: u8) -> Result<()> {
+        match self.release_or_cool_down(lease, code).await {
+            // The lease expired after the command had ended, so the command did have exclusive access.
+            Err(Error::Lost(lost)) if lost.reason == LostReason::Expired && self.kept_for_marker.get() => {
+                let store = self.plan.store.to_string();
+                let error = StoreError::new(StoreErrorKind::Unavailable, Op::Release, &store);
+                Err(error.saying("it expired while the marker was being updated").into())
             }
-            return;
-        }
-        if stands
-            && self.once().is_some_and(|once| once.after == OnceAfter::Success)
-            && let Err(error) = self.mark(client).await
-        {
-            self.talk.warn(format_args!(
-                "{} is done, but could not be marked as done, so that it may run again: {error}",
-                self.plan.name
-            ));
+            released => released,
         }
     }
 
-    /// Gives the lease back after the command has ended with this code; shut, if it is too early for others.
-    pub(crate) async fn release(&self, lease: Leases, code: u8) -> Result<()> {
+    async fn release_or_cool_down(&self, lease: Leases, code: u8) -> Result<()> {
         let options = &self.plan.options;
         let started = self.account.borrow().started;
         let ran = started.map_or(Duration::MAX, |(start, _)| self.clock.now().since(start));
         let left = options.at_least.saturating_sub(ran);
         if left.is_zero() || (code != exit::OK && options.on_fail == OnFail::Release) {
-            // Not shut at all, or somebody else may try: `at_least` has been dealt with.
+            // No cooldown is due, or a failed run may be retried. `unused` skips the library's `at_least`.
             return lease.unused().release().await;
         }
         self.account.borrow_mut().shut = Some(left);
         lease.release_closed(left, &format!("at-least {}", exact(options.at_least))).await
     }
 
-    /// What happened before, for a message. What cannot be found out is left out.
+    /// Returns the lock's history for use in a message, or an empty one if it is unreadable.
     pub(crate) async fn history(&self, client: &Leasehold) -> History {
         books::look(client, &self.plan.name, None, true).await.map(|look| look.history).unwrap_or_default()
     }
 
-    /// Writes the report.
+    /// Writes the `--report` output.
     pub(crate) fn report(&self, report: crate::report::Report, store: &str, result: &Result<u8, Failure>) {
-        let period = self.once().map(|once| once.period.to_string());
+        let period = self.once().map(|once| once.spec.period().to_string());
         let account = self.account.borrow().report(result, self.plan.name.as_str(), store, period.as_deref());
         if let Err(error) = report.write(&account) {
             self.talk.warn(error);
         }
     }
 
-    /// Writes the record, and complains if the name is overdue; for so long at most.
+    /// Writes the history record and warns if the lock is overdue. Takes at most `most`.
     pub(crate) async fn conclude(&self, client: &Leasehold, result: &Result<u8, Failure>, most: Duration) {
         let owner = client.owner();
         let (kind, text, busy) = {
@@ -269,20 +275,47 @@ impl<'a> Beside<'a> {
         };
         let Ok(name) = books::full(client, &self.plan.name) else { return };
         let (by, host, limit) = (owner.id(), owner.host.clone(), self.plan.options.overdue);
-        let conclude = client.with_ledger(Conclude { kind, name, by, host, text, limit });
+        let request = Conclude { kind, name, by, host, text, limit, after: Arc::default() };
+        // A run's record is retried, because `--overdue` raises a false alarm without it.
+        let retry = kind == RecordKind::Run && self.account.borrow().token.is_some();
+        let conclude = async {
+            if retry { client.read_ledger(request).await } else { client.with_ledger(request).await }
+        };
+        let end = self.clock.now().after(most);
         match tokio::time::timeout(most, conclude).await {
             Ok(Ok(Some(overdue))) => {
                 overdue::complain(&self.plan.name, &overdue, busy.as_ref(), &self.clock, self.talk);
             }
             Ok(Ok(None)) => {}
-            // It has no bearing on what was done, and a store in trouble was told of before.
-            Ok(Err(error)) => self.talk.explain(format_args!("no record of this run: {error}")),
-            Err(_) => self.talk.explain("no record of this run: no answer"),
+            Ok(Err(error @ Error::Unsupported(_))) if limit.is_none() => {
+                return self.talk.explain(format_args!("this run is not recorded: {error}"));
+            }
+            Ok(Err(error)) => self.tell_unrecorded(&error),
+            Err(_) => return self.tell_unrecorded(&"the store did not respond"),
+        }
+        let has_marker = self.marker.borrow().is_some();
+        if has_marker
+            && let Ok(Some(warning)) =
+                tokio::time::timeout(end.since(self.clock.now()), eviction_warning(client, "marker")).await
+        {
+            let warning = human::harmless(&warning);
+            self.talk.warn(format_args!("{} may run again: {warning}", self.plan.name));
+        }
+    }
+
+    fn tell_unrecorded(&self, why: &dyn std::fmt::Display) {
+        let alarm = if self.plan.options.overdue.is_some() { ", and --overdue was not checked" } else { "" };
+        let text = format!("{}: this run may be missing from the history{alarm}: {why}", self.plan.name);
+        // `--store-down skip` suppresses warnings about an outage.
+        if self.account.borrow().skipped == Some(Skipped::StoreDown) {
+            self.talk.explain(text);
+        } else {
+            self.talk.warn(text);
         }
     }
 }
 
-/// The host of `host/pid/tag`.
+/// Returns the host part of `host/pid/tag`.
 pub(crate) fn host_of(id: &str) -> &str {
     id.split('/').next().unwrap_or(id)
 }

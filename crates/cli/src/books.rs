@@ -1,9 +1,11 @@
-//! What is asked of a store's ledger, each as one visit: who is paused, what is done, what happened.
+//! Ledger queries for pauses, `--once` markers and history. Each is a single call to the store's ledger.
 
 use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use leasehold::config::Pattern;
+use leasehold::marks::{PeriodSlot, is_alias};
 use leasehold::{
     AsyncLedger, Error, Leasehold, Ledger, LockName, Mark, MarkKind, MarkOutcome, NameError, Record,
     RecordId, RecordKind, Result,
@@ -13,43 +15,42 @@ use serde_json::Value;
 use crate::history::{History, WINDOW};
 use crate::view;
 
-/// Under which name all pauses are kept, so that one look finds those that match.
+/// All pauses are stored under this name, so one read finds every matching pause.
 const PAUSES: &str = "lh:pauses";
-/// At most one complaint in this time, from each host.
+/// Each host raises the overdue warning at most once in this interval.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(3600);
 
 type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
 
-/// A name with its namespace, as the store knows it.
+/// Returns the name with its namespace prefix, as stored.
 pub(crate) fn full(client: &Leasehold, name: &LockName) -> Result<LockName, NameError> {
     name.within(client.namespace())
 }
 
-/// Where the pauses of this namespace are kept.
+/// Returns the name under which this namespace's pauses are stored.
 pub(crate) fn pauses(client: &Leasehold) -> Result<LockName, NameError> {
     LockName::parse(PAUSES)?.within(client.namespace())
 }
 
-/// What stands in the way of a run.
+/// The pause, markers and history of one lock.
 #[derive(Debug, Default)]
 pub(crate) struct Look {
-    /// The pause that ends last of those that match.
+    /// The matching pause that ends last.
     pub(crate) paused: Option<Mark>,
-    /// The mark of the slot.
+    /// The marker of the requested slot.
     pub(crate) done: Option<Mark>,
-    /// All marks of the name, the newest first; only if they were asked for.
+    /// All `--once` markers of the lock, newest first. Empty unless requested.
     pub(crate) marks: Vec<Mark>,
-    /// Empty unless it was asked for.
+    /// Empty unless requested.
     pub(crate) history: History,
 }
 
-/// A look at one name.
+/// Query that returns a [`Look`].
 #[derive(Clone)]
 pub(crate) struct Ask {
     pub(crate) name: LockName,
     pub(crate) typed: String,
     pub(crate) pauses: LockName,
-    pub(crate) slot: Option<String>,
     pub(crate) marks: bool,
     pub(crate) history: bool,
 }
@@ -57,19 +58,18 @@ pub(crate) struct Ask {
 impl AsyncLedger<Look> for Ask {
     fn run(self, ledger: &dyn Ledger) -> Answer<'_, Look> {
         Box::pin(async move {
-            let Self { name, typed, pauses, slot, marks, history } = self;
+            let Self { name, typed, pauses, marks, history } = self;
             let paused = ledger.marks(MarkKind::Pause, &pauses).await?;
             let matching = paused.into_iter().filter(|mark| matches(&mark.key, &typed));
             let paused = matching.max_by_key(|mark| mark.lasting);
-            let marks =
-                if slot.is_some() || marks { ledger.marks(MarkKind::Once, &name).await? } else { Vec::new() };
-            let done = slot.and_then(|slot| marks.iter().find(|mark| mark.key == slot).cloned());
+            let mut marks = if marks { ledger.marks(MarkKind::Once, &name).await? } else { Vec::new() };
+            marks.retain(|mark| !is_alias(mark));
             let history = if history {
                 History::of(&ledger.records(Some(&name), RecordId(0), WINDOW).await?)
             } else {
                 History::default()
             };
-            Ok(Look { paused, done, marks, history })
+            Ok(Look { paused, done: None, marks, history })
         })
     }
 }
@@ -78,38 +78,39 @@ fn matches(pattern: &str, name: &str) -> bool {
     Pattern::parse(pattern).is_ok_and(|pattern| pattern.matches(name))
 }
 
-/// Looks at one name: at pauses and at the mark of a slot, and for people at the rest too. A store that keeps no
-/// marks has none.
+/// Reads the pause and the marker of `slot`. With `in_full`, also reads all markers and the history. Without
+/// a slot, a store that has no ledger gives an empty result.
 pub(crate) async fn look(
     client: &Leasehold,
     name: &LockName,
-    slot: Option<&str>,
+    slot: Option<&PeriodSlot>,
     in_full: bool,
 ) -> Result<Look> {
     let ask = Ask {
         name: full(client, name)?,
         typed: name.to_string(),
         pauses: pauses(client)?,
-        slot: slot.map(str::to_owned),
-        marks: in_full,
+        marks: in_full || slot.is_some(),
         history: in_full,
     };
-    match client.read_ledger(ask).await {
-        Err(Error::Unsupported(_)) if slot.is_none() => Ok(Look::default()),
-        answer => answer,
-    }
+    let mut look = match client.read_ledger(ask).await {
+        Err(Error::Unsupported(_)) if slot.is_none() => Look::default(),
+        answer => answer?,
+    };
+    look.done = slot.and_then(|slot| slot.find(&look.marks, client.clock().wall_micros())).cloned();
+    Ok(look)
 }
 
-/// The same of a name as a store lists it.
+/// Like [`look`] with `in_full`, for a name that includes the namespace.
 pub(crate) async fn look_at(client: &Leasehold, full: &LockName) -> Result<Look> {
     let typed = LockName::parse(view::typed(client, full.as_str()))?;
     look(client, &typed, None, true).await
 }
 
-/// As many records as a store keeps of a name.
+/// Maximum number of records that a store retains per lock.
 pub(crate) const ALL: usize = Record::MOST as usize;
 
-/// The newest records of one name, or of all.
+/// Query for the newest records of one lock, or of all locks.
 #[derive(Clone)]
 pub(crate) struct Records {
     pub(crate) name: Option<LockName>,
@@ -123,7 +124,7 @@ impl AsyncLedger<Vec<(RecordId, Record)>> for Records {
     }
 }
 
-/// What happened to a name, oldest first: so much of the newest.
+/// Returns the newest `most` records of a lock, oldest first.
 pub(crate) async fn records(
     client: &Leasehold,
     name: &LockName,
@@ -133,7 +134,7 @@ pub(crate) async fn records(
     client.read_ledger(Records { name, after: RecordId(0), most }).await
 }
 
-/// Writes down what happened to a name, other than the end of a run or a skip.
+/// Records an event other than a finished or skipped run.
 pub(crate) async fn event(client: &Leasehold, name: &LockName, text: &Value) -> Result<()> {
     let (name, by, text) = (full(client, name)?, client.owner().id(), text.to_string());
     let record = Record { kind: RecordKind::Event, name, by, text, age: Duration::ZERO };
@@ -148,7 +149,7 @@ impl AsyncLedger<()> for Write {
     }
 }
 
-/// Makes a mark, or tells of the one that stands.
+/// Query that writes a marker, or returns the existing one.
 pub(crate) struct Make(pub(crate) Mark);
 
 impl AsyncLedger<MarkOutcome> for Make {
@@ -157,7 +158,7 @@ impl AsyncLedger<MarkOutcome> for Make {
     }
 }
 
-/// Takes a mark away, and says whether one stood.
+/// Query that deletes a marker and returns whether it existed.
 pub(crate) struct Take {
     pub(crate) kind: MarkKind,
     pub(crate) name: LockName,
@@ -170,7 +171,7 @@ impl AsyncLedger<bool> for Take {
     }
 }
 
-/// Marks that stand for a name.
+/// Query for the current markers of a lock.
 #[derive(Clone)]
 pub(crate) struct Standing {
     pub(crate) kind: MarkKind,
@@ -183,7 +184,9 @@ impl AsyncLedger<Vec<Mark>> for Standing {
     }
 }
 
-/// Writes down how a run ended, and finds out whether its name is overdue.
+/// Query that records how a run ended and checks whether the lock is overdue. A clone can retry it without
+/// writing the record twice.
+#[derive(Clone)]
 pub(crate) struct Conclude {
     pub(crate) kind: RecordKind,
     pub(crate) name: LockName,
@@ -191,11 +194,13 @@ pub(crate) struct Conclude {
     pub(crate) host: String,
     /// A JSON object.
     pub(crate) text: Value,
-    /// After how long to complain, if at all.
+    /// The `--overdue` limit, if set.
     pub(crate) limit: Option<Duration>,
+    /// The newest record before the first attempt to write.
+    pub(crate) after: Arc<OnceLock<RecordId>>,
 }
 
-/// What somebody has to be told.
+/// The data for an overdue warning.
 pub(crate) struct Overdue {
     pub(crate) limit: Duration,
     pub(crate) history: History,
@@ -204,14 +209,16 @@ pub(crate) struct Overdue {
 impl AsyncLedger<Option<Overdue>> for Conclude {
     fn run(self, ledger: &dyn Ledger) -> Answer<'_, Option<Overdue>> {
         Box::pin(async move {
-            let Self { kind, name, by, host, mut text, limit } = self;
+            let Self { kind, name, by, host, mut text, limit, after } = self;
             let mut records = ledger.records(Some(&name), RecordId(0), WINDOW).await?;
-            text["so_far"] = History::of(&records).carried();
-            let text = text.to_string();
-            let record = Record { kind, name: name.clone(), by: by.clone(), text, age: Duration::ZERO };
-            let id = ledger.record(&record).await?;
+            let after = *after.get_or_init(|| records.last().map(|(id, _)| *id).unwrap_or_default());
+            if !records.iter().any(|(id, record)| *id > after && record.kind == kind && record.by == by) {
+                text["so_far"] = History::of(&records).carried();
+                let text = text.to_string();
+                let record = Record { kind, name: name.clone(), by: by.clone(), text, age: Duration::ZERO };
+                records.push((ledger.record(&record).await?, record));
+            }
             let Some(limit) = limit else { return Ok(None) };
-            records.push((id, record));
             let history = History::of(&records);
             if history.without_good_run().is_none_or(|since| since <= limit) {
                 return Ok(None);
@@ -225,9 +232,14 @@ impl AsyncLedger<Option<Overdue>> for Conclude {
                 lasting: COMPLAIN_EVERY,
                 age: Duration::ZERO,
             };
-            // Looked at before it is made: to find one standing costs no write.
-            let told = ledger.marks(stamp.kind, &stamp.name).await?.iter().any(|mark| mark.key == stamp.key);
-            let first = !told && ledger.mark(&stamp).await? == MarkOutcome::Made;
+            let is_first = async {
+                // Read first, to avoid a write if the stamp exists.
+                let told =
+                    ledger.marks(stamp.kind, &stamp.name).await?.iter().any(|mark| mark.key == stamp.key);
+                Ok::<_, Error>(!told && ledger.mark(&stamp).await? == MarkOutcome::Made)
+            };
+            // The stamp only limits repeats. Without it the alarm is still raised.
+            let first = is_first.await.unwrap_or(true);
             Ok(first.then_some(Overdue { limit, history }))
         })
     }

@@ -1,36 +1,49 @@
-//! `leasehold break`: ends somebody else's lease, named by its token, and writes down who did it.
+//! `leasehold break`: ends another holder's lease or a cooldown, and records who did it.
+
+mod cooldown;
 
 use std::io::{self, BufRead as _};
+use std::path::Path;
+use std::time::Duration;
 
-use leasehold::{Code, Entry, Leasehold, LockName, Note, Owner, Snapshot, Token};
-use serde_json::json;
+use leasehold::{
+    Code, Entry, Leasehold, LockName, Note, Owner, Record, RecordId, RecordKind, Scheme, Snapshot, Token,
+};
+use serde_json::{Value, json};
 
 use crate::args::Global;
 use crate::failure::Failure;
 use crate::human::{clock as on_a_clock, harmless, rough};
 use crate::script_args::BreakArgs;
 use crate::talk::{Talk, print};
-use crate::{books, exit, hold, settings, view};
+use crate::{ancestry, books, exit, hold, settings, view};
 
-const NOTHING_DONE: &str = "nothing was done, as far as is known";
+const NOTHING_DONE: &str = "nothing was done";
+/// The longest time spent on finding out who broke a lease.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Exit 0: it was ended; 75: the token is not the holder's.
+/// Runs `break`. Exits with 0 on success, or 75 if the token is not the holder's.
 pub(crate) async fn end(args: BreakArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let BreakArgs { name, token, yes, note } = args;
     let name = settings::name(&name, global.raw_name)?;
     let note = Note::parse(note.as_deref().unwrap_or(""))
         .map_err(|error| Failure::usage(Code::VALUE, format!("--note: {error}")))?;
-    let asks = match (yes, token) {
-        (true, Some(_)) => false,
-        (true, None) => return Err(unsure("--yes needs --token", &name)),
-        (false, _) if rustix::termios::isatty(io::stdin()) && rustix::termios::isatty(io::stderr()) => true,
-        (false, _) => return Err(unsure("there is no terminal to ask at", &name)),
-    };
+    let on_terminal = rustix::termios::isatty(io::stdin()) && rustix::termios::isatty(io::stderr());
+    if !yes && !on_terminal {
+        let cooldown = settings::command(global, &["break", name.as_str(), "--yes"]);
+        let failure = unsure("no terminal to confirm on; use --token and --yes", &name, global);
+        return Err(failure.also(&format!("{cooldown}   ends a cooldown")));
+    }
     let config = settings::config(global)?;
+    let store = config.store(Some(name.as_str()))?.url;
+    // A database that does not exist has no cooldown, and a usage error should not create it.
+    if yes && token.is_none() && store.scheme == Scheme::Sqlite && !Path::new(&store.path).exists() {
+        return Err(unsure("--yes needs --token", &name, global));
+    }
     let (client, choice) = hold::connect(&config, Some(name.as_str()), NOTHING_DONE, talk).await?;
-    let code = Breaking { client: &client, name, note, talk }.go(token, asks).await;
+    let code = Breaking { client: &client, name, note, global, talk }.go(token, !yes).await;
     let code = code.unwrap_or_else(|failure| {
-        // Said before what may take a while.
+        // Print the error first, because closing the client may be slow.
         talk.fail(&failure);
         failure.exit
     });
@@ -38,16 +51,18 @@ pub(crate) async fn end(args: BreakArgs, global: &Global, talk: Talk) -> Result<
     Ok(code)
 }
 
-fn unsure(problem: &str, name: &LockName) -> Failure {
-    Failure::usage(Code::FLAG, format!("whose lease? {problem}"))
-        .hint(format!("leasehold status {name}   shows the holder and its token"))
-        .also(&format!("leasehold break {name} --token N --yes"))
+fn unsure(problem: &str, name: &LockName, global: &Global) -> Failure {
+    let status = settings::command(global, &["status", name.as_str()]);
+    Failure::usage(Code::FLAG, format!("cannot break the lease: {problem}"))
+        .hint(format!("{status}   shows the holder and its token"))
+        .also(&settings::command(global, &["break", name.as_str(), "--token", "N", "--yes"]))
 }
 
 struct Breaking<'a> {
     client: &'a Leasehold,
     name: LockName,
     note: Note,
+    global: &'a Global,
     talk: Talk,
 }
 
@@ -55,9 +70,15 @@ impl Breaking<'_> {
     async fn go(&self, wanted: Option<Token>, asks: bool) -> Result<u8, Failure> {
         let Self { client, name, talk, .. } = self;
         let snapshot = self.look().await?;
+        if let (None, [], Some(cooldown)) = (wanted, &snapshot.holders[..], &snapshot.closed) {
+            return self.end_cooldown(cooldown, asks).await;
+        }
+        if wanted.is_none() && !asks {
+            return Err(unsure("--yes needs --token", name, self.global).row("lock", self.now(&snapshot)));
+        }
         let entry = match wanted {
             Some(wanted) => snapshot.holders.iter().find(|entry| entry.token == Some(wanted)),
-            None => snapshot.holders.first(),
+            None => snapshot.holders.iter().find(|entry| !view::is_foreign(entry)),
         };
         let Some((entry, token)) = entry.and_then(|entry| Some((entry, entry.token?))) else {
             return Err(self.stale(wanted, &snapshot));
@@ -66,20 +87,14 @@ impl Breaking<'_> {
             self.ask(entry, token)?;
         }
         let broken = client.break_lease(name, token).await;
-        let Some(holder) = broken.map_err(|error| hold::failure(&error, NOTHING_DONE, false))? else {
+        let failed =
+            |error| hold::failure(&error, "the lease may have been ended", false).also(&self.status_hint());
+        let Some(holder) = broken.map_err(failed)? else {
             return Err(self.stale(Some(token), &self.look().await?));
         };
-        let by = client.owner();
-        let note = self.note.text().map_or_else(String::new, |note| format!(" ({note:?})"));
-        let recorded = match record(client, name, token, &holder.id, self.note.text()).await {
-            Ok(()) => format!("; recorded as broken by {}@{}{note}", by.user, by.host),
-            Err(error) => {
-                talk.warn(format_args!("{name}: broken, but that could not be written down: {error}"));
-                String::new()
-            }
-        };
+        let recorded = self.recorded(record(client, name, token, &holder.id, self.note.text()).await);
         if talk.json {
-            let object = json!({"v": 1, "name": name.as_str(), "token": token.get(), "holder": holder.id});
+            let object = json!({"v": 1, "name": name.as_str(), "token": token.get(), "holder": holder.id, "cooldown_ms": null});
             print(&format!("{object}\n"));
         } else if talk.level >= 0 {
             let next = token.get().saturating_add(1);
@@ -89,63 +104,152 @@ impl Breaking<'_> {
         Ok(exit::OK)
     }
 
+    /// Returns the last part of the success message. Warns if the record was not written.
+    fn recorded(&self, written: leasehold::Result<()>) -> String {
+        if let Err(error) = written {
+            self.talk
+                .warn(format_args!("{}: broken, but cannot record that in the history: {error}", self.name));
+            return String::new();
+        }
+        let by = self.client.owner();
+        let note = self.note.text().map_or_else(String::new, |note| format!(" ({note:?})"));
+        format!("; recorded as broken by {}@{}{note}", by.user, by.host)
+    }
+
+    fn status_hint(&self) -> String {
+        format!("{}   shows who holds it", settings::command(self.global, &["status", self.name.as_str()]))
+    }
+
+    /// Describes the current holder or cooldown in a few words.
+    fn now(&self, snapshot: &Snapshot) -> String {
+        let name = &self.name;
+        let ours = snapshot.holders.iter().find_map(|entry| view::holder(self.client, entry));
+        harmless(&match (ours, snapshot.holders.first(), &snapshot.closed) {
+            (Some(holder), ..) => {
+                format!("now {}, {}, since {}", holder.token, holder.host, on_a_clock(holder.held))
+            }
+            (None, Some(entry), _) => {
+                format!("{name} is held by a third-party client, identified by {:?}", entry.owner.tag)
+            }
+            (None, None, Some(closed)) => {
+                format!("{name} is in cooldown for another {}", rough(closed.left))
+            }
+            (None, None, None) => format!("nobody holds {name}"),
+        })
+    }
+
     async fn look(&self) -> Result<Snapshot, Failure> {
         let snapshot = self.client.inspect(&self.name).await;
         snapshot.map_err(|error| hold::failure(&error, NOTHING_DONE, false))
     }
 
-    /// That there is no such lease, and whose there is instead.
+    /// Builds the error for a lease that does not exist, naming the current holder.
     fn stale(&self, wanted: Option<Token>, snapshot: &Snapshot) -> Failure {
-        let name = &self.name;
-        let holder = snapshot.holders.first().and_then(|entry| view::holder(self.client, entry));
-        let now = match &holder {
-            Some(holder) => {
-                format!("now {}, {}, since {}", holder.token, holder.host, on_a_clock(holder.held))
-            }
-            None => format!("nobody holds {name}"),
-        };
+        let now = self.now(snapshot);
+        let third_party = snapshot.holders.first().filter(|_| snapshot.holders.iter().all(view::is_foreign));
         let message = match wanted {
-            Some(token) => format!("token {token} is not the holder's any more ({now}); nothing was done"),
+            Some(token) => format!("token {token} no longer holds the lock ({now}); nothing was done"),
+            None if third_party.is_some() => format!("{now}; nothing was done"),
             None => format!("there is nothing to break: {now}"),
         };
-        let failure = Failure::new(Code::STALE_TOKEN, exit::TEMPFAIL, harmless(&message));
-        failure.hint(format!("leasehold status {name}   shows who holds it"))
+        let failure = Failure::new(Code::STALE_TOKEN, exit::TEMPFAIL, message).hint(self.status_hint());
+        if let Some(entry) = third_party {
+            let ends = if entry.never_ends() {
+                "it never expires".to_owned()
+            } else {
+                format!("unless renewed, it expires in {}", rough(entry.left))
+            };
+            return failure.also(&format!(
+                "break needs a token, and that lock has none: remove it with its own client; {ends}"
+            ));
+        }
+        if snapshot.holders.is_empty() && snapshot.closed.is_some() {
+            let line = settings::command(self.global, &["break", self.name.as_str()]);
+            return failure.also(&format!("{line}   without --token ends the cooldown"));
+        }
+        failure
     }
 
-    /// Shows the holder, and has the name typed.
+    /// Shows the holder and asks for confirmation.
     fn ask(&self, entry: &Entry, token: Token) -> Result<(), Failure> {
-        let Self { name, talk, .. } = self;
+        let name = &self.name;
         let Entry { owner, age, renewed, left, ttl, .. } = entry;
         let Owner { host, user, pid, program, .. } = owner;
-        let age = rough(*age);
-        let life = if *renewed > *ttl / 2 {
-            let left = rough(*left);
-            format!("it has not renewed for {}; unless it does, it ends by itself in {left}", rough(*renewed))
-        } else {
-            let ago = rough(*renewed);
-            format!("it is ALIVE: renewed {ago} ago. Breaking lets a second job start within seconds.")
+        let (ago, left) = (rough(*renewed), rough(*left));
+        // Only a process of this host can be checked.
+        let exists = (*host == self.client.owner().host).then(|| ancestry::look(*pid).is_some());
+        let life = match exists {
+            _ if *renewed > *ttl / 2 => {
+                format!("the lease has not been renewed for {ago}; unless it is, it expires in {left}")
+            }
+            Some(false) => format!(
+                "no process {pid} is visible on this host; unless it is renewed, the lease expires in {left}"
+            ),
+            Some(true) => {
+                format!(
+                    "the holder is ALIVE: renewed {ago} ago. Breaking lets a second job start within seconds."
+                )
+            }
+            None => format!(
+                "the holder was alive {ago} ago, and may still be. Breaking lets a second job start within \
+                 seconds."
+            ),
         };
-        let told = rough(*ttl / 3);
-        let text = [
-            format!("{name} is held by {host} ({user}, pid {pid}, {program}) for {age}, token {token}"),
+        self.confirm(&[
+            format!("{name} is held by {host} ({user}, pid {pid}, {program}) for {}, token {token}", rough(*age)),
             format!("  {life}"),
             format!(
-                "  {host} will be told within {told} and stops its command (SIGTERM, SIGKILL after 2s) if it can reach \
-                 the store."
+                "  A run that can reach the store finds out within {} and by default stops its command; a script finds \
+                 out at its next check or renew.",
+                rough(*ttl / 3)
             ),
-        ];
+        ])
+    }
+
+    /// Prints these lines and asks the user to type the lock name.
+    fn confirm(&self, text: &[String]) -> Result<(), Failure> {
+        let Self { name, talk, .. } = self;
         let text: String = text.iter().map(|line| format!("{}\n", harmless(line))).collect();
-        talk.raw(&format!("{text}Type the name to go on: "));
+        talk.raw(&format!("{text}Type the lock name to confirm: "));
         let mut typed = String::new();
         let read = io::stdin().lock().read_line(&mut typed);
         if read.is_ok() && typed.trim_end_matches(['\n', '\r']) == name.as_str() {
             return Ok(());
         }
-        Err(Failure::usage(Code::VALUE, "that is not its name; nothing was done"))
+        Err(Failure::usage(Code::VALUE, "the name does not match; nothing was done"))
     }
 }
 
-/// Writes down that we ended somebody's lease.
+/// Describes who broke the lease with this token and why, if that was recorded.
+pub(crate) async fn broken_by(client: &Leasehold, name: &LockName, token: Token) -> Option<String> {
+    let records =
+        tokio::time::timeout(LOOKUP_TIMEOUT, books::records(client, name, books::ALL)).await.ok()?.ok()?;
+    let (_, text) = breaks(&records).find(|(_, text)| text["token"] == token.get())?;
+    Some(format!("broken by {}", who_and_why(&text)))
+}
+
+/// Describes who last ended a cooldown, if these records include that.
+pub(crate) fn last_ended_cooldown(records: &[(RecordId, Record)]) -> Option<String> {
+    let (age, text) = breaks(records).find(|(_, text)| text["cooldown_ms"].is_u64())?;
+    Some(format!("a cooldown was ended {} ago by {}", rough(age), who_and_why(&text)))
+}
+
+/// Returns the age and text of each `broken` record, newest first.
+fn breaks(records: &[(RecordId, Record)]) -> impl Iterator<Item = (Duration, Value)> {
+    let events =
+        records.iter().rev().map(|(_, record)| record).filter(|record| record.kind == RecordKind::Event);
+    let events =
+        events.filter_map(|record| Some((record.age, serde_json::from_str::<Value>(&record.text).ok()?)));
+    events.filter(|(_, text)| text["event"] == "broken")
+}
+
+fn who_and_why(text: &Value) -> String {
+    let field = |key: &str| text[key].as_str().unwrap_or("?");
+    let note = text["note"].as_str().map_or_else(String::new, |note| format!(" ({note:?})"));
+    harmless(&format!("{}@{}{note}", field("user"), field("host")))
+}
+
+/// Records that this client broke a lease.
 pub(crate) async fn record(
     client: &Leasehold,
     name: &LockName,

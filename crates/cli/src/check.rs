@@ -1,34 +1,34 @@
-//! `leasehold check`: whether a lease still holds, asked of the `run` around it, else of the store.
+//! `leasehold check`: checks that a lease is still held. Asks the enclosing `run`, or else the store.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use leasehold::Code;
+use leasehold::{Code, Error};
 use serde_json::{Value, json};
 
 use crate::args::Global;
 use crate::ask::{self, Question};
 use crate::failure::Failure;
 use crate::human::{millis, rough};
-use crate::script::{self, Held};
+use crate::script::Held;
 use crate::script_args::CheckArgs;
 use crate::talk::{Talk, print};
-use crate::{exit, hold, settings};
+use crate::{exit, hold, settings, view};
 
-/// Why an answer of the `run` around us says no.
-const GONE: &str = "the run around this command has lost it";
+/// The default reason when the enclosing `run` reports the lease as lost.
+const GONE: &str = "the outer run has lost it";
 
-/// How much of a lease is to be left, or else it is renewed.
+/// The minimum time that must remain on a lease. With less, the lease is renewed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Least {
-    /// Nobody asked for anything.
+    /// No minimum.
     Any,
     Left(Duration),
-    /// What a renewal gives, wherever the store knows it a little late.
+    /// About as much as a fresh renewal gives: three quarters of the TTL, to allow for latency.
     Renewed,
 }
 
-/// Exit 0: it holds; 79: it does not.
+/// Runs `check`. Exits with 0 if the lease is held, or 79 if it is not.
 pub(crate) async fn check(args: CheckArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let CheckArgs { name, left: least } = args;
     let held = Held::new(name.as_ref(), global.raw_name)?;
@@ -46,7 +46,7 @@ pub(crate) async fn check(args: CheckArgs, global: &Global, talk: Talk) -> Resul
     Ok(exit::OK)
 }
 
-/// The answer of the `run` around us, if there is one and it is about this lease.
+/// Asks the enclosing `run` for the remaining time. Returns `None` if no `run` responds about this lease.
 pub(crate) async fn of_the_run(
     held: &Held,
     wanted: Least,
@@ -58,16 +58,16 @@ pub(crate) async fn of_the_run(
     let answer = match ask::ask(&path, look, ask::SOON).await {
         Ok(answer) => answer,
         Err(error) => {
-            talk.explain(format_args!("LEASE_SOCK does not answer ({error}): asking the store"));
+            talk.explain(format_args!("LEASE_SOCK does not respond ({error}): querying the store"));
             return None;
         }
     };
     let is = |name: &Value, token: &Value| *name == held.name.as_str() && *token == held.token.get();
     let each = |key: &str| answer[key].as_array().cloned().unwrap_or_default();
-    // Of several that the run holds, all or one may be meant.
+    // If the run holds several locks, the caller may name one of them or the whole set.
     let one = each("names").iter().zip(&each("tokens")).any(|(name, token)| is(name, token));
     if !one && !is(&answer["name"], &answer["token"]) {
-        talk.explain("LEASE_SOCK is about another lease: asking the store");
+        talk.explain("LEASE_SOCK belongs to another lease: querying the store");
         return None;
     }
     let left = match understood(held, &answer) {
@@ -84,20 +84,20 @@ pub(crate) async fn of_the_run(
     }
     let details = json!({"token": answer["token"], "left_ms": millis(least)});
     let renew = Question { line: "POST /renew", details: Some(&details) };
-    // Where the store is asked, an answer may take as long as the store may be silent.
+    // A renewal goes to the store, so allow for the store's timeout.
     let silence = settings::config(global).and_then(|config| Ok(config.store(Some(held.name.as_str()))?));
     let silence = silence.map_or(leasehold::config::DEFAULT_TIMEOUT, |choice| choice.timeout.value);
     match ask::ask(&path, renew, silence + ask::SOON).await {
         Ok(answer) => Some(understood(held, &answer)),
         Err(error) => {
-            let message = format!("the run around this command does not answer: {error}");
+            let message = format!("the outer run does not respond: {error}");
             let failure = Failure::new(Code::UNREACHABLE, exit::UNAVAILABLE, message);
             Some(Err(failure.row("lease", format!("held, {} left", rough(left)))))
         }
     }
 }
 
-/// How much is left, as an answer says.
+/// Parses a response into the remaining time or a failure.
 fn understood(held: &Held, answer: &Value) -> Result<Duration, Failure> {
     let left = Duration::from_millis(answer["left_ms"].as_u64().unwrap_or(0));
     if answer["state"] == "lost" || left.is_zero() {
@@ -120,22 +120,25 @@ async fn of_the_store(
     global: &Global,
     talk: Talk,
 ) -> Result<Duration, Failure> {
-    let config = settings::config(global)?;
-    let (client, timeout) = script::open(&config, &held.name, talk, |builder| builder).await?;
+    let (client, timeout) = held.open(global, talk).await?;
     let answer = async {
         let (clock, asked) = (client.clock(), client.clock().now());
         let snapshot = client.inspect(&held.name).await.map_err(|error| held.failed(&error))?;
         let entry = snapshot.holders.iter().find(|entry| entry.token == Some(held.token));
-        // Whether it holds now, only the store can say: with a margin of our own it could be renewed after a no.
+        // Use the store's verdict without a margin. Otherwise a lease reported as lost could still be
+        // renewed.
         let Some(entry) = entry.filter(|entry| !entry.left.is_zero()) else {
-            return Err(held.gone("it ran out, was given back, or was ended by somebody"));
+            return Err(held.missing(&client).await);
         };
-        // For how long it will, our clock says, from before we asked and less what it may be slow.
+        // Count the remaining time from before the request, minus a margin for clock drift.
         let slow = entry.ttl / 100 + Duration::from_millis(2);
         let left = entry.left.saturating_sub(slow).saturating_sub(clock.now().since(asked));
         let Some(least) = least.filter(|least| left < *least) else { return Ok(left) };
         let lease = held.resume(&client).await?;
-        let ensured = lease.ensure(least).await.map_err(|error| held.failed(&error));
+        let ensured = lease.ensure(least).await.map_err(|error| match error {
+            Error::Config(_) if view::caps_ttl(&client) => held.failed(&error).hint(view::TTL_CAP),
+            error => held.failed(&error),
+        });
         let left = lease.remaining();
         lease.keep();
         ensured.map(|()| left)

@@ -1,4 +1,6 @@
-//! The command as a process: started by the guard in a group of its own, signalled as a group, killed as a tree.
+//! The command's process. The guard starts it; signals go to its group, and a kill to its whole tree.
+
+mod job_control;
 
 use std::collections::VecDeque;
 use std::io;
@@ -8,50 +10,51 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use leasehold::{BootTime, Clock};
-use rustix::process::{Pid, Signal, getpgrp, kill_current_process_group, kill_process_group};
-use rustix::termios::{isatty, tcgetpgrp, tcsetpgrp};
+use rustix::process::{Pid, Signal, getpid, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::guard::{self, Deadline, Guard, Order, orphans};
-use crate::sys;
+use crate::guard::{self, Deadline, Guard, KillSwitch, Order, Precautions, Release, orphans};
+use crate::signals;
+use crate::sys::{Ignored, Victim};
+pub(crate) use crate::terminal::stdin_in_foreground as in_foreground;
+use crate::terminal::{Placement, Terminal};
 
-/// How long the guard may take to take a lease over, or to let go of it.
+/// Timeout for the guard to take over a lease or hand it back.
 const MOST_CARRYING: Duration = Duration::from_secs(3);
 
 /// Why a command was not started.
 pub(crate) enum NotStarted {
-    /// The lease ran out on the way.
+    /// The lease ran out during startup.
     TooLate,
-    /// A signal arrived on the way.
+    /// A signal arrived during startup.
     Signalled,
-    /// The guard was killed on the way.
+    /// The guard was killed during startup.
     Unguarded,
-    /// The system could not run it.
+    /// The operating system could not run the command.
     Failed(io::Error),
 }
 
-/// What became of the child.
+/// A state change of the command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum News {
-    /// It was stopped, as by Ctrl-Z.
+    /// The command was stopped, for example by Ctrl-Z.
     Stopped,
-    /// It ended.
+    /// The command exited.
     Ended {
         status: ExitStatus,
-        /// The guard stopped it, for it had not heard of this process in time.
+        /// The guard terminated the command because this process missed its heartbeat.
         by_guard: bool,
-        /// How many processes it left behind, and some of them by name.
+        /// The number of leftover processes. `names` lists some of them.
         left: u32,
         names: String,
     },
-    /// What it left behind has ended, too.
+    /// All leftover processes have exited too.
     Gone,
-    /// Its guard was killed; there is a new one, which reaches all of its tree or only its group, or why there is
-    /// none.
+    /// The guard was killed. Holds the reach of its replacement, or the reason why there is none.
     Replaced(Result<Reach, String>),
 }
 
-/// What a new guard reaches should this process be killed, too.
+/// What a replacement guard can kill if this process is killed too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reach {
     Tree,
@@ -62,63 +65,77 @@ pub(crate) enum Reach {
 pub(crate) struct Child {
     guard: Option<Guard>,
     pid: Pid,
-    /// Its first guard is gone: it is our own child now.
+    /// The first guard is gone, so the command is now a child of this process.
     adopted: bool,
     changes: tokio::signal::unix::Signal,
-    /// Whether the terminal was given to it.
-    has_terminal: bool,
-    stopped: bool,
+    terminal: Option<Terminal>,
+    placement: Placement,
+    /// Job-control signals that this process ignores while the command runs.
+    ignored: Vec<Ignored>,
+    precautions: Precautions,
+    /// The signal that stopped the command, while it is stopped.
+    stopped: Option<i32>,
     ended: bool,
-    /// What it left behind is gone, too.
+    /// All leftover processes have exited too.
     gone: bool,
     deadline: Option<Deadline>,
     life: Option<OwnedFd>,
     shelter: Option<String>,
-    /// What was heard while something else was waited for.
+    /// Guard messages that arrived while waiting for a different one.
     heard: VecDeque<guard::News>,
 }
 
-/// What a command is started with.
+/// Options for starting a command.
 pub(crate) struct Terms<'a> {
     pub(crate) variables: &'a [(&'static str, Option<String>)],
-    /// It is not started later than this.
+    /// The latest time at which the command may start.
     pub(crate) before: Option<BootTime>,
     pub(crate) deadline: Option<Deadline>,
-    /// What keeps the lease as long as anything of the command lives.
+    /// The liveness fd, which keeps the lease held while any process of the command is alive.
     pub(crate) life: Option<&'a OwnedFd>,
+    pub(crate) placement: Placement,
+    pub(crate) release: Option<Release>,
 }
 
 impl Child {
-    /// Starts the command, if the lease still holds and no signal has arrived: both are looked at once more when
-    /// the child is there and only waits for the word.
+    /// Starts the command if the lease is still held and no signal has arrived. Both are checked again
+    /// between fork and exec.
     ///
     /// # Cancel safety
     ///
-    /// The child ends when it is dropped.
+    /// Dropping the future ends the child.
     pub(crate) async fn start(
         mut guard: Guard,
         terms: Terms<'_>,
         clock: &Clock,
         signalled: impl Fn() -> bool,
     ) -> Result<Self, NotStarted> {
-        let Terms { variables, before, deadline, life } = terms;
-        // For a guard to come.
+        let Terms { variables, before, deadline, life, placement, release } = terms;
+        let precautions = Precautions { switch: KillSwitch::new().map_err(NotStarted::Failed)?, release };
+        // Keep a copy for a replacement guard.
         let life = life.map(OwnedFd::try_clone).transpose().map_err(NotStarted::Failed)?;
-        // Before the child is there, so that no change of it is missed.
+        // Subscribe before the child exists, so that no state change is missed.
         let changes = signal(SignalKind::child()).map_err(NotStarted::Failed)?;
-        let has_terminal = in_foreground();
+        let terminal = Terminal::open();
         let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
-        let order = Order::Start { deadline, before, foreground: has_terminal, variables };
+        let order = Order::Start { deadline, before, placement, variables };
         let mut pid = None;
-        let started = match guard.order(&order, life.as_ref().map(|life| life.as_fd())) {
+        let ordered = guard
+            .prepare(&precautions)
+            .and_then(|()| guard.order(&order, life.as_ref().map(|life| life.as_fd())));
+        let started = match ordered {
             Err(_) => Err(NotStarted::Unguarded),
             Ok(()) => loop {
                 match guard.news().await {
                     Some(guard::News::Ready { command }) => {
                         pid = Pid::from_raw(command);
+                        if let Some(pid) = pid {
+                            // A sandbox may refuse it; the guard still protects the command.
+                            let _ = precautions.switch.arm(victim(placement, pid));
+                        }
                         let late = before.is_some_and(|before| clock.now() >= before);
                         let go = pid.is_some() && !late && !signalled();
-                        // If this does not arrive, the guard is gone, which is heard next.
+                        // If sending fails, the guard is gone, and the next read reports that.
                         let _ = guard.order(&Order::Go(go), None);
                         if late {
                             break Err(NotStarted::TooLate);
@@ -131,23 +148,24 @@ impl Child {
                         break Err(NotStarted::Failed(io::Error::from_raw_os_error(number)));
                     }
                     Some(_) => {}
-                    // The child may have got the word before its guard was killed: then it is ours.
+                    // The child may have been told to exec before the guard was killed. It is then adopted.
                     None if pid.is_some() => break Ok(()),
                     None => break Err(NotStarted::Unguarded),
                 }
             },
         };
-        if has_terminal {
-            sys::ignore_background_writes();
-        }
+        let ignored = job_control::ignore_signals(placement);
         match (started, pid) {
             (Ok(()), Some(pid)) => Ok(Self {
                 guard: Some(guard),
                 pid,
                 adopted: false,
                 changes,
-                has_terminal,
-                stopped: false,
+                terminal,
+                placement,
+                ignored,
+                precautions,
+                stopped: None,
                 ended: false,
                 gone: false,
                 deadline,
@@ -156,19 +174,20 @@ impl Child {
                 heard: VecDeque::new(),
             }),
             (started, _) => {
-                if has_terminal {
-                    take_terminal();
+                precautions.switch.disarm();
+                if let Some((terminal, pid)) = terminal.zip(pid) {
+                    terminal.take_from(pid);
                 }
                 Err(started.err().unwrap_or(NotStarted::Unguarded))
             }
         }
     }
 
-    /// The next thing that happens to it. [`News::Gone`] is the last.
+    /// Waits for the next state change. [`News::Gone`] is the last one.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost when it is dropped.
+    /// This method is cancel safe.
     pub(crate) async fn news(&mut self) -> News {
         loop {
             if self.adopted
@@ -191,13 +210,17 @@ impl Child {
             let news = tokio::select! {
                 biased;
                 news = guards => news,
-                _ = self.changes.recv(), if self.adopted => continue,
+                _ = self.changes.recv() => {
+                    self.wake_guard();
+                    continue;
+                }
             };
             match news {
-                Some(guard::News::Stopped) => {
-                    self.stopped = true;
+                Some(guard::News::Stopped(signal)) => {
+                    self.stopped = Some(signal);
                     return News::Stopped;
                 }
+                Some(guard::News::Typed(signal)) => signals::relay_to_caller(signal),
                 Some(guard::News::Ended { status, by_guard, left, names }) => {
                     self.gone = left == 0;
                     return self.has_ended(ExitStatus::from_raw(status), by_guard, left, names);
@@ -217,15 +240,23 @@ impl Child {
         }
     }
 
+    /// Continues a stopped guard. Some editors suspend themselves with `kill(0, SIGSTOP)`, which also stops a
+    /// guard in the command's group before it can report the stop.
+    fn wake_guard(&self) {
+        let guard =
+            self.guard.as_ref().and_then(Guard::pid).filter(|_| self.placement == Placement::Foreground);
+        if let Some(guard) = guard.filter(|guard| orphans::stop_signal(*guard).is_some()) {
+            let _ = kill_process(guard, Signal::CONT);
+        }
+    }
+
     fn has_ended(&mut self, status: ExitStatus, by_guard: bool, left: u32, names: String) -> News {
         self.ended = true;
-        if self.has_terminal {
-            take_terminal();
-        }
+        self.take_terminal();
         News::Ended { status, by_guard, left, names }
     }
 
-    /// The guard is gone: what it had adopted is ours now, and a new one takes its place.
+    /// Starts a replacement for a dead guard. This process adopts the old guard's children.
     fn replace_guard(&mut self) -> Result<Reach, String> {
         if let Some(guard) = self.guard.take() {
             guard.bury();
@@ -237,12 +268,12 @@ impl Child {
             shelter: self.shelter.clone(),
         };
         let life = self.life.as_ref().map(|life| life.as_fd());
-        let guard = Guard::replace(&order, life);
+        let guard = Guard::replace(&order, life, &self.precautions);
         self.guard = Some(guard.map_err(|error| error.to_string())?);
         Ok(if self.shelter.is_some() { Reach::Tree } else { Reach::Group })
     }
 
-    /// What became of a command that is our own child.
+    /// Polls the state of an adopted command.
     fn look(&mut self) -> Option<News> {
         let guard = self.guard.as_ref().and_then(Guard::pid);
         let but: Vec<Pid> = guard.into_iter().chain([self.pid]).collect();
@@ -256,14 +287,14 @@ impl Child {
             self.gone = count == 0;
             return Some(self.has_ended(ExitStatus::from_raw(status), false, count, names));
         }
-        if orphans::was_stopped(self.pid) {
-            self.stopped = true;
+        if let Some(signal) = orphans::stop_signal(self.pid) {
+            self.stopped = Some(signal);
             return Some(News::Stopped);
         }
         None
     }
 
-    /// Tells the guard until when the command may live.
+    /// Sends the guard a heartbeat with the command's new deadline.
     pub(crate) fn beat(&mut self, deadline: Deadline) {
         if self.deadline == Some(deadline) {
             return;
@@ -275,12 +306,13 @@ impl Child {
     fn order(&mut self, order: &Order) {
         let failed = self.guard.as_ref().is_some_and(|guard| guard.order(order, None).is_err());
         if failed && let Some(guard) = &self.guard {
-            // One that has not listened for so long is replaced, as one that was killed.
+            // A guard that has stopped reading is killed, and then replaced like any dead guard.
             guard.kill();
         }
     }
 
-    /// Has the guard renew the lease, or let go of it again; tells whether it does, or did.
+    /// Tells the guard to take over renewal or to hand it back. Returns whether the guard has, or had, the
+    /// lease.
     pub(crate) async fn carry(&mut self, order: &Order) -> bool {
         self.order(order);
         let Some(guard) = &mut self.guard else { return false };
@@ -297,7 +329,8 @@ impl Child {
         tokio::time::timeout(MOST_CARRYING, answer).await.unwrap_or(false)
     }
 
-    /// Sends a signal to the whole group; one that is gone is no failure. After its end, to all it left behind.
+    /// Signals the command's process group, or its leftover processes once it has exited. Ignores missing
+    /// processes.
     pub(crate) fn signal(&mut self, number: i32) {
         let Some(signal) = Signal::from_named_raw(number) else { return };
         if self.ended {
@@ -309,18 +342,22 @@ impl Child {
             }
             return;
         }
-        let _ = kill_process_group(self.pid, signal);
+        self.signal_group(signal);
         self.order(&Order::Signal(number));
-        // A stopped group would look at it only when continued.
-        if self.stopped && signal != Signal::CONT && signal != Signal::KILL {
-            let _ = kill_process_group(self.pid, Signal::CONT);
+        // A stopped group handles the signal only after it is continued.
+        if self.stopped.is_some() && signal != Signal::CONT && signal != Signal::KILL {
+            self.signal_group(Signal::CONT);
         }
     }
 
-    /// Kills it with all that it started, wherever that has gone.
+    fn signal_group(&self, signal: Signal) {
+        guard::signal_group(self.pid, self.guard.as_ref().and_then(Guard::pid), self.adopted, signal);
+    }
+
+    /// Kills the command and all its descendants, including those that left its group.
     pub(crate) fn kill(&mut self) {
-        // Also directly: a guard that is stopped does nothing now, and a group is most of a tree.
-        let _ = kill_process_group(self.pid, Signal::KILL);
+        // Also kill the group directly. The guard may be stopped, and the group is most of the tree.
+        self.signal_group(Signal::KILL);
         if self.guard.is_some() {
             self.order(&Order::Kill);
         }
@@ -329,39 +366,29 @@ impl Child {
         }
     }
 
-    /// Leaves what it left behind to itself.
+    /// Stops supervising the leftover processes and lets them run.
     pub(crate) fn let_go(&mut self) {
+        self.precautions.switch.disarm();
         self.order(&Order::LetGo);
     }
+}
 
-    /// Whether the terminal was given to it.
-    pub(crate) fn has_terminal(&self) -> bool {
-        self.has_terminal
-    }
-
-    /// Stops this process with the command, so that the shell gets its prompt back, and returns once continued.
-    pub(crate) fn stop_together(&mut self) {
-        take_terminal();
-        // Our own group is the job that the shell knows; where Ctrl-Z is ignored, nothing stops.
-        let _ = kill_current_process_group(Signal::TSTP);
-    }
-
-    /// Lets the command go on; in the foreground again if this process is.
-    pub(crate) fn go_on(&mut self) {
-        self.stopped = false;
-        if in_foreground() {
-            let _ = tcsetpgrp(rustix::stdio::stdin(), self.pid);
+impl Drop for Child {
+    fn drop(&mut self) {
+        if self.ended {
+            // A shared group outlives the command.
+            self.precautions.switch.disarm();
+            // A command with job control may have left the terminal to a process that has ended since.
+            self.take_terminal();
         }
-        let _ = kill_process_group(self.pid, Signal::CONT);
     }
 }
 
-/// Whether stdin is a terminal that is ours to give away.
-pub(crate) fn in_foreground() -> bool {
-    let stdin = rustix::stdio::stdin();
-    isatty(stdin) && tcgetpgrp(stdin).is_ok_and(|group| group == getpgrp())
-}
-
-fn take_terminal() {
-    let _ = tcsetpgrp(rustix::stdio::stdin(), getpgrp());
+/// Chooses the target of the kill switch. A group led by another process also contains the caller.
+fn victim(placement: Placement, command: Pid) -> Victim {
+    match placement {
+        Placement::Background | Placement::Foreground => Victim::Group(command),
+        Placement::Shared(group) if group == getpid() => Victim::Group(group),
+        Placement::Shared(_) => Victim::Process(command),
+    }
 }

@@ -1,13 +1,13 @@
-//! Rows in columns, as the read commands print them.
+//! Table output for the read-only commands.
 
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 
 use crate::human::harmless;
 
-/// Columns of numbers, whose digits stand below each other.
+/// Numeric columns, which are right-aligned.
 const NUMBERS: [&str; 3] = ["WAIT", "TOKEN", "WAITED"];
 
-/// A header and its rows, each line no longer than it must be; nothing where there are no rows.
+/// Formats a table without trailing spaces. Returns an empty string if there are no rows.
 pub(crate) fn columns<const N: usize>(header: [&str; N], rows: Vec<[String; N]>) -> String {
     if rows.is_empty() {
         return String::new();

@@ -1,5 +1,5 @@
-//! `leasehold completions`: what a shell needs to complete our command line, from the same source as the help; and the
-//! names of locks, for which its script asks us at each key.
+//! `leasehold completions`: generates shell completion scripts from the parser, and lists lock names for
+//! them.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -25,18 +25,18 @@ const BASH: &str = include_str!("../completions/leasehold.bash");
 const ZSH: &str = include_str!("../completions/leasehold.zsh");
 const FISH: &str = include_str!("../completions/leasehold.fish");
 
-/// What to say to whoever names another.
+/// The hint for an unsupported shell.
 pub(crate) const SHELLS: &str = "write bash, zsh, fish, powershell, nushell or elvish";
 
-/// Nobody waits longer than this after a key.
+/// Timeout for completing lock names, so that the prompt stays responsive.
 const PROMPT: Duration = Duration::from_millis(300);
 
 pub(crate) const COMPLETIONS_HELP: &str = "\
-Names of locks are completed too, in bash, zsh and fish.
+In bash, zsh and fish, lock names are completed too.
 
 Examples:
   source <(leasehold completions bash)                                  in ~/.bashrc
-  leasehold completions zsh > ~/.zfunc/_leasehold                       a folder in $fpath
+  leasehold completions zsh > ~/.zfunc/_leasehold                       a directory in $fpath
   leasehold completions fish > ~/.config/fish/completions/leasehold.fish";
 
 #[derive(Debug, Clone, Args)]
@@ -46,7 +46,7 @@ pub(crate) struct CompletionsArgs {
     pub(crate) shell: For,
 }
 
-/// Whose script is wanted: Nushell's is written by a crate of its own.
+/// The target shell. Nushell has a separate generator crate.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum For {
     Shell(Shell),
@@ -67,7 +67,7 @@ fn some_shell(text: &str) -> Result<For, ConfigError> {
     Shell::from_str(text).map(For::Shell).map_err(|_| not_a_choice(text, SHELLS))
 }
 
-/// Prints the script for a shell.
+/// Prints the completion script for a shell.
 pub(crate) fn completions(args: &CompletionsArgs) -> u8 {
     print(&match args.shell {
         For::Shell(shell) => with_names(shell, &generated(shell)),
@@ -76,10 +76,10 @@ pub(crate) fn completions(args: &CompletionsArgs) -> u8 {
     exit::OK
 }
 
-/// The script, without what asks for names.
+/// Generates the script, without lock name completion.
 fn generated(shell: impl Generator) -> String {
     let all = Cli::command();
-    // Shells would offer what is hidden, too.
+    // Leave out hidden subcommands, which the generated scripts would offer.
     let shown = all.get_subcommands().filter(|command| !command.is_hide_set());
     let mut shown = Command::new("leasehold").args(all.get_arguments()).subcommands(shown);
     let mut script = Vec::new();
@@ -87,7 +87,7 @@ fn generated(shell: impl Generator) -> String {
     String::from_utf8_lossy(&script).into_owned()
 }
 
-/// The script, with ours before it where it knows how to ask for names.
+/// Adds lock name completion to the script, for the shells that support it.
 fn with_names(shell: Shell, script: &str) -> String {
     match shell {
         Shell::Bash => match script.find("\nif [[ \"${BASH_VERSINFO") {
@@ -98,8 +98,8 @@ fn with_names(shell: Shell, script: &str) -> String {
             }
             None => script.to_owned(),
         },
-        // What zsh loads must have the name of the file. And flags stand behind the name of a lock, too: with two colons
-        // all that follows would be the command.
+        // zsh needs the entry function to be named after the file. Flags may also follow the lock name, but
+        // with two colons zsh would treat everything after it as the command.
         Shell::Zsh => script
             .replacen("\n_leasehold() {", &format!("\n{ZSH}_leasehold_flags() {{"), 1)
             .replace("'*::command -- ", "'*:command -- "),
@@ -108,11 +108,11 @@ fn with_names(shell: Shell, script: &str) -> String {
     }
 }
 
-/// Prints the names of locks that may stand where the cursor is: nothing where none may, or the store takes too long.
+/// Prints the lock names that complete the current word. Prints nothing if no lock name belongs there.
 pub(crate) async fn names(args: LockNamesArgs) -> u8 {
     let Some((typed, global)) = asked_for(&args.words) else { return exit::OK };
     let mut found = BTreeSet::new();
-    // What is known by then is better than nothing.
+    // On timeout, print the names found so far.
     drop(tokio::time::timeout(PROMPT, find(&typed, &global, &mut found)).await);
     print(&found.into_iter().map(|name| format!("{name}\n")).collect::<String>());
     exit::OK
@@ -121,7 +121,7 @@ pub(crate) async fn names(args: LockNamesArgs) -> u8 {
 async fn find(typed: &str, global: &Global, found: &mut BTreeSet<String>) -> Option<()> {
     let config = settings::config(global).ok()?;
     let choice = config.store(None).ok()?;
-    // A key must not make a store.
+    // Completion must not create a database.
     if choice.url.scheme == Scheme::Sqlite && !Path::new(&choice.url.path).exists() {
         return None;
     }
@@ -135,7 +135,8 @@ async fn find(typed: &str, global: &Global, found: &mut BTreeSet<String>) -> Opt
     Some(())
 }
 
-/// The beginning of the name that is being typed, and the flags before it; `None` where something else is.
+/// Returns the partial lock name and the global flags before it, or `None` if the current word is not a lock
+/// name.
 fn asked_for(words: &[OsString]) -> Option<(String, Global)> {
     let (word, before) = words.split_last()?;
     let word = word.to_str().filter(|word| !word.starts_with('-'))?;
@@ -152,7 +153,7 @@ fn asked_for(words: &[OsString]) -> Option<(String, Global)> {
     while let Some(at) = flags.positional(before, next) {
         (next, place) = (at + 1, place + 1);
     }
-    // Else a flag stands before it whose value it is.
+    // Otherwise the current word is the value of the preceding flag.
     flags.all_known(&before[next..]).then_some(())?;
     let many = |argument: &&clap::Arg| argument.get_num_args().is_some_and(|range| range.max_values() > 1);
     let argument =

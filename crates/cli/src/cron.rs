@@ -1,5 +1,7 @@
-//! What `doctor` says of crontabs: the lines that run leasehold, and what keeps them from doing what they say. Cron tells
-//! of that by mail, which nobody reads, or not at all.
+//! The crontab check of `doctor`: finds mistakes in lines that run leasehold.
+//! Cron reports such failures only by mail, if at all.
+
+mod once;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -12,19 +14,20 @@ use crate::settings;
 use crate::shell_line::{Word, commands};
 use crate::usage::{self, Asked};
 
-/// As the check is called.
+/// The name of the check.
 const NAME: &str = "cron";
 const PROGRAM: &str = "leasehold";
-/// Where cron looks for programs unless its table says otherwise.
+/// Cron's default `PATH`.
 const PATH: &str = "/usr/bin:/bin";
-/// Where tables lie; those of the machine name the user of each line, those of users have his name.
+/// Crontab locations, and whether their lines have a user field. A user's crontab is named after the user
+/// instead.
 const TABLES: [(&str, bool); 4] = [
     ("etc/crontab", true),
     ("etc/cron.d", true),
     ("var/spool/cron/crontabs", false),
     ("var/spool/cron", false),
 ];
-/// Programs that run another.
+/// Wrapper programs that run another command.
 const BEFORE: [&str; 12] = [
     "chronic",
     "env",
@@ -39,26 +42,28 @@ const BEFORE: [&str; 12] = [
     "time",
     "timeout",
 ];
-/// Words of the shell that may stand before a command.
+/// Shell keywords that can precede a command.
 const GRAMMAR: [&str; 8] = ["!", "{", "do", "else", "elif", "if", "then", "while"];
 
-/// What is known of this machine and of who asks.
+/// Facts about this machine and the current user.
 #[derive(Debug, Clone)]
 pub(crate) struct Here<'a> {
-    /// The folder below which all paths lie: `/`, unless it is tried out.
+    /// The file system root: `/`, except in tests.
     pub(crate) root: &'a Path,
-    /// Where this program is.
+    /// The path of this executable.
     pub(crate) program: &'a Path,
-    /// Who asks, if his environment alone says that the store is one of many hosts: cron does not know that.
+    /// The current user, if a multi-host store is set only in that user's environment, which cron does not
+    /// see.
     pub(crate) only_told: Option<&'a str>,
 }
 
-/// A check for each line that needs a look; one if all are well, and none where no line runs leasehold.
+/// Returns a warning per problem, or one passing check if there is none. Returns nothing if no line runs
+/// leasehold.
 pub(crate) fn checks(here: &Here<'_>) -> Vec<Check> {
     let mut lines = 0_usize;
     let mut found = Vec::new();
     for (path, names_user) in tables(here.root) {
-        // What we may not read is somebody else's.
+        // An unreadable crontab belongs to another user.
         let Ok(text) = std::fs::read(&path) else { continue };
         let shown = Path::new("/").join(path.strip_prefix(here.root).unwrap_or(&path));
         let user = path.file_name().filter(|_| !names_user).and_then(|name| name.to_str());
@@ -70,13 +75,15 @@ pub(crate) fn checks(here: &Here<'_>) -> Vec<Check> {
         }
     }
     match (lines, found.is_empty()) {
-        (1, true) => vec![Check::ok(NAME, "1 line of a crontab runs leasehold, and can")],
-        (2.., true) => vec![Check::ok(NAME, format!("{lines} lines of crontabs run leasehold, and can"))],
+        (1, true) => vec![Check::ok(NAME, "1 crontab line runs leasehold; no problems found")],
+        (2.., true) => {
+            vec![Check::ok(NAME, format!("{lines} crontab lines run leasehold; no problems found"))]
+        }
         _ => found,
     }
 }
 
-/// The files that are there, each once.
+/// Lists the existing crontab files, each once.
 fn tables(root: &Path) -> Vec<(PathBuf, bool)> {
     let mut all = Vec::new();
     for (place, names_user) in TABLES {
@@ -93,16 +100,16 @@ fn tables(root: &Path) -> Vec<(PathBuf, bool)> {
     all
 }
 
-/// What editors and package managers leave behind is not read by cron either.
+/// Returns whether a file is an editor or package manager backup, which cron ignores too.
 fn is_left_over(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name.starts_with('.') || name.ends_with('~') || name.contains(".dpkg-") || name.contains(".rpm")
 }
 
-/// The lines of a table that run leasehold, by their numbers, with what is wrong with each. Without a user, each line names
-/// him.
+/// Returns the number and problems of each line that runs leasehold. If `user` is `None`, lines have a user
+/// field.
 pub(crate) fn lines(text: &str, user: Option<&str>, here: &Here<'_>) -> Vec<(usize, Vec<Fault>)> {
-    let mut table = Table { path: PATH.to_owned(), has_store: false };
+    let mut table = Table { path: PATH.to_owned(), has_store: false, zones: once::Zones::default() };
     let mut lines = Vec::new();
     for (line, text) in (1..).zip(text.lines()) {
         let text = text.trim();
@@ -115,14 +122,15 @@ pub(crate) fn lines(text: &str, user: Option<&str>, here: &Here<'_>) -> Vec<(usi
     lines
 }
 
-/// What a table has said so far of the environment of its lines.
+/// The environment that a crontab has set so far.
 struct Table {
     path: String,
     has_store: bool,
+    zones: once::Zones,
 }
 
 impl Table {
-    /// Takes in a line that sets a variable, and says whether it is one.
+    /// Applies a variable assignment. Returns `false` if the line is not one.
     fn is_variable(&mut self, line: &str) -> bool {
         let Some((name, value)) = line.split_once('=') else { return false };
         let bare = |text: &str| text.trim().trim_matches(['"', '\'']).to_owned();
@@ -130,6 +138,7 @@ impl Table {
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
             return false;
         }
+        self.zones.set(&name, &value);
         match name.as_str() {
             "PATH" => self.path = value,
             "LEASEHOLD_STORE" | "LEASEHOLD_CONFIG" => self.has_store = true,
@@ -139,13 +148,14 @@ impl Table {
     }
 }
 
-/// A line that runs something.
+/// A crontab line that runs a command.
 struct Job<'a> {
+    schedule: &'a str,
     user: Option<&'a str>,
     command: &'a str,
 }
 
-/// What is wrong with one, and what to write instead.
+/// A problem with a line, and its fix.
 pub(crate) struct Fault {
     pub(crate) says: String,
     pub(crate) fix: String,
@@ -156,20 +166,21 @@ fn fault(says: impl Into<String>, fix: impl Into<String>) -> Fault {
 }
 
 impl<'a> Job<'a> {
-    /// Without a user, the line names him.
+    /// Parses a line. If `user` is `None`, the line has a user field.
     fn read(line: &'a str, user: Option<&'a str>) -> Option<Self> {
         let next = |text: &'a str| text.split_once([' ', '\t']).map(|(word, rest)| (word, rest.trim_start()));
         let mut rest = line;
         for _ in 0..if line.starts_with('@') { 1 } else { 5 } {
             rest = next(rest)?.1;
         }
+        let schedule = line.strip_suffix(rest)?.trim_end();
         match user {
-            Some(_) => Some(Self { user, command: rest }),
-            None => next(rest).map(|(user, command)| Self { user: Some(user), command }),
+            Some(_) => Some(Self { schedule, user, command: rest }),
+            None => next(rest).map(|(user, command)| Self { schedule, user: Some(user), command }),
         }
     }
 
-    /// What is wrong with it; `None` if it does not run leasehold.
+    /// Returns the line's problems, or `None` if it does not run leasehold.
     fn faults(&self, table: &Table, here: &Here<'_>) -> Option<Vec<Fault>> {
         let cut = self.command.match_indices('%').any(|(at, _)| !self.command[..at].ends_with('\\'));
         let line = self.command.replace("\\%", "%");
@@ -177,7 +188,7 @@ impl<'a> Job<'a> {
         let mut runs = all.iter().filter_map(|words| Some((words, program(words)?))).peekable();
         runs.peek()?;
         if cut {
-            // What cron makes of the rest is not what was meant.
+            // Cron truncates the command, so further checks would be misleading.
             return Some(vec![fault("cron ends the command at its first %", r"write \% for each")]);
         }
         let mut faults = Vec::new();
@@ -186,10 +197,15 @@ impl<'a> Job<'a> {
             let has_path = before.iter().any(|word| word.text == "sudo") || line.contains("PATH=");
             faults.extend(not_found(&words[0].text, &table.path, here).filter(|_| !has_path));
             faults.extend(misread(words));
+            let mut zones = table.zones.clone();
+            for (name, value) in before.iter().filter_map(|word| word.text.split_once('=')) {
+                zones.set(name, value);
+            }
+            faults.extend(once::fault(self.schedule, words, &zones));
             let says_where = table.has_store || line.contains("LEASEHOLD_") || names_store(words);
             if here.only_told.is_some_and(|user| self.user == Some(user)) && !says_where {
                 faults.push(fault(
-                    "cron does not know your LEASEHOLD_STORE: its locks are on this machine only",
+                    "cron does not see your LEASEHOLD_STORE, so the job locks on this machine only",
                     "set LEASEHOLD_STORE above the line, or the store in /etc/leasehold/config.toml",
                 ));
             }
@@ -198,7 +214,7 @@ impl<'a> Job<'a> {
     }
 }
 
-/// Which word of a command is leasehold, if it runs that.
+/// Returns the index of the word that invokes leasehold, if any.
 fn program(words: &[Word]) -> Option<usize> {
     let is_setting = |text: &str| {
         text.split_once('=')
@@ -211,7 +227,7 @@ fn program(words: &[Word]) -> Option<usize> {
     candidates.find(|(_, word)| file(word) == PROGRAM).map(|(at, _)| at)
 }
 
-/// That cron does not find it, and where it is.
+/// Returns a problem if cron would not find the executable.
 fn not_found(word: &str, path: &str, here: &Here<'_>) -> Option<Fault> {
     let there = |path: &str| here.root.join(path.trim_start_matches('/')).exists();
     let program = here.program.display();
@@ -220,35 +236,36 @@ fn not_found(word: &str, path: &str, here: &Here<'_>) -> Option<Fault> {
         if there(word) {
             return None;
         }
-        format!("there is no {word}, it is in {folder}")
+        format!("{word} does not exist; leasehold is in {folder}")
     } else if word.contains('/') || path.split(':').any(|folder| there(&format!("{folder}/{PROGRAM}"))) {
         return None;
     } else {
-        format!("`{word}` has no path; cron searches {path}, it is in {folder}")
+        format!("`{word}` has no path; cron searches {path}, but it is in {folder}")
     };
     Some(fault(says, format!("write {program}")))
 }
 
-/// That leasehold would refuse the line.
+/// Returns a problem if leasehold would reject the arguments.
 fn misread(words: &[Word]) -> Option<Fault> {
     let ours = words.split(|word| word.text == "--").next().unwrap_or_default();
     let is_open = ours.iter().any(|word| word.is_open);
-    let typed: Vec<OsString> = std::iter::once(PROGRAM)
-        .chain(words[1..].iter().map(|word| word.text.as_str()))
-        .map(OsString::from)
-        .collect();
-    let failure = match usage::parse(&typed) {
+    let failure = match parse(words) {
         Ok(Asked::Work(cli)) => wrong_name(*cli)?,
         Ok(Asked::Text(_)) => return None,
         Err(failure) => failure,
     };
-    // A value that is known only when it is run may be a good one.
+    // A value that the shell expands at run time may be valid.
     if is_open && !matches!(failure.code, Code::FLAG | Code::DASHES) {
         return None;
     }
     let Failure { code, message, rows, hint, .. } = failure;
     let meant = rows.into_iter().find(|(label, _)| *label == "you mean").map(|(_, line)| line);
     Some(fault(message, meant.or(hint).unwrap_or_else(|| format!("leasehold explain {code}"))))
+}
+
+fn parse(words: &[Word]) -> Result<Asked, Failure> {
+    let arguments = words[1..].iter().map(|word| word.text.as_str());
+    usage::parse(&std::iter::once(PROGRAM).chain(arguments).map(OsString::from).collect::<Vec<_>>())
 }
 
 fn wrong_name(cli: Cli) -> Option<Failure> {
@@ -260,7 +277,7 @@ fn wrong_name(cli: Cli) -> Option<Failure> {
     settings::name(&name, cli.global.raw_name).err()
 }
 
-/// Whether the line itself says where its locks are.
+/// Returns whether the arguments select a store or a config file.
 fn names_store(words: &[Word]) -> bool {
     let typed = words.iter().map(|word| word.text.as_str()).take_while(|word| *word != "--");
     typed
@@ -276,7 +293,7 @@ mod tests {
 
     use super::*;
 
-    /// What is said of the tables of a machine that has leasehold in /usr/local/bin.
+    /// Returns the findings for these crontabs on a machine with leasehold in /usr/local/bin.
     fn said(tables: &[(&str, &str)], only_told: Option<&str>) -> Vec<(String, Option<String>)> {
         let root = tempfile::tempdir().unwrap();
         for (path, text) in tables.iter().chain(&[("usr/local/bin/leasehold", "")]) {
@@ -293,7 +310,7 @@ mod tests {
         found.into_iter().map(|check| (check.says, check.fix)).collect()
     }
 
-    /// What is said of one line, if it is not well.
+    /// Returns the warning for one line, if any.
     fn of(command: &str) -> Option<String> {
         let line = format!("PATH=/usr/local/bin:/bin\n0 2 * * * root {command}\n");
         let found = said(&[("etc/cron.d/app", &line)], None);
@@ -313,7 +330,7 @@ mod tests {
         );
         let one = "@daily /usr/local/bin/leasehold run a --once \"$(date +\\%F)\" -- ./x > /dev/null 2>&1\n";
         let one = said(&[("var/spool/cron/crontabs/alice", one)], None);
-        assert_eq!(one, [("1 line of a crontab runs leasehold, and can".to_owned(), None)]);
+        assert_eq!(one, [("1 crontab line runs leasehold; no problems found".to_owned(), None)]);
     }
 
     #[test]
@@ -327,13 +344,13 @@ mod tests {
             said(&tables, None),
             [
                 (
-                    "/etc/crontab line 3: `leasehold` has no path; cron searches /usr/bin:/bin, it is in \
+                    "/etc/crontab line 3: `leasehold` has no path; cron searches /usr/bin:/bin, but it is in \
                      /usr/local/bin"
                         .to_owned(),
                     write.clone()
                 ),
                 (
-                    "/var/spool/cron/bob line 1: there is no /opt/leasehold, it is in /usr/local/bin"
+                    "/var/spool/cron/bob line 1: /opt/leasehold does not exist; leasehold is in /usr/local/bin"
                         .to_owned(),
                     write
                 )
@@ -347,10 +364,10 @@ mod tests {
         for (line, expected) in [
             (
                 "leasehold run a --ttl 2m ./x --fast",
-                "where does the command start? | leasehold run a --ttl 2m -- ./x --fast",
+                "missing -- before the command | leasehold run a --ttl 2m -- ./x --fast",
             ),
-            ("leasehold run a --at-lest 5s -- ./x", "no flag --at-lest; did you mean --at-least? | "),
-            ("A=b leasehold run a --ttl 2 -- ./x; true", "--ttl 2: two what? write 2s, 2m or 2h | "),
+            ("leasehold run a --at-lest 5s -- ./x", "unknown flag --at-lest; did you mean --at-least? | "),
+            ("A=b leasehold run a --ttl 2 -- ./x; true", "--ttl 2: missing unit: write 2s, 2m or 2h | "),
             (
                 "leasehold run 'a b' -- ./x",
                 "\"a b\" is not a lock name: blank at position 2 | a-b   or   a:b",
@@ -376,14 +393,14 @@ mod tests {
     fn a_store_that_only_a_shell_knows_is_told() {
         let line = "0 2 * * * root /usr/local/bin/leasehold run a -- ./x\n";
         let told = |table: &str, user| said(&[("etc/crontab", table)], user).remove(0).0;
-        assert!(told(line, Some("root")).contains("cron does not know your LEASEHOLD_STORE"));
+        assert!(told(line, Some("root")).contains("cron does not see your LEASEHOLD_STORE"));
         for (table, user) in [
             (line.to_owned(), None),
             (line.to_owned(), Some("alice")),
             (format!("LEASEHOLD_STORE=redis://h\n{line}"), Some("root")),
             (line.replace("run a", "run a -s redis://h"), Some("root")),
         ] {
-            assert!(told(&table, user).ends_with("and can"), "{table}");
+            assert!(told(&table, user).ends_with("no problems found"), "{table}");
         }
     }
 }

@@ -1,6 +1,7 @@
-//! `run` or `lead` without the `--` before its command: found before anything else, and answered with the corrected line.
+//! Detects a `run` or `lead` with no `--` before its command, and suggests the corrected command line.
 //!
-//! `--` is required: a wrapper that guesses where the command starts swallows its flags, or lets it have ours.
+//! This check runs before normal parsing. `--` is required because a wrapper that guesses where the command
+//! starts can confuse the command's flags with its own.
 
 use std::ffi::{OsStr, OsString};
 
@@ -10,10 +11,10 @@ use leasehold::Code;
 use crate::failure::Failure;
 use crate::human::command_line;
 
-/// The commands that run another.
+/// The subcommands that run a command.
 const RUNNING: [&str; 3] = ["run", "lead", "elect"];
 
-/// The error for `leasehold run NAME COMMAND ..`, if that is what was typed.
+/// Returns an error if the arguments have the form `leasehold run NAME COMMAND ..`.
 pub(crate) fn missing(grammar: &Command, words: &[OsString]) -> Option<Failure> {
     RUNNING.iter().find_map(|name| missing_after(name, grammar, words))
 }
@@ -35,13 +36,13 @@ fn missing_after(name: &str, grammar: &Command, words: &[OsString]) -> Option<Fa
             Some(at) => at + 1 == words.len(),
             None => flags.all_known(&words[at_name + 1..]),
         };
-        // A leader may have nothing to run but a line at each end of its term.
+        // `lead` needs no command if it has an `--on-elected` hook.
         let has_line = |word: &OsString| word.to_string_lossy().starts_with("--on-elected");
         let nothing_follows = nothing_follows && !words.iter().any(has_line);
         return nothing_follows.then(|| nothing_to_run(&words[..dashes.unwrap_or(words.len())]));
     };
     if dashes.is_some() {
-        // A word too many before it, such as a name with a blank: that is another error too.
+        // An extra word before `--`, such as an unquoted name with a space, is a different error.
         return None;
     }
     let typed = command_line(words.iter().map(OsString::as_os_str));
@@ -50,7 +51,7 @@ fn missing_after(name: &str, grammar: &Command, words: &[OsString]) -> Option<Fa
     let meant = command_line(before.chain([OsStr::new("--")]).chain(after));
     let typed = typed.split_once(' ').map_or("", |(_, rest)| rest);
     Some(
-        Failure::usage(Code::DASHES, "where does the command start?")
+        Failure::usage(Code::DASHES, "missing -- before the command")
             .row("you typed", format!("leasehold {typed}"))
             .row("you mean", format!("leasehold {meant}")),
     )
@@ -58,25 +59,25 @@ fn missing_after(name: &str, grammar: &Command, words: &[OsString]) -> Option<Fa
 
 fn nothing_to_run(words: &[OsString]) -> Failure {
     let typed = command_line(words[1..].iter().map(OsString::as_os_str));
-    Failure::usage(Code::DASHES, "what should run? there is no command")
+    Failure::usage(Code::DASHES, "missing command to run")
         .row("you typed", format!("leasehold {typed}"))
         .row("you mean", format!("leasehold {typed} -- COMMAND"))
 }
 
-/// Which flags take a value, so that a value is not taken for a name.
+/// Knows which flags take a value, so that a value is not mistaken for a lock name.
 pub(crate) struct Flags<'a> {
     arguments: Vec<&'a Arg>,
 }
 
 impl<'a> Flags<'a> {
-    /// Those of every command, and of this one.
+    /// Collects the global flags and those of `command`.
     pub(crate) fn of(grammar: &'a Command, command: Option<&'a Command>) -> Self {
         let own = command.into_iter().flat_map(Command::get_arguments);
         Self { arguments: grammar.get_arguments().chain(own).collect() }
     }
 
-    /// The first word from `from` on, before any `--`, that is neither a flag nor the value of one. `None` also
-    /// when an unknown flag comes first: that is another error.
+    /// Returns the index of the first positional argument at or after `from` and before any `--`. Returns
+    /// `None` if an unknown flag comes first, which is a different error.
     pub(crate) fn positional(&self, words: &[OsString], from: usize) -> Option<usize> {
         let mut at = from;
         while let Some(word) = words.get(at) {
@@ -89,7 +90,7 @@ impl<'a> Flags<'a> {
             }
             let takes = self.takes_next(&text)?;
             if takes && words.get(at + 1).is_some_and(|next| next == "--") {
-                // Its value is missing: that is another error.
+                // A missing value is a different error.
                 return None;
             }
             at += 1 + usize::from(takes);
@@ -97,7 +98,7 @@ impl<'a> Flags<'a> {
         None
     }
 
-    /// Whether `-c` is among these words, so that nothing need follow.
+    /// Returns whether these words include `-c`, which replaces the command.
     fn shell_line(&self, words: &[OsString]) -> bool {
         let mut at = 0;
         while let Some(word) = words.get(at) {
@@ -113,7 +114,7 @@ impl<'a> Flags<'a> {
         false
     }
 
-    /// Whether all these words are flags we know, with their values.
+    /// Returns whether these words are all known flags and their values.
     pub(crate) fn all_known(&self, words: &[OsString]) -> bool {
         let mut at = 0;
         while let Some(word) = words.get(at) {
@@ -124,11 +125,11 @@ impl<'a> Flags<'a> {
                 _ => return false,
             }
         }
-        // A flag whose value is missing is another error.
+        // A missing value is a different error.
         at == words.len()
     }
 
-    /// Whether the word after this flag is its value; `None` for a flag we do not know.
+    /// Returns whether the next word is this flag's value, or `None` for an unknown flag.
     fn takes_next(&self, text: &str) -> Option<bool> {
         if let Some(long) = text.strip_prefix("--") {
             let (name, value) = long.split_once('=').map_or((long, false), |(name, _)| (name, true));

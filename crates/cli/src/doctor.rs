@@ -1,4 +1,4 @@
-//! `leasehold doctor`: whether the store is fit to keep locks, one line for each check, and what to do.
+//! `leasehold doctor`: checks that the store is suitable for locks, and suggests fixes.
 
 use std::path::Path;
 
@@ -13,7 +13,8 @@ use crate::human::harmless;
 use crate::talk::{Talk, print};
 use crate::{cron, exit, hold, human, plan, settings};
 
-/// Prints all checks. Exit 0: none has failed; 1: one has; else the store could not be asked.
+/// Prints all checks. Exits with 0 if none failed and 1 if one did. Any other code means the store was not
+/// checked.
 pub(crate) async fn doctor(args: DoctorArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let name = args.name.map(|name| settings::name(&name, global.raw_name)).transpose()?;
     let name = name.as_ref().map(leasehold::LockName::as_str);
@@ -41,10 +42,10 @@ pub(crate) async fn doctor(args: DoctorArgs, global: &Global, talk: Talk) -> Res
     Ok(code)
 }
 
-/// What crontabs of this host make of leasehold.
+/// Checks this host's crontabs.
 fn of_cron(client: &Leasehold, origin: &Origin, has_file: bool) -> Vec<Check> {
     let Ok(program) = std::env::current_exe() else { return Vec::new() };
-    // A store of one host is shared by nobody who could be missed, and a file tells cron as well.
+    // A single-host store has no other hosts to exclude, and cron jobs read a config file too.
     let only_told =
         matches!(origin, Origin::Env(_)) && !has_file && client.capabilities().reach == Reach::Fleet;
     let only_told = only_told.then(|| client.owner().user.as_str());
@@ -60,14 +61,14 @@ fn text(store: &str, origin: &str, checks: &[Check]) -> String {
     let must = count(checks, Health::Failed);
     let end = match (look, must) {
         (0, _) => format!("all {} checks are ok\n", checks.len()),
-        (look, 0) => format!("{look} of {} checks need a look, none must be fixed\n", checks.len()),
-        (look, must) => format!("{look} of {} checks need a look, {must} must be fixed\n", checks.len()),
+        (look, 0) => format!("{look} of {} checks need attention, none must be fixed\n", checks.len()),
+        (look, must) => format!("{look} of {} checks need attention, {must} must be fixed\n", checks.len()),
     };
     let store = harmless(&human::store(store));
     format!("store      {store} (from {origin})\n{}{end}", checks_text(checks))
 }
 
-/// A line for each check, and below it what to do.
+/// Formats one line per check, followed by its fix.
 pub(crate) fn checks_text(checks: &[Check]) -> String {
     let mut text = String::new();
     for Check { name, health, says, fix, code, .. } in checks {
@@ -88,7 +89,7 @@ pub(crate) fn checks_text(checks: &[Check]) -> String {
     text
 }
 
-/// The object of `--json`: every key always there.
+/// Builds the `--json` object. Every key is always present.
 fn object(store: &str, origin: &str, checks: &[Check]) -> String {
     let value = json!({
         "v": 1, "store": store, "origin": origin,
@@ -99,7 +100,7 @@ fn object(store: &str, origin: &str, checks: &[Check]) -> String {
     format!("{value}\n")
 }
 
-/// An object for each check.
+/// Builds a JSON array with one object per check.
 pub(crate) fn checks_object(checks: &[Check]) -> Value {
     let each = |Check { name, health, says, fix, code, .. }: &Check| {
         json!({
@@ -129,7 +130,7 @@ mod tests {
              FAIL  eviction LH0203      Redis may drop?a lock\n\
              \x20       fix   CONFIG SET x\n\
              \x20             or y\n\
-             1 of 2 checks need a look, 1 must be fixed\n"
+             1 of 2 checks need attention, 1 must be fixed\n"
         );
     }
 }

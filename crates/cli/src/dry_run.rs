@@ -1,9 +1,9 @@
-//! `run --dry-run`: what would happen, with real numbers; nothing runs, and nobody is kept out.
+//! `run --dry-run`: shows what would happen and when, without acquiring the lock or running the command.
 
 use std::time::Duration;
 
-use leasehold::config::{OnBusy, exact};
-use leasehold::{BootTime, Busy, Clock, Leasehold, Result, Share};
+use leasehold::config::{OnBusy, OnPaused, exact};
+use leasehold::{BootTime, Busy, Clock, Leasehold, Result, Share, Unsupported};
 use serde_json::json;
 
 use crate::advice::{self, Advice};
@@ -18,14 +18,15 @@ use crate::talk::{Talk, print};
 use crate::timetable::Timetable;
 use crate::view::{self, State};
 
-/// The library's margin for clocks that run at different rates.
+/// The library's margin for clock drift.
 const MARGIN_PERCENT: u32 = 1;
 const MARGIN: Duration = Duration::from_millis(2);
 
-/// Prints it.
+/// Prints the dry run.
 pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: Talk) -> Result<()> {
     let slot = plan.options.once.as_ref().map(|once| once.slot(clock.wall_micros()));
-    let look = books::look(client, &plan.name, slot.as_deref(), false).await?;
+    let look = books::look(client, &plan.name, slot.as_ref(), false).await?;
+    let slot = slot.as_ref().map(leasehold::marks::PeriodSlot::key);
     let snapshot = client.inspect(&plan.name).await?;
     let state = State::of(&snapshot);
     let mut free = share::fits(plan.share, &snapshot);
@@ -33,6 +34,12 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: T
         free &= share::fits(plan.share, &client.inspect(name).await?);
     }
     let would = would(plan, &look, free);
+    let allowed = &client.capabilities().ttl;
+    if !allowed.contains(&plan.ttl) {
+        let (ttl, least, most) = (exact(plan.ttl), exact(*allowed.start()), exact(*allowed.end()));
+        let refused = Unsupported::new(format!("a TTL of {ttl}: expected {least} to {most}"));
+        return Err(refused.help("choose a TTL within that range").into());
+    }
     if talk.json {
         let paused = look.paused.as_ref().map(|mark| pause::said(mark, clock));
         let object = json!({
@@ -71,7 +78,11 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: T
         let wall = human::utc(clock.wall_micros()).unwrap_or_default();
         rows.push((
             "once",
-            format!("{}: {slot} {done} (by this host's clock, {wall}, zone {})", once.period, once.zone),
+            format!(
+                "{}: {slot} {done} (by this host's clock, {wall}, zone {})",
+                once.spec.period(),
+                once.zone
+            ),
         ));
     }
     rows.push(("command", human::command_line(plan.command.iter().map(std::ffi::OsString::as_os_str))));
@@ -86,9 +97,10 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: T
     Ok(())
 }
 
-/// What the same line without `--dry-run` would do now.
+/// Returns what the same command line would do now without `--dry-run`.
 fn would(plan: &Plan, look: &Look, free: bool) -> &'static str {
     match (look.paused.is_some(), look.done.is_some(), free) {
+        (true, false, _) if plan.options.paused == OnPaused::Fail => "fail: paused",
         (true, ..) => "skip: paused",
         (_, true, _) => "skip: done already",
         (.., true) => "run",
@@ -117,20 +129,23 @@ fn time_line(plan: &Plan) -> String {
     let renewals = [1, 2].map(|times| format!("{:.1}s", (third * times).as_secs_f64())).join(" ");
     text.push_str("\n\n");
     let mut line = |when: &str, what: &str| text.push_str(&format!("{when:>12}  {what}\n"));
-    line("0s", "asks the store; the lease counts from before the request is sent");
+    line("0s", "requests the lock; the lease counts from before the request is sent");
     line("0s", "the command starts");
     line(
         &format!("{renewals} .."),
-        &format!("renewed every {:.1}s while the command lives", third.as_secs_f64()),
+        &format!("renewed every {:.1}s while the command runs", third.as_secs_f64()),
     );
-    line("", "if no renewal succeeds any more, counted from the last good one:");
-    line(&after(zero.after(third)), "first failure; retried until the end");
-    line(&after(table.warn), "half of the lease is gone: one warning");
-    line(&after(table.term), "SIGTERM to the command's group");
+    line("", "if renewals fail, counted from the last successful one:");
+    line(&after(zero.after(third)), "first failure; retried until the lease expires");
+    line(&after(table.warn), "half of the lease has elapsed: one warning");
+    line(&after(table.term), "SIGTERM to the command's process group");
     line(&after(table.kill), "SIGKILL");
-    line(&after(zero.after(ttl)), "the lease ends; only now can anybody else enter");
+    line(&after(zero.after(ttl)), "the lease expires; only now can another client acquire the lock");
     if !at_least.is_zero() {
-        line(&exact(at_least), "earliest that others may enter, even if the command took less");
+        line(
+            &exact(at_least),
+            "the cooldown ends; the lock is not free earlier, even if the command has exited",
+        );
     }
     if let Some(at_most) = plan.at_most {
         let then = format!("SIGTERM, SIGKILL {} later, exit {}", exact(grace), crate::exit::AT_MOST);

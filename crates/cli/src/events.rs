@@ -1,8 +1,8 @@
-//! What happened to locks, found out from looks at them and from their records: the lines of `leasehold watch`.
+//! Derives the events of `leasehold watch` from lock snapshots and history records.
 //!
-//! A store tells who holds a name now, and a moment after a run has ended how it did. So the end of a lease is told once its
-//! record is there, or it is clear that none will come; and what happened after it waits with it, so that all is told in
-//! order.
+//! A snapshot shows the current holders, but the record with a run's outcome arrives shortly after the
+//! release. The end of a lease is therefore held back until its record arrives or times out. Later events are
+//! held back too, so that the output stays in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,27 +13,28 @@ use serde_json::{Value, json};
 use crate::human::{harmless, millis, rough, time_of_day, utc};
 use crate::runs::runs;
 
-/// The record of a run comes this long after its release at the latest, unless there is none.
+/// How long to wait for a run's record after its release, in microseconds.
 const RECORD_COMES: u64 = 1_000_000;
-/// Nothing is later than this: a holder whose lease was taken away hears of it at its next renewal.
+/// How long to remember a reported end, in microseconds. The holder of a broken lease only notices at its
+/// next renewal.
 const REMEMBERED: u64 = 600_000_000;
-/// Of more names it is not kept since when they are free: a watch may go on for months.
+/// Maximum number of release times to remember, because a watch may run for months.
 const MOST_FREED: usize = 10_000;
 
-/// What happened.
+/// The kind of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum What {
-    /// It was held when the watch began.
+    /// The lock was already held when the watch began.
     Held,
     Acquired,
     Skipped,
-    /// Its renewal is late.
+    /// The holder's renewal is late.
     Suspect,
-    /// It was late, and came.
+    /// A late renewal arrived.
     Renewed,
     Released,
     Lost,
-    /// Somebody else ended it.
+    /// Another client broke the lease.
     Broken,
     Paused,
     Resumed,
@@ -56,36 +57,49 @@ impl What {
     }
 }
 
-/// Something that happened to a name.
+/// An event on one lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Event {
-    /// By the wall clock of whoever watches, in microseconds.
+    /// The time on the watcher's wall clock, in microseconds.
     pub(crate) at: u64,
     pub(crate) name: String,
     pub(crate) what: What,
-    /// Whose doing it is: `host/pid/tag`.
+    /// The client concerned, as `host/pid/tag`.
     pub(crate) by: String,
     pub(crate) token: Option<u64>,
-    /// How long it was held, free or without a renewal.
+    /// How long the lock was held, free or not renewed.
     pub(crate) lasted: Option<Duration>,
-    /// How a run ended, or why one was skipped, in the words of its record.
+    /// The run's outcome or skip reason, as stored in its record.
     pub(crate) outcome: Option<String>,
     pub(crate) exit_code: Option<i64>,
-    /// The rest, for people.
+    /// Human-readable details.
     pub(crate) note: Option<String>,
+    /// The holder has only reserved the lock, and waits for another.
+    pub(crate) reserved: bool,
 }
 
 impl Event {
     pub(crate) fn new(at: u64, name: &str, what: What, by: &str) -> Self {
         let (name, by) = (name.to_owned(), by.to_owned());
-        Self { at, name, what, by, token: None, lasted: None, outcome: None, exit_code: None, note: None }
+        Self {
+            at,
+            name,
+            what,
+            by,
+            token: None,
+            lasted: None,
+            outcome: None,
+            exit_code: None,
+            note: None,
+            reserved: false,
+        }
     }
 
     fn of(held: &Held, at: u64, name: &str, what: What) -> Self {
         Self { token: held.token, ..Self::new(at, name, what, &held.by) }
     }
 
-    /// A line for people; names take so many columns.
+    /// Formats the event as a line of text. Pads the lock name to `width` columns.
     pub(crate) fn text(&self, width: usize) -> String {
         let Self { at, name, what, by, token, lasted, note, .. } = self;
         let at = time_of_day(*at).unwrap_or_default();
@@ -102,57 +116,60 @@ impl Event {
         let note = note.as_ref().map_or_else(String::new, |note| {
             if details.is_empty() { note.clone() } else { format!(", {note}") }
         });
-        let line = format!("{at}  {name:width$}  {:9}  {who}  {details}{note}", what.word());
+        let word = if self.reserved { "reserved" } else { what.word() };
+        let line = format!("{at}  {name:width$}  {word:9}  {who}  {details}{note}");
         format!("{}\n", harmless(line.trim_end()))
     }
 
-    /// The same for programs: every key always there.
+    /// Formats the event as JSON. Every key is always present.
     pub(crate) fn json(&self) -> String {
-        let Self { at, name, what, by, token, lasted, outcome, exit_code, note } = self;
+        let Self { at, name, what, by, token, lasted, outcome, exit_code, note, reserved } = self;
         let value = json!({
             "v": 1, "at": utc(*at), "name": name, "event": what.word(), "by": by, "token": token,
             "ms": lasted.map(millis), "outcome": outcome, "exit_code": exit_code, "note": note,
+            "reserved": reserved,
         });
         format!("{value}\n")
     }
 }
 
-/// A lease as it was seen last.
+/// The last seen state of a lease.
 #[derive(Debug, Clone)]
 struct Held {
     by: String,
     token: Option<u64>,
     since: u64,
     suspect: bool,
-    /// When it was found to be gone.
+    reserved: bool,
+    /// When a snapshot first lacked the lease.
     gone: Option<u64>,
 }
 
-/// That the end of a lease was told.
+/// Notes that the end of a lease was reported.
 #[derive(Debug, Clone, Copy)]
 struct Told {
     at: u64,
-    /// Whether it is known how it ended.
+    /// Whether the outcome is known.
     how: bool,
 }
 
-/// A name and what tells its leases apart: the token, or what is known of another client.
+/// A lock name and a lease identifier: the token, or the owner id for a third-party client.
 type Key = (String, Result<u64, String>);
 
-/// What is known so far.
+/// The state of a watch.
 #[derive(Debug, Default)]
 pub(crate) struct Events {
     held: BTreeMap<Key, Held>,
-    /// When a name was given back.
+    /// When each lock was released.
     freed: BTreeMap<String, u64>,
-    /// Leases whose end was told, and when: a look or a record that is a little late must not tell it again.
+    /// Leases whose end was reported, so that a late snapshot or record does not report it again.
     told: BTreeMap<Key, Told>,
     waiting: Vec<Event>,
     began: bool,
 }
 
 impl Events {
-    /// Takes in who holds a name now.
+    /// Processes the current holders of a lock.
     pub(crate) fn look(&mut self, name: &str, holders: &[Entry], now: u64) {
         let key = |entry: &Entry| {
             let token = entry.token.map(leasehold::Token::get);
@@ -163,7 +180,8 @@ impl Events {
             let since = before(now, entry.age);
             let held = self.held.entry(key(entry)).or_insert_with(|| {
                 let token = entry.token.map(leasehold::Token::get);
-                let held = Held { by: entry.owner.id(), token, since, suspect: false, gone: None };
+                let held =
+                    Held { by: entry.owner.id(), token, since, suspect: false, reserved: false, gone: None };
                 let mut event = Event::of(&held, since, name, What::Acquired);
                 event.note = entry.note.text().map(|note| format!("{note:?}"));
                 if self.began {
@@ -188,7 +206,31 @@ impl Events {
         }
     }
 
-    /// Takes in what was written down.
+    /// Returns whether this holder is new, or was last seen to have only reserved the lock.
+    pub(crate) fn may_be_reserved(&self, name: &str, token: u64) -> bool {
+        self.held.get(&(name.to_owned(), Ok(token))).is_none_or(|held| held.reserved)
+    }
+
+    /// Notes which other lock, if any, a holder from the latest [`look`](Self::look) is waiting for.
+    pub(crate) fn reservation(&mut self, name: &str, token: u64, waiting_for: Option<&str>, now: u64) {
+        let Some(held) = self.held.get_mut(&(name.to_owned(), Ok(token))) else { return };
+        match (std::mem::replace(&mut held.reserved, waiting_for.is_some()), waiting_for) {
+            (false, Some(other)) => {
+                let first =
+                    self.waiting.iter_mut().find(|event| event.name == name && event.token == Some(token));
+                if let Some(event) = first {
+                    (event.reserved, event.note) = (true, Some(format!("waiting for {other}")));
+                }
+            }
+            (true, None) => {
+                let lasted = Some(span(held.since, now));
+                self.waiting.push(Event { lasted, ..Event::of(held, now, name, What::Held) });
+            }
+            _ => {}
+        }
+    }
+
+    /// Processes a history record.
     pub(crate) fn record(&mut self, name: &str, id: RecordId, record: &Record, now: u64) {
         let at = before(now, record.age);
         let text: Value = serde_json::from_str(&record.text).unwrap_or(Value::Null);
@@ -203,7 +245,8 @@ impl Events {
             }
             _ if text["event"] == "broken" => {
                 let note = text["user"].as_str().zip(text["host"].as_str());
-                let note = note.map(|(user, host)| format!("by {user}@{host}"));
+                let what = if text["cooldown_ms"].is_u64() { "cooldown ended " } else { "" };
+                let note = note.map(|(user, host)| format!("{what}by {user}@{host}"));
                 let event = Event::new(at, name, What::Broken, text["holder"].as_str().unwrap_or("?"));
                 self.waiting.push(Event { token: text["token"].as_u64(), note, ..event });
             }
@@ -216,7 +259,7 @@ impl Events {
         let took = run.took.unwrap_or_default();
         let key = (name.to_owned(), run.token.ok_or_else(|| record.by.clone()));
         match self.told.insert(key.clone(), Told { at, how: true }) {
-            // It was taken away, and its holder has found out.
+            // The lease was taken away earlier, and its holder has now noticed.
             Some(Told { how: false, .. }) if run.outcome == "lost" => {
                 let event = Event::new(at, name, What::Lost, &record.by);
                 let (token, lasted, outcome) = (run.token, run.took, Some(run.outcome));
@@ -227,12 +270,13 @@ impl Events {
             None => {}
         }
         let held = self.held.remove(&key).unwrap_or_else(|| {
-            // It began and ended between two looks.
+            // The run began and ended between two snapshots.
             let held = Held {
                 by: record.by.clone(),
                 token: run.token,
                 since: before(at, took),
                 suspect: false,
+                reserved: false,
                 gone: None,
             };
             let lasted = self.freed.remove(name).map(|freed| span(freed, held.since));
@@ -250,7 +294,7 @@ impl Events {
     }
 
     fn end(&mut self, name: &str, held: &Held, at: u64, what: What, more: impl FnOnce(Event) -> Event) {
-        // Its record is written after the next one may have begun; tokens tell who was first.
+        // The record may be written after the next lease has begun. Tokens give the true order.
         let next = self.waiting.iter().filter(|event| event.name == name && event.what == What::Acquired);
         let next = next.filter(|event| event.token > held.token).map(|event| event.at).min();
         let at = next.map_or(at, |next| at.min(next.saturating_sub(1)));
@@ -259,23 +303,23 @@ impl Events {
         self.waiting.push(more(Event { lasted, ..Event::of(held, at, name, what) }));
     }
 
-    /// The names that somebody held when they were looked at last.
+    /// Returns the locks that were held in their last snapshot.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.held.keys().map(|(name, _)| name.as_str())
     }
 
-    /// Something else that happened.
+    /// Queues an event from another source.
     pub(crate) fn add(&mut self, event: Event) {
         self.waiting.push(event);
     }
 
-    /// What can be told by now, in order.
+    /// Returns the events that are ready to report, in order.
     pub(crate) fn tell(&mut self, now: u64) -> Vec<Event> {
         self.began = true;
         let late = |held: &Held| held.gone.is_some_and(|gone| gone + RECORD_COMES <= now);
         let without: Vec<_> = self.held.extract_if(.., |_, held| late(held)).collect();
         for (key, held) in without {
-            // Nobody gives back what he does not renew: it has run out.
+            // A lease that was not being renewed has expired rather than been released.
             let what = if held.suspect { What::Lost } else { What::Released };
             self.end(&key.0, &held, held.gone.unwrap_or(now), what, |event| event);
             self.told.insert(key, Told { at: now, how: false });
@@ -285,7 +329,7 @@ impl Events {
             self.freed.clear();
         }
         let until = self.held.values().filter_map(|held| held.gone).min().unwrap_or(u64::MAX);
-        // Of the same moment, in the order in which it was found out.
+        // The sort is stable, so simultaneous events stay in order of discovery.
         self.waiting.sort_by_key(|event| event.at);
         let ready = self.waiting.partition_point(|event| event.at < until);
         self.waiting.drain(..ready).collect()
@@ -309,7 +353,7 @@ mod tests {
     const START: u64 = 1_000_000_000;
     const SECOND: u64 = 1_000_000;
 
-    /// A lease of this token, renewed so many seconds ago, of a ttl of 30 s.
+    /// Returns a lease with this token and a 30 s TTL, last renewed `renewed` seconds ago.
     fn entry(token: u64, renewed: u64) -> Entry {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let found = runtime.block_on(async {
@@ -358,7 +402,7 @@ mod tests {
         assert_eq!(told(&mut events, START), [(What::Held, Some(1))]);
         events.look("demo", &[], START);
         assert_eq!(told(&mut events, START + SECOND), [(What::Released, Some(1))]);
-        // Its renewals stay away, and then it is gone.
+        // The lease stops being renewed and then disappears.
         events.look("demo", &[entry(2, 0)], START);
         events.look("demo", &[entry(2, 20)], START + 20 * SECOND);
         events.look("demo", &[], START + 30 * SECOND);

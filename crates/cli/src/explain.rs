@@ -1,4 +1,4 @@
-//! `leasehold explain`: a long text for each number and topic.
+//! `leasehold explain`: long descriptions of error codes and topics.
 
 use leasehold::Code;
 
@@ -19,14 +19,14 @@ const CONFIG: &str = include_str!("../explain/config.md");
 
 const TOPICS: &[(&str, &str)] = &[
     ("exit-codes", "what each exit code means"),
-    ("stores", "where locks can live, and how far they reach"),
-    ("fencing", "what a token is for"),
+    ("stores", "the supported stores and the scope of their locks"),
+    ("fencing", "what a fencing token is for"),
     ("lead", "one running copy, the others on standby"),
-    ("ttl", "how long a lease should last, for typical jobs"),
-    ("doctor", "what each check of doctor means, and its --json"),
+    ("ttl", "how to choose a TTL"),
+    ("doctor", "doctor's checks and its JSON output"),
     ("logging", "where messages go: stderr, journal, syslog or a file"),
-    ("traces", "spans of runs, by OpenTelemetry"),
-    ("config", "the configuration file, and what wins over what"),
+    ("traces", "OpenTelemetry traces of runs"),
+    ("config", "the configuration file and the precedence of settings"),
 ];
 
 /// Prints the text for a code or a topic, or the list of both.
@@ -46,7 +46,7 @@ pub(crate) fn explain(subject: Option<&str>) -> Result<u8, Failure> {
             Some((code, (title, text))) => format!("{code}: {title}\n\n{text}\n"),
             None => {
                 let topics: Vec<_> = TOPICS.iter().map(|(topic, _)| *topic).collect();
-                let message = format!("there is nothing to explain under {subject:?}");
+                let message = format!("unknown topic or error code {subject:?}");
                 let hint = format!("a code such as LH0031, or {}", topics.join(", "));
                 return Err(Failure::usage(Code::VALUE, message).hint(hint));
             }
@@ -56,7 +56,7 @@ pub(crate) fn explain(subject: Option<&str>) -> Result<u8, Failure> {
     Ok(exit::OK)
 }
 
-/// The title and the text of a code.
+/// Returns the title and text for a code.
 fn of_code(code: Code) -> Option<(&'static str, &'static str)> {
     let heading = format!("# {code}: ");
     let start = CODES.find(&heading)? + heading.len();
@@ -83,16 +83,16 @@ fn exit_codes() -> String {
         text.push_str(&format!("  {code:>3}  {kind:12} {sentence}\n"));
     }
     text.push_str(
-        "\nAny other code is the command's own; 128+n means that it ended by signal n, or that leasehold left the\n\
-         line on signal n. A command that itself ends with one of these codes cannot be told apart by the code\n\
-         alone. Under --json each error has its number: leasehold explain LH0012.\n",
+        "\nAny other code is the command's own; 128+n means that signal n ended the command, or interrupted\n\
+         leasehold while it waited. The command may also exit with one of the codes above, so the code alone can\n\
+         be ambiguous. With --json each error includes its LH code, such as LH0012.\n",
     );
     text
 }
 
 fn ttl() -> String {
     format!(
-        "{TTL}{}\nAfter five good runs `leasehold status NAME` and `run --dry-run` say what these tell of --ttl and --at-most.\n",
+        "{TTL}{}\nAfter five successful runs, `leasehold status NAME` and `run --dry-run` suggest --ttl and --at-most.\n",
         advice::table()
     )
 }

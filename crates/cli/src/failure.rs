@@ -1,4 +1,4 @@
-//! What went wrong, in the one form in which people and programs read it.
+//! The CLI's error type and its text and JSON formats.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use crate::exit;
 /// The column where the text of a row starts, unless a label is longer.
 const COLUMN: usize = 9;
 
-/// A failure that ends the command.
+/// An error that ends the subcommand.
 #[derive(Debug, Clone)]
 pub(crate) struct Failure {
     pub(crate) code: Code,
@@ -41,7 +41,7 @@ impl Failure {
         self
     }
 
-    /// A line more of hint.
+    /// Appends a line to the hint.
     pub(crate) fn also(mut self, line: &str) -> Self {
         let hint = self.hint.get_or_insert_default();
         if !hint.is_empty() {
@@ -51,7 +51,7 @@ impl Failure {
         self
     }
 
-    /// As people read it, colour aside.
+    /// Formats the error as text, in color if `paint` is set.
     pub(crate) fn text(&self, paint: bool) -> String {
         let red = anstyle::AnsiColor::Red.on_default().bold();
         let head = format!("error[{}]", self.code);
@@ -64,7 +64,7 @@ impl Failure {
         text
     }
 
-    /// As programs read it: one line, every key always there.
+    /// Formats the error as one line of JSON. Every key is always present.
     pub(crate) fn json(&self) -> String {
         let Self { code, message, rows: _, hint, retryable, exit } = self;
         json!({"v": 1, "error": {
@@ -75,14 +75,14 @@ impl Failure {
     }
 }
 
-/// Rows under a line: labels in one column, texts in another.
+/// Formats indented rows, with labels in one column and texts in another.
 pub(crate) fn rows_text<'a>(rows: impl Iterator<Item = (&'a str, &'a String)>) -> String {
     let rows: Vec<_> = rows.collect();
     let longest = rows.iter().map(|(label, _)| label.len()).max().unwrap_or(0);
     rows_at(if longest < COLUMN - 1 { COLUMN } else { longest + 3 }, rows.into_iter())
 }
 
-/// The same, with the texts in this column.
+/// Formats indented rows, with the texts starting at `column`.
 pub(crate) fn rows_at<'a>(column: usize, rows: impl Iterator<Item = (&'a str, &'a String)>) -> String {
     let mut text = String::new();
     for (label, lines) in rows {
@@ -140,7 +140,7 @@ impl From<NameError> for Failure {
     }
 }
 
-/// What was typed wrong is a usage error; what stands wrong in a file, a variable or a URL is configuration.
+/// Returns the exit code: usage for a bad argument, config for a bad file, environment variable or URL.
 fn of_config(error: &ConfigError) -> u8 {
     match error.code {
         Code::FLAG | Code::DASHES | Code::DURATION | Code::NAME | Code::VALUE => exit::USAGE,
@@ -154,12 +154,12 @@ mod tests {
 
     #[test]
     fn rows_stand_in_columns() {
-        let failure = Failure::usage(Code::DASHES, "where does the command start?")
+        let failure = Failure::usage(Code::DASHES, "missing -- before the command")
             .row("you typed", "a b")
             .row("you mean", "a -- b");
         assert_eq!(
             failure.text(false),
-            "error[LH0002]: where does the command start?\n  you typed   a b\n  you mean    a -- b"
+            "error[LH0002]: missing -- before the command\n  you typed   a b\n  you mean    a -- b"
         );
         let failure = Failure::usage(Code::VALUE, "x").row("effect", "none").hint("one\ntwo");
         assert_eq!(failure.text(false), "error[LH0005]: x\n  effect   none\n  hint     one\n           two");

@@ -1,13 +1,14 @@
-//! `run`'s side of its guard: starts it, gives it orders and hears its news.
+//! `run`'s side of the guard process: spawns it and exchanges messages with it.
 //!
-//! The guard stands between `run` and the command, so that the command is dead before the lease is, whatever
-//! becomes of `run`: see `docs/design/guard.md`.
+//! The guard is `run`'s child and the command's parent. It ensures that the command is dead before the lease
+//! expires, whatever happens to `run`. See `docs/design/guard.md`.
 
 mod birth;
 mod carry;
 mod cgroup;
 mod clockwork;
 mod frame;
+mod kill_switch;
 mod link;
 mod main;
 pub(crate) mod orphans;
@@ -17,36 +18,53 @@ mod tree;
 
 use std::ffi::OsString;
 use std::io;
-use std::os::fd::{AsRawFd as _, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
-pub(crate) use link::{Carry, Deadline, News, Order};
+pub(crate) use kill_switch::KillSwitch;
+pub(crate) use link::{Carry, Deadline, News, Order, Release};
 pub(crate) use main::main;
 use rustix::process::{Pid, getpid};
 use tokio::net::UnixStream;
+pub(crate) use tree::is_stopped;
 
 use crate::sys;
 
-/// The first argument of a guard. It is no flag of ours, and stands in no help.
+/// The first argument of a guard process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--guard";
 
-/// What the child answers with that found itself too late to become the command. `exec` itself never gives it.
+/// The errno that the child reports if its start deadline has passed. `exec` itself never returns it.
 pub(crate) const TOO_LATE: i32 = libc::ETIME;
-/// The same, for a child that `run` told not to, since a signal had arrived.
+/// The errno that the child reports if `run` cancelled the start because of a signal.
 pub(crate) const SIGNALLED: i32 = libc::ECANCELED;
-/// The same, for a child whose `run` is gone.
+/// The errno that the child reports if `run` is gone.
 const CANNOT_GO: i32 = libc::EOWNERDEAD;
 
-/// What a guard is started for.
-enum Role<'a> {
-    /// A command that it will start itself.
-    Starts(&'a [OsString]),
-    /// A command that another guard has started: the order that tells of it, and what keeps the lease.
-    Attaches(&'a Order, Option<BorrowedFd<'a>>),
+/// What each guard receives before its first order, in case `run` is killed.
+#[derive(Debug)]
+pub(crate) struct Precautions {
+    pub(crate) switch: KillSwitch,
+    /// `None` without a lease.
+    pub(crate) release: Option<Release>,
 }
 
-/// A guard and the link to it.
+impl Precautions {
+    fn send(&self, to: impl AsFd) -> io::Result<()> {
+        self.switch.ends().try_for_each(|end| link::send_order(&to, &Order::HoldSwitch, Some(end)))?;
+        link::send_order(&to, &Order::OnDeath(self.release.clone()), None)
+    }
+}
+
+/// Why a guard is spawned.
+enum Role<'a> {
+    /// To start and guard this command.
+    Starts(&'a [OsString]),
+    /// To take over a command that another guard started. Holds the attach order and the liveness fd.
+    Attaches(&'a Order, Option<BorrowedFd<'a>>, &'a Precautions),
+}
+
+/// A guard process and the socket connected to it.
 #[derive(Debug)]
 pub(crate) struct Guard {
     process: std::process::Child,
@@ -55,57 +73,68 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
-    /// Starts a guard for a command that it will start itself.
+    /// Spawns a guard that will start the command.
     pub(crate) fn start(command: &[OsString]) -> io::Result<Self> {
         Self::spawn(Role::Starts(command))
     }
 
-    /// Starts a guard for a command whose guard was killed, with its first order. What that one knew of the tree is
-    /// lost.
-    pub(crate) fn replace(order: &Order, life: Option<BorrowedFd<'_>>) -> io::Result<Self> {
-        Self::spawn(Role::Attaches(order, life))
+    /// Spawns a replacement for a killed guard, with its first order. The old guard's view of the process
+    /// tree is lost.
+    pub(crate) fn replace(
+        order: &Order,
+        life: Option<BorrowedFd<'_>>,
+        precautions: &Precautions,
+    ) -> io::Result<Self> {
+        Self::spawn(Role::Attaches(order, life, precautions))
     }
 
     fn spawn(role: Role<'_>) -> io::Result<Self> {
-        // Whatever the guard adopts is ours when the guard is killed.
+        // Become a subreaper, to adopt the guard's children if it is killed.
         rustix::process::set_child_subreaper(Some(getpid()))?;
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
-        // This very program, also when its file was replaced since.
+        // This runs the same executable even if its file has been replaced.
         let mut guard = Command::new("/proc/self/exe");
-        // What is sent to our group, such as the KILL of an impatient script, must not end the guard with us.
+        // Use a separate process group, so that a SIGKILL sent to our group does not kill the guard too.
         guard.arg0("leasehold").arg(FLAG).arg(theirs.as_raw_fd().to_string()).process_group(0);
         match role {
             Role::Starts(command) => {
-                guard.arg("--").args(command);
+                sys::inherit_sigpipe(&mut guard).arg("--").args(command);
             }
-            Role::Attaches(order, life) => {
+            Role::Attaches(order, life, precautions) => {
                 guard.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-                // Before it is there: should we be killed the moment it is, it still knows what to kill.
+                // Send before spawning, so that the guard knows what to kill even if this process dies at
+                // once.
+                precautions.send(&ours)?;
                 link::send_order(&ours, order, life)?;
             }
         }
-        // Nothing else of this process is started now, so nothing else inherits it.
+        // This process spawns nothing else at this point, so only the guard inherits the socket.
         rustix::io::fcntl_setfd(&theirs, rustix::io::FdFlags::empty())?;
         let process = guard.spawn()?;
         Ok(Self { process, link: UnixStream::from_std(ours)?, heard: Vec::new() })
     }
 
-    /// Its number.
+    /// Returns the guard's pid.
     pub(crate) fn pid(&self) -> Option<Pid> {
         sys::pid_of(&self.process)
     }
 
-    /// Gives an order. A guard that is gone is found out by [`news`](Self::news).
+    /// Tells a guard that is about to start the command what to do if this process is killed.
+    pub(crate) fn prepare(&self, precautions: &Precautions) -> io::Result<()> {
+        precautions.send(&self.link)
+    }
+
+    /// Sends an order. [`news`](Self::news) detects a dead guard.
     pub(crate) fn order(&self, order: &Order, life: Option<BorrowedFd<'_>>) -> io::Result<()> {
         link::send_order(&self.link, order, life)
     }
 
-    /// The next news; `None` once the guard is gone.
+    /// Returns the next message, or `None` once the guard is gone.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost when it is dropped.
+    /// This method is cancel safe.
     pub(crate) async fn news(&mut self) -> Option<News> {
         loop {
             match link::next_news(&mut self.heard) {
@@ -124,26 +153,40 @@ impl Guard {
         }
     }
 
-    /// Ends it, which is heard as the end of its link.
+    /// Kills the guard. Its socket then reports end of file.
     pub(crate) fn kill(&self) {
         if let Some(pid) = self.pid() {
             let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
         }
     }
 
-    /// Ends it for good, with whatever it had adopted left to us.
+    /// Kills and reaps the guard. This process adopts its children.
     pub(crate) fn bury(mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// Kills what of the command's tree this process has adopted: for when there is no guard to do it.
+impl Drop for Guard {
+    /// Cancels release on death. This process is alive and releases the lease itself, after its remaining
+    /// writes.
+    fn drop(&mut self) {
+        let _ = self.order(&Order::OnDeath(None), None);
+    }
+}
+
+/// Sends a signal to the command's process group, without the guard's help.
+pub(crate) fn signal_group(command: Pid, guard: Option<Pid>, adopted: bool, signal: rustix::process::Signal) {
+    let below = if adopted { Some(getpid()) } else { guard };
+    tree::Roots { below, command: Some(command), except: guard }.signal_group(command, signal);
+}
+
+/// Kills the command's processes that this process has adopted, which no guard can reach.
 pub(crate) fn kill_adopted(guard: Option<Pid>) {
     tree::Roots { except: guard, ..tree::Roots::own() }.kill();
 }
 
-/// Sends a signal to what this process has adopted.
+/// Signals the processes that this process has adopted.
 pub(crate) fn signal_adopted(guard: Option<Pid>, signal: rustix::process::Signal) {
     tree::Roots { except: guard, ..tree::Roots::own() }.signal(signal);
 }

@@ -1,8 +1,8 @@
-//! What happened to a name so far, in the few numbers that messages need.
+//! A summary of a lock's past runs, for use in messages.
 //!
-//! A store keeps the last thousand records of a name. Where five hosts skip each minute, the last good run has gone
-//! out of them within hours; so each record carries the history up to the one before it, in ages rather than in
-//! moments, since hosts' clocks differ.
+//! A store retains the last 1000 records of a lock. If five hosts skip every minute, the last successful run
+//! is evicted within hours. Each record therefore embeds the summary of all earlier ones. The summary holds
+//! ages rather than timestamps, because host clocks differ.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use serde_json::{Value, json};
 
 use crate::human::millis;
 
-/// How many of the newest records are looked at. Records whose writers did not see each other are found among
-/// them, so that none is forgotten: it would take this many at the same moment.
+/// Number of recent records to read. Concurrent writers miss each other's records, and this window recovers
+/// them unless more than this many write at once.
 pub(crate) const WINDOW: usize = 32;
-/// Of how many good runs the median is taken.
+/// Number of successful runs used for the median.
 const GOOD: usize = 9;
-/// How many runs are shown.
+/// Number of recent runs to show.
 const RECENT: usize = 5;
-/// More hosts than this are not counted apart.
+/// Maximum number of distinct hosts to track.
 const MOST_HOSTS: usize = 64;
 
-/// A run, as it is shown among the recent ones.
+/// An entry in the list of recent runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Past {
     pub(crate) outcome: String,
@@ -35,14 +35,14 @@ impl Past {
         self.outcome == "ok"
     }
 
-    /// How it ended, as people read it: `failed`, `lost`, `not started`, `at-most`.
+    /// Returns the outcome for display: `failed`, `lost`, `not started`, `at-most`.
     pub(crate) fn words(&self) -> String {
-        // Written as the flag that did it.
+        // Spelled like the flag that caused it.
         if self.outcome == "at_most" { "at-most".to_owned() } else { self.outcome.replace('_', " ") }
     }
 }
 
-/// A run that ended well.
+/// A successful run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Good {
     /// How long ago it ended.
@@ -51,24 +51,24 @@ pub(crate) struct Good {
     pub(crate) ms: u64,
 }
 
-/// What happened to a name so far.
+/// The summary of a lock's past runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct History {
     upto: RecordId,
-    /// How long ago it was first heard of.
+    /// The age of the lock's first record.
     pub(crate) first_ago: Option<Duration>,
     pub(crate) ok: Option<Good>,
-    /// How often it was skipped since the last good run, and by whom.
+    /// The number of skips since the last successful run. `hosts` lists the hosts that skipped.
     pub(crate) skips: u64,
     pub(crate) hosts: Vec<String>,
-    /// How long the last good runs took, in milliseconds, the newest first.
+    /// Durations of the last successful runs in milliseconds, newest first.
     good: Vec<u64>,
-    /// The newest first.
+    /// Recent runs, newest first.
     pub(crate) recent: Vec<Past>,
 }
 
 impl History {
-    /// From the newest records of a name, oldest first.
+    /// Builds the summary from a lock's most recent records, given oldest first.
     pub(crate) fn of(records: &[(RecordId, Record)]) -> Self {
         let texts = records.iter().map(|(id, record)| {
             (*id, record, serde_json::from_str::<Value>(&record.text).unwrap_or(Value::Null))
@@ -81,12 +81,12 @@ impl History {
             history.note(record.kind, text, record.age);
             history.upto = *id;
         }
-        // Where ages are told in whole seconds, what each record carries falls behind by up to one.
+        // If the store reports ages in whole seconds, each embedded summary loses up to one second.
         history.first_ago = history.first_ago.max(records.first().map(|(_, oldest)| oldest.age));
         history
     }
 
-    /// One thing more that happened, so long ago.
+    /// Adds a record of age `ago`.
     fn note(&mut self, kind: RecordKind, text: &Value, ago: Duration) {
         let host = text["host"].as_str().unwrap_or("?").to_owned();
         self.first_ago.get_or_insert(ago);
@@ -115,19 +115,19 @@ impl History {
         }
     }
 
-    /// How long a good run takes: the median of the last ones.
+    /// Returns the median duration of the last successful runs.
     pub(crate) fn usual(&self) -> Option<Duration> {
         let mut good = self.good.clone();
         good.sort_unstable();
         good.get(good.len().saturating_sub(1) / 2).copied().map(Duration::from_millis)
     }
 
-    /// For how long nobody has finished well.
+    /// Returns the time since the last successful run, or since the first record if there was none.
     pub(crate) fn without_good_run(&self) -> Option<Duration> {
         self.ok.as_ref().map(|good| good.ago).or(self.first_ago)
     }
 
-    /// As a record carries it.
+    /// Serializes the summary for embedding in a record.
     pub(crate) fn carried(&self) -> Value {
         let Self { upto, first_ago, ok, skips, hosts, good, recent } = self;
         let ok = ok.as_ref().map(|Good { ago, host, ms }| json!([millis(*ago), host, ms]));
@@ -138,7 +138,7 @@ impl History {
         })
     }
 
-    /// What a record of this age carries; `None` where it carries nothing that we know.
+    /// Parses the summary embedded in a record of this age. Returns `None` if it is missing or unrecognized.
     fn read(value: &Value, age: Duration) -> Option<Self> {
         let aged = |value: &Value| Some(Duration::from_millis(value.as_u64()?) + age);
         let texts = |value: &Value| -> Vec<String> {
@@ -192,7 +192,7 @@ mod tests {
         let one = run("a", "ok", 4000, &History::default());
         let seen = History::of(&[record(1, RecordKind::Run, &one, 10)]);
         assert_eq!(seen.ok, Some(Good { ago: Duration::from_secs(10), host: "a".to_owned(), ms: 4000 }));
-        // The first is gone from the store; the second was written 10 s after it, 90 s ago.
+        // The first record has been evicted. The second was written 10 s after it, 90 s ago.
         let two = json!({"host": "b", "so_far": seen.carried()});
         let later = History::of(&[record(2, RecordKind::Skip, &two, 90)]);
         assert_eq!(later.without_good_run(), Some(Duration::from_secs(100)));

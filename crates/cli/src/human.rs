@@ -1,15 +1,15 @@
-//! Durations, times, paths and command lines as people read them.
+//! Human-readable formats for durations, times, paths and command lines.
 
 use std::ffi::OsStr;
 use std::time::Duration;
 
 use jiff::Timestamp;
 
-/// A measured duration: `0.4s`, `12s`, `3m12s`, `29h05m`, `5d03h`.
+/// Formats a measured duration: `0.4s`, `12s`, `3m12s`, `29h05m`, `5d03h`.
 pub(crate) fn rough(duration: Duration) -> String {
     let seconds = duration.as_secs();
     match seconds {
-        // Down, not up: 9.96 s is not yet `10.0s`.
+        // Round down, so that 9.96 s does not become `10.0s`.
         0..10 => format!("{}.{}s", seconds, duration.subsec_millis() / 100),
         10..60 => format!("{seconds}s"),
         60..3600 => format!("{}m{:02}s", seconds / 60, seconds % 60),
@@ -18,37 +18,37 @@ pub(crate) fn rough(duration: Duration) -> String {
     }
 }
 
-/// A duration as a clock shows it: `0:14`, `3:12`, `2:10:00`.
+/// Formats a duration in clock style: `0:14`, `3:12`, `2:10:00`.
 pub(crate) fn clock(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let (hours, minutes, seconds) = (seconds / 3600, seconds % 3600 / 60, seconds % 60);
     if hours == 0 { format!("{minutes}:{seconds:02}") } else { format!("{hours}:{minutes:02}:{seconds:02}") }
 }
 
-/// Whole milliseconds, for programs.
+/// Returns whole milliseconds, for JSON output.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A moment as RFC 3339 in UTC, to the millisecond; `None` outside of what a calendar holds.
+/// Formats a time as RFC 3339 in UTC with millisecond precision. Returns `None` if it is out of range.
 pub(crate) fn utc(micros: u64) -> Option<String> {
     let millis = i64::try_from(micros / 1000).ok()?;
     Timestamp::from_millisecond(millis).ok().map(|time| time.to_string())
 }
 
-/// The same for people, to the second.
+/// Formats a UTC time to the second: `2025-06-03 16:10:05Z`.
 pub(crate) fn utc_seconds(micros: u64) -> Option<String> {
     let seconds = i64::try_from(micros / 1_000_000).ok()?;
     Timestamp::from_second(seconds).ok().map(|time| time.strftime("%Y-%m-%d %H:%M:%SZ").to_string())
 }
 
-/// The same to the minute: `2025-06-03 16:10Z`.
+/// Formats a UTC time to the minute: `2025-06-03 16:10Z`.
 pub(crate) fn utc_minutes(micros: u64) -> Option<String> {
     let seconds = i64::try_from(micros / 1_000_000).ok()?;
     Timestamp::from_second(seconds).ok().map(|time| time.strftime("%Y-%m-%d %H:%MZ").to_string())
 }
 
-/// How long ago something was, in the words that come first to mind.
+/// Formats an age: `just now`, `9 minutes ago`, `yesterday`.
 pub(crate) fn ago(age: Duration) -> String {
     let minutes = age.as_secs() / 60;
     let (number, unit) = match minutes {
@@ -61,13 +61,13 @@ pub(crate) fn ago(age: Duration) -> String {
     format!("{number} {unit}{} ago", if number == 1 { "" } else { "s" })
 }
 
-/// The time of day in UTC, to the millisecond.
+/// Formats the UTC time of day to the millisecond.
 pub(crate) fn time_of_day(micros: u64) -> Option<String> {
     let millis = i64::try_from(micros / 1000).ok()?;
     Timestamp::from_millisecond(millis).ok().map(|time| time.strftime("%H:%M:%S%.3f").to_string())
 }
 
-/// A store as people call it: a file by its path, with `~` for their home.
+/// Formats a store for display. A SQLite store is shown as its path, with `~` for the home directory.
 pub(crate) fn store(url: &str) -> String {
     let Some(path) = url.strip_prefix("sqlite:") else { return url.to_owned() };
     let home = std::env::var("HOME").ok().filter(|home| home.len() > 1);
@@ -77,7 +77,7 @@ pub(crate) fn store(url: &str) -> String {
     }
 }
 
-/// A word of a command line, so that a shell reads it back as it is.
+/// Shell-quotes a word if necessary.
 pub(crate) fn quoted(word: &OsStr) -> String {
     let text = word.to_string_lossy();
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./:=@%+,^".contains(c);
@@ -87,18 +87,18 @@ pub(crate) fn quoted(word: &OsStr) -> String {
     shell_text(&text)
 }
 
-/// A text as a word of a shell, which evaluates nothing in it, whatever it is.
+/// Single-quotes text so that a shell expands nothing in it.
 pub(crate) fn shell_text(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// A whole command line, without the passwords of URLs in it: it ends up in mails and logs.
+/// Formats a command line. Redacts URL passwords, because the text ends up in mails and logs.
 pub(crate) fn command_line<'a>(words: impl IntoIterator<Item = &'a OsStr>) -> String {
     let shown = |word: &OsStr| quoted(without_password(&word.to_string_lossy()).as_ref());
     words.into_iter().map(shown).collect::<Vec<_>>().join(" ")
 }
 
-/// The text with `***` for what stands between `://user:` and `@`.
+/// Replaces the text between `://user:` and `@` with `***`.
 pub(crate) fn without_password(text: &str) -> String {
     let parts = || {
         let (scheme, rest) = text.split_once("://")?;
@@ -109,12 +109,12 @@ pub(crate) fn without_password(text: &str) -> String {
     parts().unwrap_or_else(|| text.to_owned())
 }
 
-/// Text of others, for one line of a terminal: nothing in it can move the cursor.
+/// Replaces control characters with `?`, so that untrusted text cannot control the terminal.
 pub(crate) fn harmless(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
-/// `1st`, `2nd`, `3rd`, `4th`.
+/// Formats an ordinal: `1st`, `2nd`, `3rd`, `4th`.
 pub(crate) fn ordinal(number: u32) -> String {
     let ending = match (number % 10, number % 100) {
         (_, 11..=13) => "th",

@@ -1,4 +1,4 @@
-//! `leasehold init`: the files that an administrator wants to read before a database gets them.
+//! `leasehold init`: creates a store's tables, or prints the SQL for an administrator to review.
 
 use std::str::FromStr;
 
@@ -13,34 +13,34 @@ use crate::talk::{Talk, print};
 use crate::{exit, hold, look, settings};
 
 pub(crate) const INIT_HELP: &str = "\
-A database that keeps locks gets its tables from whoever comes first; `leasehold init` does it without a lock. Where that
-user may not make tables, an administrator runs what is printed here.
+The first client to use a database creates the lock tables. `leasehold init` creates them without
+taking a lock. If the user may not create tables, an administrator can run the printed SQL.
 
-The fence is a table beside the data that a lock protects. It remembers the highest token that it was shown, so that a
-holder who was frozen and comes too late is refused: leasehold explain fencing
+The fencing table goes in the database that a lock protects. It stores the highest token seen, so
+that late writes from a frozen holder are rejected. More: leasehold explain fencing
 
 Examples:
-  leasehold init -s postgres://locks@db/shop                           make the tables now, if they are missing
-  leasehold init --print schema.sql -s postgres://locks@db/shop        the tables of the locks
-  leasehold init --print grants.sql -s postgres://locks@db/shop        what the user of this URL needs, and no more
-  leasehold init --print fence.sql                                     for each database
-  leasehold init --print fence.sql -s postgres://db/shop | psql shop   for this one";
+  leasehold init -s postgres://locks@db/shop                           create any missing tables
+  leasehold init --print schema.sql -s postgres://locks@db/shop        print the lock tables
+  leasehold init --print grants.sql -s postgres://locks@db/shop        print minimal privileges
+  leasehold init --print fence.sql                                     for all supported databases
+  leasehold init --print fence.sql -s postgres://db/shop | psql shop   for this database";
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct InitArgs {
-    /// Print this file and change nothing: schema.sql, grants.sql, or fence.sql
+    /// Print a file and change nothing: schema.sql, grants.sql or fence.sql
     #[arg(long, value_name = "FILE", value_parser = Sheet::from_str)]
     pub(crate) print: Option<Sheet>,
 }
 
-/// What can be printed.
+/// The files that `--print` supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sheet {
-    /// The tables that keep locks.
+    /// The lock tables.
     Schema,
-    /// What the user who locks must be granted.
+    /// The privileges that the database user needs.
     Grants,
-    /// The table that remembers tokens, and how it is used.
+    /// The fencing table and its usage.
     Fence,
 }
 
@@ -52,19 +52,19 @@ impl FromStr for Sheet {
             "schema.sql" => Ok(Self::Schema),
             "grants.sql" => Ok(Self::Grants),
             "fence.sql" => Ok(Self::Fence),
-            _ => Err(ConfigError::new("there is no such file")
+            _ => Err(ConfigError::new("unknown file name")
                 .code(Code::VALUE)
                 .help("write schema.sql, grants.sql or fence.sql")),
         }
     }
 }
 
-/// A kind of database, and what it is given.
+/// The fencing SQL for one kind of database.
 struct Dialect {
     title: &'static str,
     schemes: &'static [Scheme],
     table: &'static str,
-    /// How a token is shown, and what the answer means.
+    /// The statements that check a token, each with an explanation of its result.
     shown: &'static [(&'static str, &'static str)],
 }
 
@@ -75,7 +75,7 @@ const DIALECTS: &[Dialect] = &[
         table: postgres::TABLE,
         shown: &[(
             postgres::SHOW_TOKEN,
-            "$1 the lock's name, $2 the token. One row: go on. None: roll back, stop.",
+            "$1 is the lock name, $2 the token. One row: continue. No row: roll back and stop.",
         )],
     },
     Dialect {
@@ -83,35 +83,38 @@ const DIALECTS: &[Dialect] = &[
         schemes: &[Scheme::Mysql, Scheme::Mariadb],
         table: mysql::TABLE,
         shown: &[
+            (mysql::SHOW_TOKEN, "Parameters: lock name, token, token. Ignore the result."),
             (
-                mysql::SHOW_TOKEN,
-                "The lock's name, the token, the token again. What it answers means nothing.",
+                mysql::HIGHEST_TOKEN,
+                "Parameter: lock name. Your own token: continue. A higher one: roll back and stop.",
             ),
-            (mysql::HIGHEST_TOKEN, "The lock's name. Your own token: go on. A higher one: roll back, stop."),
         ],
     },
     Dialect {
         title: "SQLite",
         schemes: &[Scheme::Sqlite],
         table: sqlite::TABLE,
-        shown: &[(sqlite::SHOW_TOKEN, "The lock's name, the token. One row: go on. None: roll back, stop.")],
+        shown: &[(
+            sqlite::SHOW_TOKEN,
+            "Parameters: lock name, token. One row: continue. No row: roll back and stop.",
+        )],
     },
 ];
 
-/// Has the store make what it needs, as the first lock would.
+/// Creates the store's tables, as the first acquisition would.
 async fn make(global: &Global, talk: Talk) -> Result<u8, Failure> {
     let config = settings::config(global)?;
     let (client, timeout) = look::open(&config, None, talk).await?;
     let looked = client.inspect(&settings::name("init".as_ref(), false)?).await;
-    looked.map_err(|error| hold::failure(&error, "nothing was made", false))?;
+    looked.map_err(|error| hold::failure(&error, "nothing was created", false))?;
     let store = config.store(None)?.to_string();
     let object = json!({"v": 1, "store": store, "ready": true});
-    print(&if talk.json { format!("{object}\n") } else { format!("{store} is ready to keep locks\n") });
+    print(&if talk.json { format!("{object}\n") } else { format!("{store} is ready to store locks\n") });
     hold::close(client, timeout, talk).await;
     Ok(exit::OK)
 }
 
-/// Makes the tables of a store, or prints what is asked for: for the database that was chosen, or for all where none was.
+/// Creates the store's tables, or prints a file. `fence.sql` covers every database unless one was selected.
 pub(crate) async fn init(args: InitArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let Some(sheet) = args.print else { return make(global, talk).await };
     let choice = settings::config(global)?.store(None)?;
@@ -124,7 +127,7 @@ pub(crate) async fn init(args: InitArgs, global: &Global, talk: Talk) -> Result<
         return Ok(exit::OK);
     }
     let chosen = DIALECTS.iter().find(|dialect| dialect.schemes.contains(&choice.url.scheme));
-    // Nobody keeps his data in the default file of the locks.
+    // The default lock file holds no application data, so it does not select SQLite.
     let chosen = chosen.filter(|_| !choice.is_default());
     let dialects = chosen.map_or(DIALECTS, std::slice::from_ref);
     let texts = dialects.iter().map(|dialect| if talk.json { object(dialect) } else { fence(dialect) });
@@ -132,18 +135,18 @@ pub(crate) async fn init(args: InitArgs, global: &Global, talk: Talk) -> Result<
     Ok(exit::OK)
 }
 
-/// The table, and below it how it is used. All but the table is a comment, so that the whole can be given to the database.
+/// Formats the fencing table, followed by its usage in SQL comments so that the output can be executed as is.
 fn fence(dialect: &Dialect) -> String {
     let Dialect { title, schemes: _, table, shown } = dialect;
     let mut text = format!("-- {title}\n{table}");
-    text.push_str("-- First in each transaction that reads or writes such data:\n");
+    text.push_str("-- Run this first in each transaction that reads or writes protected data:\n");
     for (statement, answer) in *shown {
         text.push_str(&format!("--   {statement}\n--     {answer}\n"));
     }
     text
 }
 
-/// The same for programs: one line.
+/// Formats the fencing SQL as one line of JSON.
 fn object(dialect: &Dialect) -> String {
     let Dialect { title, schemes, table, shown } = dialect;
     let schemes: Vec<_> = schemes.iter().map(|scheme| scheme.as_str()).collect();

@@ -12,17 +12,17 @@ use crate::leases::Leases;
 use crate::supervise::{State, Watch, deadline};
 use crate::timetable::Timetable;
 
-/// The lease as it stands, or several as one: after Ctrl-Z and `fg` it is another object.
+/// The run's current leases. They are replaced by new objects after Ctrl-Z and `fg`.
 #[derive(Debug)]
 pub(crate) struct Held(RefCell<Option<Rc<Leases>>>);
 
 impl Held {
-    /// `None` for a command without a lock.
+    /// `lease` is `None` for a command that runs without a lock.
     pub(crate) fn new(lease: Option<Leases>) -> Self {
         Self(RefCell::new(lease.map(Rc::new)))
     }
 
-    /// The lease now.
+    /// Returns the current leases.
     pub(crate) fn now(&self) -> Option<Rc<Leases>> {
         self.0.borrow().clone()
     }
@@ -31,7 +31,7 @@ impl Held {
         self.0.replace(Some(Rc::new(lease)));
     }
 
-    /// Takes it out, unless somebody is using it.
+    /// Removes and returns the leases, unless they are in use.
     pub(crate) fn take(&self) -> Option<Leases> {
         match Rc::try_unwrap(self.0.take()?) {
             Ok(lease) => Some(lease),
@@ -43,18 +43,27 @@ impl Held {
     }
 }
 
-/// What it takes to go on with a lease in another process, and to have it back.
+/// What is needed to hand a lease to another process and to resume it afterwards.
 pub(crate) struct Elsewhere<'a> {
     pub(crate) client: &'a Leasehold,
     pub(crate) store: Option<String>,
     pub(crate) config: Option<String>,
 }
 
+impl Elsewhere<'_> {
+    /// Returns what the guard needs to take over these leases, or `None` if one of them is lost.
+    pub(crate) async fn carry(&self, name: &str, lease: &Leases) -> Option<Carry> {
+        let ticket = lease.ticket().await.ok()?;
+        Some(Carry { store: self.store.clone(), config: self.config.clone(), name: name.to_owned(), ticket })
+    }
+}
+
 impl Watch<'_> {
-    /// The command was stopped, as by Ctrl-Z: so is this process, or the shell would wait for ever. The guard
-    /// renews the lease meanwhile; where it cannot, the lease may be over when both are continued.
+    /// Handles a stop of the command, such as Ctrl-Z. This process stops too, or the shell would wait
+    /// forever. The guard renews the lease meanwhile. If it cannot, the lease may expire before the job is
+    /// continued.
     pub(crate) async fn stopped(&mut self, child: &mut Child, state: &mut State) {
-        if !child.has_terminal() {
+        if !child.stops_the_job() {
             return;
         }
         let ticket = self.hand_over(child).await;
@@ -62,7 +71,7 @@ impl Watch<'_> {
         match (self.lease.now(), &ticket) {
             (_, Some(_)) => self.talk.tell(format_args!("still holding {name} while stopped")),
             (Some(lease), None) => self.talk.tell(format_args!(
-                "{name} stopped; its lease ends in {} unless continued (fg)",
+                "{name} stopped; its lease expires in {} unless continued (fg)",
                 rough(lease.remaining())
             )),
             (None, None) => self.talk.tell(format_args!("{name} stopped")),
@@ -80,20 +89,14 @@ impl Watch<'_> {
     }
 
     async fn hand_over(&mut self, child: &mut Child) -> Option<String> {
-        let Elsewhere { store, config, client: _ } = self.elsewhere.as_ref()?;
-        let ticket = self.lease.now()?.ticket().await.ok()?;
-        let carry = Carry {
-            store: store.clone(),
-            config: config.clone(),
-            name: self.name.to_owned(),
-            ticket: ticket.clone(),
-        };
+        let carry = self.elsewhere.as_ref()?.carry(self.name, &*self.lease.now()?).await?;
+        let ticket = carry.ticket.clone();
         if !child.carry(&Order::Carry(carry)).await {
-            // It may have got it all the same, too late for us: it lets go of it.
+            // The guard may still have taken the lease after the timeout, so tell it to stop renewing.
             return child.carry(&Order::Back).await.then_some(()).and(None);
         }
         let Some(lease) = self.lease.take() else {
-            // The command asks for more of it just now: we have it ourselves, then.
+            // A renewal request from the command is using the lease, so keep it in this process.
             child.carry(&Order::Back).await;
             return None;
         };

@@ -1,4 +1,5 @@
-//! The background renewer of `acquire --while-pid`: it renews the lease until a process ends, and gives it back.
+//! The background renewer of `acquire --while-pid`. It renews the lease until a process exits, then releases
+//! it.
 
 use std::io::{self, Read as _, Write as _};
 use std::process::{Child, Command, Stdio};
@@ -15,14 +16,14 @@ use crate::script_args::KeeperArgs;
 use crate::talk::Talk;
 use crate::{exit, hold, script, settings};
 
-/// What the renewer says once the lease is in its hands.
+/// The renewer's response once it has resumed the lease.
 const READY: &str = "ready";
-/// The longest lease ticket, and the longest word of a renewer.
+/// Maximum size of a lease ticket and of the renewer's response.
 const MOST_BYTES: u64 = 64 << 10;
-/// How long the renewer may take besides what the store takes.
+/// Startup time allowed to the renewer, in addition to store timeouts.
 const TO_START: Duration = Duration::from_secs(5);
 
-/// A process to be waited for: by its number and its start, since numbers are used again.
+/// The watched process. The start time guards against pid reuse.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Watched {
     pub(crate) pid: u32,
@@ -33,7 +34,7 @@ impl Watched {
     pub(crate) fn find(pid: u32) -> Result<Self, Failure> {
         let failure = |text: &str| Failure::usage(Code::VALUE, format!("--while-pid {pid}: {text}"));
         if cfg!(not(target_os = "linux")) {
-            return Err(failure("only on Linux").hint("leasehold renew   prolongs a lease"));
+            return Err(failure("supported only on Linux").hint("leasehold renew   renews a lease"));
         }
         match ancestry::look(pid) {
             Some(process) => Ok(Self { pid, started: process.started }),
@@ -42,11 +43,11 @@ impl Watched {
     }
 }
 
-/// The renewer, while it is ours to stop.
+/// A renewer process that is killed on drop, unless it is detached.
 pub(crate) struct Keeper(Option<Child>);
 
 impl Keeper {
-    /// Starts it, and returns once the lease is in its hands.
+    /// Starts the renewer and returns once it has resumed the lease.
     pub(crate) async fn start(
         plan: &Plan,
         ticket: &LeaseTicket,
@@ -54,14 +55,14 @@ impl Keeper {
         global: &Global,
     ) -> Result<Self, Failure> {
         let failed = |text: &str| {
-            let message = format!("the background renewer could not be started: {text}");
-            Failure::new(Code::BUG, exit::BUG, message).row("effect", "the lease was given back")
+            let message = format!("cannot start the background renewer: {text}");
+            Failure::new(Code::BUG, exit::BUG, message)
         };
         let mut child = command(plan, watched, global).spawn().map_err(|error| failed(&error.to_string()))?;
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
         let keeper = Self(Some(child));
         let ticket = ticket.to_bytes();
-        // It may take as long as the store does, and signals must be heard meanwhile.
+        // This blocks on the store, so run it on another thread and keep handling signals.
         let talks = tokio::task::spawn_blocking(move || -> io::Result<String> {
             let (mut stdin, stdout) = stdin.zip(stdout).ok_or(io::ErrorKind::BrokenPipe)?;
             stdin.write_all(&ticket)?;
@@ -70,18 +71,18 @@ impl Keeper {
             stdout.take(MOST_BYTES).read_to_string(&mut word)?;
             Ok(word)
         });
-        // Opening, renewing, and both with retries.
+        // One timeout for opening the store and one for renewing, both including retries.
         let most = plan.store.timeout.value * 2 + TO_START;
         match tokio::time::timeout(most, talks).await {
             Ok(Ok(Ok(word))) if word == READY => Ok(keeper),
-            Ok(Ok(Ok(word))) => Err(failed(if word.is_empty() { "it ended at once" } else { &word })),
+            Ok(Ok(Ok(word))) => Err(failed(if word.is_empty() { "it exited immediately" } else { &word })),
             Ok(Ok(Err(error))) => Err(failed(&error.to_string())),
             Ok(Err(error)) => Err(failed(&error.to_string())),
-            Err(_) => Err(failed("it does not answer")),
+            Err(_) => Err(failed("it does not respond")),
         }
     }
 
-    /// Leaves it alone.
+    /// Detaches the renewer, so that it keeps running.
     pub(crate) fn let_go(mut self) {
         self.0 = None;
     }
@@ -96,8 +97,8 @@ impl Drop for Keeper {
     }
 }
 
-/// This very program, whatever has become of its file. The lease comes through its stdin, and what was set by
-/// flags through its environment: arguments can be read by everybody.
+/// Builds the renewer's command. It runs the same executable even if its file has been replaced. The ticket
+/// goes through stdin and the flags through the environment, because any user can read arguments.
 fn command(plan: &Plan, watched: Watched, global: &Global) -> Command {
     let Global { store, namespace, scope, timeout, config, .. } = global;
     let mut command = Command::new("/proc/self/exe");
@@ -112,18 +113,18 @@ fn command(plan: &Plan, watched: Watched, global: &Global) -> Command {
         ("LEASEHOLD_TIMEOUT", timeout.as_ref().map(exact)),
     ];
     command.envs(set.into_iter().filter_map(|(name, value)| Some((name, value?))));
-    // Its stderr is nobody's: what it has to say is lost but in a log.
+    // Its stderr is discarded, so its messages survive only in a log.
     command.envs(Log::ours().choice().map(|log| (settings::LOG, log)));
     command.envs(config.iter().map(|path| ("LEASEHOLD_CONFIG", path)));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
     command
 }
 
-/// The work of the renewer.
+/// Entry point of the renewer process.
 pub(crate) async fn keep(args: KeeperArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let ended = go_on(&args, global, talk).await;
     if let Err(failure) = &ended {
-        // To whoever started us, if he still listens.
+        // Send the error to the parent, if it is still reading.
         crate::talk::print(&failure.message);
     }
     ended
@@ -133,34 +134,34 @@ async fn go_on(args: &KeeperArgs, global: &Global, talk: Talk) -> Result<u8, Fai
     let bug = |what: &str, error: &dyn std::fmt::Display| {
         Failure::new(Code::BUG, exit::BUG, format!("{what}: {error}"))
     };
-    // Out of reach of the terminal and of what is sent to the job that the script is.
+    // Start a new session, so that signals from the terminal or to the script's job do not reach the renewer.
     let _ = rustix::process::setsid();
     let mut bytes = Vec::new();
     io::stdin()
         .lock()
         .take(MOST_BYTES)
         .read_to_end(&mut bytes)
-        .map_err(|error| bug("no lease was given", &error))?;
+        .map_err(|error| bug("cannot read the lease ticket", &error))?;
     let ticket = LeaseTicket::from_bytes(&bytes)?;
     let name = LockName::parse(&args.name)?;
     let config = settings::config(global)?;
-    let (client, timeout) = script::open(&config, &name, talk, |builder| builder).await?;
-    let failed = |error: &Error| hold::failure(error, "the lease runs to its end", false);
+    let (client, timeout) = script::open(&config, &config.store(Some(name.as_str()))?, talk).await?;
+    let failed = |error: &Error| hold::failure(error, "the lease remains until it expires", false);
     let lease = client.resume(ticket).await.map_err(|error| failed(&error))?;
-    let process = Process::open(args).map_err(|error| bug("the process cannot be waited for", &error))?;
-    say_ready().map_err(|error| bug("nobody listens", &error))?;
+    let process = Process::open(args).map_err(|error| bug("cannot watch the process", &error))?;
+    say_ready().map_err(|error| bug("cannot notify the parent process", &error))?;
     tokio::select! {
         biased;
         _ = lease.lost() => {}
         () = process.ended() => {}
     }
-    // Given back meanwhile by the script itself, as a rule: then there is nothing left to do.
+    // Usually the script has already released the lease, and this does nothing.
     let released = lease.release().await;
     hold::close(client, timeout, talk).await;
     released.map(|()| exit::OK).map_err(|error| failed(&error))
 }
 
-/// Says so, and lets go of both pipes.
+/// Reports readiness and closes both pipes.
 fn say_ready() -> io::Result<()> {
     let mut stdout = io::stdout().lock();
     stdout.write_all(READY.as_bytes())?;
@@ -171,7 +172,7 @@ fn say_ready() -> io::Result<()> {
     Ok(())
 }
 
-/// The process that the lease is kept for.
+/// The process whose exit ends the lease.
 #[cfg(target_os = "linux")]
 struct Process(Option<tokio::io::unix::AsyncFd<std::os::fd::OwnedFd>>);
 
@@ -185,14 +186,14 @@ impl Process {
             Err(rustix::io::Errno::SRCH) => return Ok(Self(None)),
             Err(error) => return Err(error.into()),
         };
-        // From here on the descriptor is of one process for good; whether it is the right one, its start tells.
+        // The pidfd now pins one process. Its start time shows whether the pid was reused.
         if ancestry::look(args.pid).is_none_or(|process| process.started != args.started) {
             return Ok(Self(None));
         }
         Ok(Self(Some(crate::sys::readable(process)?)))
     }
 
-    /// Returns once it has ended.
+    /// Waits for the process to exit.
     async fn ended(&self) {
         if let Some(process) = &self.0 {
             drop(process.readable().await);

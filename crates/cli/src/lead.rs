@@ -1,16 +1,17 @@
-//! `leasehold lead`: one run after the other, each a term, for as long as this host may lead.
+//! `leasehold lead`: leader election. Each term is one run of the command.
 
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::config::exact;
+use leasehold::config::{Descendants, exact};
 use leasehold::{Code, Leasehold, Queueing};
 
 use crate::account::{Account, Skipped};
 use crate::args::Global;
 use crate::failure::Failure;
+use crate::guard::orphans;
 use crate::human::rough;
 use crate::lead_args::{Backoff, LeadArgs, Restart};
 use crate::listener::Listener;
@@ -21,16 +22,17 @@ use crate::signals::Signals;
 use crate::supervise::Why;
 use crate::switch::{self, Lines};
 use crate::talk::Talk;
+use crate::terminal::Terminal;
 use crate::{exit, hold, nested, notify, settings};
 
-/// How long to leave a store alone that does not answer. It was waited for already.
+/// Delay before retrying an unreachable store. The failed attempt has already taken a timeout.
 const STORE_PAUSE: Duration = Duration::from_secs(1);
-/// How often it is looked whether --on-demoted has ended.
+/// How often to poll whether `--on-demoted` has finished.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// How often it is looked whether a name is still paused.
+/// How often to poll a paused lock.
 const PAUSED: Duration = Duration::from_secs(2);
 
-/// Campaigns, runs the command while it leads, and campaigns again.
+/// Campaigns, runs the command while leading, and repeats.
 pub(crate) async fn lead(
     args: LeadArgs,
     global: &Global,
@@ -42,12 +44,18 @@ pub(crate) async fn lead(
     let (restart, backoff) = (args.restart.unwrap_or_default(), args.backoff.unwrap_or_default());
     let lines = args.lines();
     Log::ours().is_about(&args.name, &config)?;
+    let descendants = args.descendants;
     let mut plan = Plan::of_leader(args.into_run(), global, &config)?;
+    // Unlike in `run`, a dead leader's leftover processes must not block the standbys.
+    if descendants.is_none() && config.lock(plan.name.as_str()).descendants.is_none() {
+        plan.descendants = Descendants::Kill;
+    }
+    let interactive = Terminal::open().is_some();
     if let Some(around) = nested::around(&plan, &config).await {
-        return Err(around.refuse("it would have to end before this one could lead"));
+        return Err(around.refuse("`lead` would wait for it forever"));
     }
     let listener = Arc::new(Listener::new(talk));
-    // What others read of the holder is what was typed.
+    // Record the user's program as the holder, not the hook wrapper.
     let program = hold::program(&plan);
     plan.command = lines.around(plan.command);
     let mut silent = false;
@@ -61,7 +69,7 @@ pub(crate) async fn lead(
             Ok(client) => break client,
             Err(error) if hold::is_down(&error) => {
                 if !silent {
-                    talk.warn(format_args!("{} cannot be led yet, trying again: {error}", plan.name));
+                    talk.warn(format_args!("{}: cannot open the store, retrying: {error}", plan.name));
                 }
                 silent = true;
             }
@@ -71,9 +79,19 @@ pub(crate) async fn lead(
             return Ok(exit::signalled(signal));
         }
     };
-    // Whoever steps down stands behind all others then, where there is a line.
+    // If the store has a queue, a leader that steps down rejoins at the back.
     plan.fair = client.capabilities().queueing != Queueing::Never;
-    let leading = Leading { plan: &plan, lines, restart, backoff, words, global, listener: &listener, talk };
+    let leading = Leading {
+        plan: &plan,
+        interactive,
+        lines,
+        restart,
+        backoff,
+        words,
+        global,
+        listener: &listener,
+        talk,
+    };
     let supervisor = notify::Supervisor::of_environment();
     let tells = async {
         match &supervisor {
@@ -97,6 +115,8 @@ pub(crate) async fn lead(
 
 struct Leading<'a> {
     plan: &'a Plan,
+    /// There was a controlling terminal at the start.
+    interactive: bool,
     lines: Lines,
     restart: Restart,
     backoff: Backoff,
@@ -106,14 +126,14 @@ struct Leading<'a> {
     talk: Talk,
 }
 
-/// What follows upon a term.
+/// What to do after a term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Then {
-    /// All ends as the term did.
+    /// Exit with the term's result.
     End,
-    /// The next campaign, after so long.
+    /// Campaign again after this delay.
     Again(Duration),
-    /// The same after a failure of the command, for as long as failures in a row ask for.
+    /// Campaign again after a backoff that grows with consecutive failures.
     Backoff,
 }
 
@@ -135,18 +155,18 @@ impl Leading<'_> {
                 Then::End => return result,
                 Then::Again(pause_for) => pause_for,
                 Then::Backoff => {
-                    // Who did well for long has not failed in a row.
+                    // A long enough term resets the failure count.
                     failures = if ran >= self.backoff.most { 1 } else { failures + 1 };
                     self.backoff.after(failures)
                 }
             };
-            // A hang-up told the command to read its files again, and is no reason not to start the next one.
+            // A SIGHUP only asked the command to reload, and must not prevent the next term.
             signals.forget();
             match &result {
                 Err(failure) if failure.exit == exit::UNAVAILABLE => {
                     if !silent {
                         talk.warn(format_args!(
-                            "{}: cannot campaign, trying again: {}",
+                            "{}: cannot campaign for leadership, retrying: {}",
                             plan.name, failure.message
                         ));
                     }
@@ -156,7 +176,7 @@ impl Leading<'_> {
                 Ok(code) if then == Then::Backoff => talk.notice(
                     "",
                     format_args!(
-                        "{}: the command ended with {code} after {}; others go first for {}",
+                        "{}: the command exited with {code} after {}; rejoining the queue in {}",
                         plan.name,
                         rough(ran),
                         exact(pause_for)
@@ -171,32 +191,34 @@ impl Leading<'_> {
         }
     }
 
-    /// One campaign, and what came of it. Nothing of it is left when this returns.
+    /// Runs one campaign and its term, and cleans up before returning.
     async fn term(&self, client: &Leasehold, signals: &mut Signals) -> Term {
         let Self { plan, words, global, listener, talk, .. } = self;
-        // A guard is started with the command: one that stands by for weeks needs none.
+        // The guards of earlier terms would pile up as zombies.
+        orphans::reap(&[]);
+        // Start the guard only with the command. A standby may wait for weeks and needs none.
         let run = Run::new(plan, words, global, listener, *talk, None);
         let result = run.with(client, signals).await;
         let killed = run.beside.account().status.is_some_and(|status| status.signal().is_some());
         if let Some(signal) = self.turn_off_late(killed, signals).await {
             return Term { result: Ok(exit::signalled(signal)), then: Then::End, ran: Duration::ZERO };
         }
-        run.beside.conclude(client, &result, plan.store.timeout.value).await;
+        run.conclude(client, &result).await;
         let account = run.beside.account();
         let then = self.then(&result, &account, signals.asked_to_end());
         Term { then, ran: account.ran.unwrap_or_default(), result }
     }
 
-    /// Does what a command that was killed could not do itself. Others may lead by now; but something that stays on is
-    /// worse than something that is turned off late.
+    /// Runs `--on-demoted` after the hook wrapper was killed and could not run it. Another host may already
+    /// lead, but a late cleanup is better than none.
     async fn turn_off_late(&self, killed: bool, signals: &mut Signals) -> Option<i32> {
         let line = self.lines.off.as_ref().filter(|_| killed)?;
         let name = &self.plan.name;
-        self.talk.warn(format_args!("{name}: the command was killed; --on-demoted runs only now"));
+        self.talk.warn(format_args!("{name}: the command was killed; running --on-demoted late"));
         let mut running = match switch::start(line) {
             Ok(running) => running?,
             Err(error) => {
-                self.talk.warn(format_args!("{name}: --on-demoted cannot be run: {error}"));
+                self.talk.warn(format_args!("{name}: cannot run --on-demoted: {error}"));
                 return None;
             }
         };
@@ -208,7 +230,7 @@ impl Leading<'_> {
         None
     }
 
-    /// What follows upon a term that ended like this; `asked` is the last signal that may have ended it.
+    /// Decides what follows a term. `asked` is the last termination signal received.
     fn then(&self, result: &Result<u8, Failure>, account: &Account, asked: Option<i32>) -> Then {
         let ends = |signal: i32| matches!(signal, libc::SIGTERM | libc::SIGINT | libc::SIGQUIT);
         let at_terminal = [libc::SIGINT, libc::SIGHUP, libc::SIGQUIT].map(exit::signalled);
@@ -216,16 +238,16 @@ impl Leading<'_> {
             _ if account.why == Some(Why::Asked) || asked.is_some_and(ends) => Then::End,
             (Ok(_), _) if account.skipped == Some(Skipped::Paused) => Then::Again(PAUSED),
             (Ok(_), Some(Why::Resigned)) => Then::Again(self.backoff.least),
-            // It never led: a signal came first.
+            // A signal arrived before this host became leader.
             (Ok(_), _) if account.status.is_none() => Then::End,
-            // What a person typed went to the command alone.
-            (Ok(code), _) if at_terminal.contains(code) => Then::End,
+            // Keyboard signals reach only the command. Without a terminal, these codes are ordinary failures.
+            (Ok(code), _) if at_terminal.contains(code) && (self.interactive || asked.is_some()) => Then::End,
             (Ok(exit::OK), _) if self.restart == Restart::Failure => Then::End,
             (Ok(exit::OK), _) => Then::Again(self.backoff.least),
             (Ok(_), _) => Then::Backoff,
             (Err(failure), _) => match failure.code {
                 Code::LOST => Then::Again(Duration::ZERO),
-                // Another host may have it.
+                // The command may be able to start on another host.
                 Code::NOT_STARTED => Then::Backoff,
                 _ if failure.exit == exit::UNAVAILABLE => Then::Again(STORE_PAUSE),
                 _ => Then::End,
@@ -234,7 +256,7 @@ impl Leading<'_> {
     }
 }
 
-/// Returns after so long, or with the signal that ends it all.
+/// Sleeps for `pause`. Returns the signal if a termination signal arrives first.
 async fn pause(pause: Duration, signals: &mut Signals) -> Option<i32> {
     tokio::select! {
         biased;

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::config::{exact, parse_duration};
+use leasehold::config::{Descendants, exact, parse_duration};
 use leasehold::{Code, ConfigError};
 
 use crate::args::{RunArgs, some_ttl};
@@ -14,62 +14,66 @@ use crate::share::{ShareArgs, some_slots};
 use crate::switch::Lines;
 
 pub(crate) const LEAD_HELP: &str = "\
-Start it on every host: one of them runs the command, the others stand by. When that host dies, or
-cannot renew its lease, its command is stopped, and the next in line starts its own. It ends with
-the command, if that ends with 0. More: leasehold explain lead
+Start it on every host: one runs the command and the others stand by. If the leader dies or cannot
+renew its lease, its command is stopped and the next host in the queue takes over. lead exits when
+the command exits with 0. More: leasehold explain lead
 
-  TERM, INT   stops the command, and ends
-  USR1        steps down: stops the command, and stands at the end of the line again
+  TERM, INT   stop the command and exit
+  USR1        step down: stop the command and rejoin the back of the queue
 
 Examples:
   leasehold lead indexer -- ./indexer --serve
-  leasehold lead worker --slots 3 -- ./worker            three of all that were started
+  leasehold lead worker --slots 3 -- ./worker           keep three copies running
   leasehold lead vip --on-elected './vip up' --on-demoted './vip down'
-  leasehold lead nightly --restart always -- ./poll.sh  again and again, on one host at a time";
+  leasehold lead nightly --restart always -- ./poll.sh  run repeatedly, on one host at a time";
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct LeadArgs {
-    /// What is led, the same on all hosts: indexer
+    /// The lock name, the same on all hosts
     pub(crate) name: OsString,
-    /// What runs while this host leads, as it is: no shell, nothing changed
+    /// The command to run while this host leads, without a shell
     #[arg(last = true, required_unless_present_any = ["shell", "on_elected"], value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
-    /// Instead of -- COMMAND: a line for /bin/sh, in quotes
+    /// Run a /bin/sh command line instead of -- COMMAND
     #[arg(short = 'c', value_name = "SHELL LINE", conflicts_with = "command")]
     pub(crate) shell: Option<OsString>,
-    /// Keep so many running instead of one; all must say the same N
+    /// Run N copies instead of one; all hosts must use the same N
     #[arg(long, value_name = "N", value_parser = some_slots)]
     pub(crate) slots: Option<NonZeroU32>,
-    /// If this machine dies, the next one leads after this long [default: 30s]
+    /// Lease lifetime, and failover delay after a host crash [default: 30s]
     #[arg(long, value_name = "DUR", value_parser = some_ttl)]
     pub(crate) ttl: Option<Duration>,
-    /// Time between TERM and KILL, taken from inside the lease [default: 10s, at most a third of ttl]
+    /// Time between TERM and KILL, counted within the lease [default: 10s, at most a third of ttl]
     #[arg(long, value_name = "DUR", value_parser = parse_duration)]
     pub(crate) grace: Option<Duration>,
-    /// When the command runs again: only if it failed [default] · always, also after a good end
+    /// When to restart the command: after a failure [default] · after any exit
     #[arg(long, value_name = "failure|always", value_parser = Restart::from_str)]
     pub(crate) restart: Option<Restart>,
-    /// After a failure others go first for so long, doubled each time up to the second [default: 1s..1m]
+    /// Delay after a failure, doubling from the minimum to the maximum [default: 1s..1m]
     #[arg(long, value_name = "DUR..DUR", value_parser = Backoff::from_str)]
     pub(crate) backoff: Option<Backoff>,
-    /// A line for /bin/sh when this host is elected, before COMMAND; then no COMMAND is needed
+    /// Shell command to run on election, before COMMAND; makes COMMAND optional
     #[arg(long, value_name = "SHELL LINE")]
     pub(crate) on_elected: Option<OsString>,
-    /// The same when it leads no more, after COMMAND has ended and before anybody else leads
+    /// Shell command to run after COMMAND has ended, before another host leads
     #[arg(long, value_name = "SHELL LINE")]
     pub(crate) on_demoted: Option<OsString>,
-    /// Shown to people who look, such as an address
+    /// If the command leaves processes behind: stop them [default] · keep leading until they exit · leave
+    /// them running
+    #[arg(long, value_name = "kill|wait|release", value_parser = Descendants::from_str, hide_short_help = true)]
+    pub(crate) descendants: Option<Descendants>,
+    /// A note shown by status, such as an address
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
 }
 
 impl LeadArgs {
-    /// What is done at each end of a term.
+    /// Returns the `--on-elected` and `--on-demoted` hooks.
     pub(crate) fn lines(&self) -> Lines {
         Lines { on: self.on_elected.clone(), off: self.on_demoted.clone() }
     }
 
-    /// What each of its terms is, as a run.
+    /// Converts these into the `run` arguments of each term.
     pub(crate) fn into_run(self) -> RunArgs {
         let Self {
             name,
@@ -82,14 +86,15 @@ impl LeadArgs {
             backoff: _,
             on_elected: _,
             on_demoted: _,
+            descendants,
             note,
         } = self;
         let share = ShareArgs { slots, ..ShareArgs::default() };
-        RunArgs { name, command, shell, share, ttl, grace, note, ..RunArgs::default() }
+        RunArgs { name, command, shell, share, ttl, grace, descendants, note, ..RunArgs::default() }
     }
 }
 
-/// When a command that ended runs again.
+/// When to restart a command that has exited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Restart {
     #[default]
@@ -104,14 +109,14 @@ impl FromStr for Restart {
         match text {
             "failure" => Ok(Self::Failure),
             "always" => Ok(Self::Always),
-            _ => Err(ConfigError::new(format!("{text:?} is not a choice"))
+            _ => Err(ConfigError::new(format!("invalid value {text:?}"))
                 .code(Code::VALUE)
                 .help("write failure or always")),
         }
     }
 }
 
-/// For how long a host that failed lets others go first.
+/// How long a host waits after a failure before it campaigns again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Backoff {
     pub(crate) least: Duration,
@@ -125,7 +130,7 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// After so many failures in a row, this one included.
+    /// Returns the delay after `failures` consecutive failures.
     pub(crate) fn after(self, failures: u32) -> Duration {
         let doubled = 1_u32.checked_shl(failures.saturating_sub(1)).unwrap_or(u32::MAX);
         self.least.saturating_mul(doubled).min(self.most)
@@ -139,8 +144,9 @@ impl FromStr for Backoff {
         let (least, most) = text.split_once("..").unwrap_or((text, text));
         let (least, most) = (parse_duration(least)?, parse_duration(most)?);
         if least.is_zero() || most < least {
-            let message = format!("from {} to {} is no way to wait longer", exact(least), exact(most));
-            return Err(ConfigError::new(message).code(Code::VALUE).help("write one such as 1s..1m"));
+            let message =
+                format!("invalid range {}..{}: expected 0 < minimum <= maximum", exact(least), exact(most));
+            return Err(ConfigError::new(message).code(Code::VALUE).help("write a range such as 1s..1m"));
         }
         Ok(Self { least, most })
     }

@@ -1,37 +1,36 @@
-//! `leasehold`, the command: one of N servers runs it.
+//! The `leasehold` command: runs a command on one of N servers.
 //!
 //! | to change | look in |
 //! |---|---|
 //! | a flag or its help | `args` |
 //! | an exit code | `exit` |
-//! | what is said, and when | `talk`, `failure`; where it goes `log` |
-//! | what `run` does, in order | `run` |
-//! | what `lead` does between two runs | `lead`; what it tells systemd `notify`; `--on-elected` `switch` |
-//! | when a command is stopped | `timetable` (arithmetic), `supervise` (deeds) |
-//! | traces of runs, and who gets them | `traces` |
-//! | signals, process groups, the terminal | `signals`, `child`, `sys` |
-//! | Ctrl-Z and `fg` | `job`; while waiting in line `stand_in` |
-//! | what kills the command when `run` cannot | `guard` |
-//! | what the library is asked | `hold` |
-//! | leases of scripts, whose steps are processes of their own | `acquire`, `script`, `check`, `keeper` |
-//! | the end of somebody else's lease | `breaking`; by `--busy replace` `replace` |
-//! | what a command may ask of the `run` around it | `sock` (answers), `ask` (questions), `nested` |
-//! | what the library is asked | `hold`; of marks and records `books` |
-//! | what `list`, `status` and `history` show | `list`, `look` with `look_beside`, `past_runs`; their flags in `look_args` |
-//! | what `watch` prints | `watch` (looks), `events` (what they tell) |
-//! | `doctor`, `bench` | `doctor` (what is found of stores stands in the library), `cron` with `shell_line`; `bench`, `bench_rows` |
-//! | `torture` | `torture` (who fights, and the verdict; the fight itself stands in the crate `witness`) |
-//! | the screen of `top` | `top` (looks, keys), `screen` (one frame) |
-//! | what shells and `man` are given | `completions`, `man`; the grammar is that of `args` |
-//! | what `init` prints | `init` (the SQL stands in the crate `fence`) |
-//! | `--shared`, `--slots`, `--also` | `share` (which are asked for), `leases` (what is held) |
-//! | `--once`, `--at-least`, reports | `options` (flags), `beside` (deeds), `account` |
+//! | messages and verbosity | `talk`, `failure`; destinations in `log` |
+//! | the steps of `run` | `run` |
+//! | `lead` between terms | `lead`; systemd notification in `notify`; `--on-elected` in `switch` |
+//! | when a command is stopped | `timetable` (deadlines), `supervise` (enforcement) |
+//! | trace export | `traces` |
+//! | signals, process groups, the terminal | `signals`, `child`, `terminal`, `sys` |
+//! | Ctrl-Z and `fg` | `job`; `stand_in` while waiting in the queue |
+//! | killing the command when `run` cannot | `guard` |
+//! | leases that scripts hold across processes | `acquire`, `script`, `check`, `keeper` |
+//! | ending another holder's lease | `breaking`; `--busy replace` in `replace` |
+//! | the control socket of `run` | `sock` (server), `ask` (client), `nested` |
+//! | calls to the library | `hold`; markers and records in `books` |
+//! | `list`, `status`, `history` | `list`, `look` with `look_beside`, `past_runs`; flags in `look_args` |
+//! | `watch` | `watch` (polling), `events` (event detection) |
+//! | `doctor` | `doctor` (store checks are in the library), `cron` with `shell_line` |
+//! | `bench` | `bench`, `bench_rows` |
+//! | `torture` | `torture` (contenders and verdict; the test itself is in the `witness` crate) |
+//! | `top` | `top` (polling, keys), `screen` (rendering) |
+//! | shell completions and man pages | `completions`, `man`; both are generated from `args` |
+//! | `init` | `init` (the fencing SQL is in the `fence` crate) |
+//! | `--shared`, `--slots`, `--also` | `share` (validation), `leases` (held leases) |
+//! | `--once`, `--at-least`, reports | `options` (flags), `beside` (behaviour), `account` |
 //!
 //! # What this command does not do
 //!
-//! It never reads anything from the current directory, goes through a shell only under `-c`, and never lets the command's
-//! stdin, stdout or stderr pass through itself;
-//! `--only-errors` puts files in the place of the latter two.
+//! It never reads from the current directory, and runs the command through a shell only with `-c`. It does
+//! not proxy the command's stdin, stdout or stderr, except that `--only-errors` captures the last two.
 
 mod account;
 mod acquire;
@@ -109,6 +108,7 @@ mod supervise;
 mod switch;
 mod sys;
 mod talk;
+mod terminal;
 mod timetable;
 #[cfg(feature = "top")]
 mod top;
@@ -146,7 +146,12 @@ pub fn main() -> ExitCode {
     if words.get(1).is_some_and(|word| word == torture::FLAG) {
         return ExitCode::from(torture::main(&words));
     }
-    ExitCode::from(obey(&words))
+    if words.len() == 2 && words[1] == only_errors::DISCARD_FLAG {
+        return ExitCode::from(only_errors::discard());
+    }
+    let code = obey(&words);
+    signals::die_if_interrupted(code);
+    ExitCode::from(code)
 }
 
 fn obey(words: &[OsString]) -> u8 {
@@ -159,14 +164,14 @@ fn obey(words: &[OsString]) -> u8 {
         Err(failure) => {
             let json = usage::wants_json(words);
             let paint = usage::wants_colour(words, &std::io::stderr());
-            // On stderr it is told in any case.
+            // If the log is unusable, the error still goes to stderr.
             drop(settings::log(usage::wanted_log(words)));
             Talk { level: 0, tty: false, json, paint }.fail(&failure);
             return failure.exit;
         }
     };
     let talk = settings::talk(&cli.global);
-    // The other commands are over in a moment, and asked in loops.
+    // Only these are traced. The other subcommands are short and often called in loops.
     let runs = matches!(cli.command, Some(Command::Run(_) | Command::Lead(_)));
     let _until_all_is_said = runs.then(|| traces::send(talk));
     match settings::log(cli.global.log.clone()).and_then(|()| work(*cli, words, talk)) {
@@ -215,8 +220,7 @@ fn work(cli: Cli, words: &[OsString], talk: Talk) -> Result<u8, Failure> {
     }
 }
 
-/// On this thread, which lives as long as the process: what a child is told of its parent's death would follow
-/// the thread that started it.
+/// Runs a future on a single-threaded runtime on the main thread, which lives as long as the process.
 fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| {

@@ -1,4 +1,4 @@
-//! `leasehold list`: all locks, one line each.
+//! `leasehold list`: prints one line per lock.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -12,37 +12,39 @@ use crate::books::{self, Look, Records, Standing};
 use crate::columns::columns;
 use crate::failure::Failure;
 use crate::human::{self, ago, clock as on_a_clock, rough};
-use crate::look::{NOTHING_SHOWN, open};
+use crate::look::{NOTHING_SHOWN, open_matching};
 use crate::look_args::{ListArgs, Order, Shape};
 use crate::options::Once;
 use crate::talk::{Talk, print};
-use crate::view::{self, State};
+use crate::view::{self, State, reserved};
 use crate::{exit, hold, look_beside, pause, settings};
 
-/// So many times as long as usual is far longer, ..
+/// A lock is stale once it has been held this many times its usual duration, plus `AND_MORE`.
 const FAR_LONGER: u32 = 3;
-/// .. and so much more, or every job of a moment would seem to hang.
+/// Extra time allowed, so that very short jobs do not look stale.
 const AND_MORE: Duration = Duration::from_secs(5);
 
-/// A lock, and what is beside it.
+/// A lock's snapshot, with its pause, markers and history.
 pub(crate) struct Shown {
     pub(crate) snapshot: Snapshot,
     pub(crate) beside: Look,
     once: Option<Once>,
+    /// The lock that its holder still waits for, if this one is only reserved.
+    waiting_for: Option<String>,
 }
 
-/// All locks that somebody holds or waits for, or those that are asked for.
+/// Lists the matching locks. By default, these are the locks in use.
 pub(crate) async fn list(args: ListArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let patterns: Result<Vec<_>, _> = args.patterns.iter().map(|text| Pattern::parse(text)).collect();
     let patterns = patterns?;
     let config = settings::config(global)?;
-    let (client, timeout) = open(&config, None, talk).await?;
+    let (client, timeout) = open_matching(&config, &patterns, talk).await?;
     let mut shown = look(&client, &config, &patterns, args.all, talk).await?;
     shown.retain(|lock| lock.is_asked_for(&args, client.owner()));
     sort(&mut shown, args.sort.unwrap_or_default());
     if talk.json {
-        let lines = shown.iter().map(|Shown { snapshot, beside, once }| {
-            format!("{}\n", view::object(&client, snapshot, beside, once.as_ref()))
+        let lines = shown.iter().map(|Shown { snapshot, beside, once, waiting_for }| {
+            format!("{}\n", view::object(&client, snapshot, beside, once.as_ref(), waiting_for.is_some()))
         });
         print(&lines.collect::<String>());
     } else if args.output == Some(Shape::Name) {
@@ -55,15 +57,16 @@ pub(crate) async fn list(args: ListArgs, global: &Global, talk: Talk) -> Result<
             let count =
                 if all == shown.len() { all.to_string() } else { format!("{} of {all}", shown.len()) };
             let locks = if all == 1 { "lock" } else { "locks" };
-            let more = if args.all { "" } else { " · --all for free ones with history" };
-            talk.tell(format_args!("{count} {locks} · {}{more}", human::store(client.store())));
+            let more = if args.all { "" } else { " · --all includes free locks with history" };
+            let cap = if view::caps_ttl(&client) { format!(" · {}", view::TTL_CAP) } else { String::new() };
+            talk.tell(format_args!("{count} {locks} · {}{more}{cap}", human::store(client.store())));
         }
     }
     hold::close(client, timeout, talk).await;
     Ok(exit::OK)
 }
 
-/// Looks at all that match.
+/// Inspects all matching locks.
 pub(crate) async fn look(
     client: &Leasehold,
     config: &Config,
@@ -79,7 +82,7 @@ pub(crate) async fn look(
         let name = view::typed(client, full.as_str());
         let snapshot = match client.inspect(name).await {
             Ok(snapshot) => snapshot,
-            // What another program keeps under one name does not hide the others.
+            // Foreign data under one name must not hide the other locks.
             Err(error) if error.code() == Code::FOREIGN => {
                 talk.warn(&error);
                 continue;
@@ -88,12 +91,13 @@ pub(crate) async fn look(
         };
         let beside = books::look_at(client, &full).await.map_err(|error| failed(&error))?;
         let once = Once::new(None, None, &config.lock(name))?;
-        shown.push(Shown { snapshot, beside, once });
+        let waiting_for = reserved::waiting_for(client, &snapshot).await;
+        shown.push(Shown { snapshot, beside, once, waiting_for });
     }
     Ok(shown)
 }
 
-/// The names that match, with their namespace: those in use, and if asked for also those that records tell of.
+/// Returns the full names of the matching locks in use. With `all`, adds locks that appear in the history.
 pub(crate) async fn names(
     client: &Leasehold,
     patterns: &[Pattern],
@@ -111,8 +115,13 @@ pub(crate) async fn names(
     if all {
         let newest = Records { name: None, after: RecordId(0), most: books::ALL };
         match client.read_ledger(newest).await {
-            Ok(records) => names.extend(records.into_iter().map(|(_, record)| record.name)),
-            // Such a store remembers no free ones.
+            Ok(records) => {
+                // `doctor` writes a record to test that it can; that is no lock.
+                let records =
+                    records.into_iter().filter(|(_, record)| record.text != r#"{"event":"doctor"}"#);
+                names.extend(records.map(|(_, record)| record.name));
+            }
+            // A store with no ledger does not remember free locks.
             Err(Error::Unsupported(_)) => {}
             Err(error) => return Err(error),
         }
@@ -124,7 +133,7 @@ pub(crate) async fn names(
     Ok(names)
 }
 
-/// The names that match and are paused by themselves: nobody need have used them.
+/// Returns the matching locks that are paused by exact name. They may never have been used.
 async fn paused(client: &Leasehold, patterns: &[Pattern]) -> leasehold::Result<Vec<LockName>> {
     let standing = Standing { kind: MarkKind::Pause, name: books::pauses(client)? };
     let marks = match client.read_ledger(standing).await {
@@ -159,7 +168,7 @@ impl Shown {
         held.or(beside.paused.as_ref().map(|mark| mark.lasting)).or(shut)
     }
 
-    /// Who keeps others out although nobody holds it, and since when if that is known.
+    /// Returns who paused the lock or started its cooldown, and how long ago if that is known.
     fn shut_by(&self) -> Option<(String, Option<Duration>)> {
         let Self { snapshot, beside, .. } = self;
         let paused = beside.paused.as_ref().map(|mark| (pause::by(mark), Some(mark.age)));
@@ -167,14 +176,14 @@ impl Shown {
     }
 }
 
-/// Whether somebody should look at it.
+/// Returns whether a renewal is late or the lock has been held far longer than usual.
 fn is_stale(snapshot: &Snapshot, usual: Option<Duration>) -> bool {
     let limit = usual.map(|usual| usual * FAR_LONGER + AND_MORE);
     matches!(State::of(snapshot), State::Suspect | State::Expired)
         || limit.is_some_and(|limit| snapshot.holders.iter().any(|entry| entry.age > limit))
 }
 
-/// They are in the order of their names, which stays where nothing else tells them apart.
+/// Sorts the locks. They arrive in name order, which the stable sort keeps for ties.
 pub(crate) fn sort(shown: &mut [Shown], order: Order) {
     match order {
         Order::Name => {}
@@ -189,7 +198,7 @@ fn table(client: &Leasehold, shown: &[Shown]) -> String {
     columns(header, shown.iter().map(|lock| row(client, lock)).collect())
 }
 
-/// A text for each column.
+/// Returns the table cells for a lock.
 pub(crate) fn row(client: &Leasehold, lock: &Shown) -> [String; 9] {
     let Shown { snapshot, beside, .. } = lock;
     let entry = snapshot.holders.first();
@@ -201,11 +210,17 @@ pub(crate) fn row(client: &Leasehold, lock: &Shown) -> [String; 9] {
     let more = if more == 0 { String::new() } else { format!(" +{more}") };
     let state = State::with(snapshot, beside);
     let note = match entry {
-        // A lease is renewed at a third of its ttl.
+        // A lease is renewed after a third of its TTL.
         Some(entry) if state == State::Suspect => {
             Some(format!("renewal is {} late", rough(entry.renewed.saturating_sub(entry.ttl / 3))))
         }
-        Some(entry) => entry.note.text().map(|note| format!("{note:?}")),
+        Some(entry) => {
+            let reserved = lock
+                .waiting_for
+                .as_ref()
+                .map(|other| human::harmless(&format!("reserved: waiting for {other}")));
+            reserved.or_else(|| entry.note.text().map(|note| format!("{note:?}")))
+        }
         None => look_beside::note(snapshot, beside),
     };
     [

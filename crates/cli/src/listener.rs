@@ -1,4 +1,4 @@
-//! What the library tells while it works: kept for the messages that need it, and printed under `-vv`.
+//! Observes library events: keeps what later messages need, and prints the events under `-vv`.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -7,22 +7,23 @@ use leasehold::{Error, Event, Observer};
 use crate::hold;
 use crate::human::{self, millis, rough};
 use crate::talk::Talk;
+use crate::view::reserved;
 
-/// Hears the events of one client.
+/// The observer of one client.
 #[derive(Debug)]
 pub(crate) struct Listener {
     talk: Talk,
     heard: Mutex<Heard>,
 }
 
-/// What was heard last.
+/// The latest state derived from events.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Heard {
-    /// How many are ahead of us in the line.
+    /// The number of waiters ahead in the queue.
     pub(crate) ahead: Option<u32>,
-    /// Why the last renewal failed, if none has succeeded since: the store, and what it said.
+    /// The store and error message of the last renewal, if it failed.
     pub(crate) renewal_error: Option<String>,
-    /// Whether that was because the store could not be reached.
+    /// Whether that renewal failed because the store was unreachable.
     pub(crate) unreachable: bool,
 }
 
@@ -36,7 +37,7 @@ impl Listener {
     }
 
     fn lock(&self) -> MutexGuard<'_, Heard> {
-        // Each change is one assignment; a panic between two of them leaves nothing half done.
+        // Poisoning is harmless, because each update is a single assignment.
         self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -45,6 +46,12 @@ impl Observer for Listener {
     fn on(&self, event: &Event) {
         let talk = self.talk;
         match event {
+            // The lease that announces a wait for several locks says nothing about those locks.
+            Event::Waiting { name, .. }
+            | Event::Acquired { name, .. }
+            | Event::Renewed { name, .. }
+            | Event::RenewalFailed { name, .. }
+                if reserved::is_hidden(name.as_str()) => {}
             Event::Waiting { ahead, name } => {
                 self.lock().ahead = *ahead;
                 let ahead = ahead.map_or_else(|| "some".to_owned(), |ahead| ahead.to_string());
@@ -67,17 +74,18 @@ impl Observer for Listener {
                 talk.trace(format_args!("{name}: renewal failed, {} left: {error}", rough(*remaining)));
             }
             Event::Asked { op, name, took, error } => {
+                hold::silence::observe(*took, error.as_ref());
                 let name = name.as_ref().map_or("the store", |name| name.as_str());
                 let answer = error.as_ref().map_or_else(|| "ok".to_owned(), ToString::to_string);
-                talk.trace(format_args!("asked to {op} {name}: {answer} ({} ms)", millis(*took)));
+                talk.trace(format_args!("request to {op} {name}: {answer} ({} ms)", millis(*took)));
             }
-            // The rest is said by `run` itself, once and in its own words.
+            // `run` reports the other events itself.
             _ => {}
         }
     }
 }
 
-/// What a store said, without what was asked of it.
+/// Formats a store error without the operation that caused it.
 fn said(error: &Error) -> String {
     match error {
         Error::Store(error) if !error.message.is_empty() => {

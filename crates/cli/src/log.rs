@@ -1,7 +1,7 @@
-//! Where the messages of this process go: to stderr, the journal, syslog or a file. What they say is `talk`'s.
+//! Writes this process's messages to stderr, the journal, syslog or a file. `talk` produces the messages.
 //!
-//! Nothing is kept open: a file may be moved away by whoever rotates logs, and a syslog be started again, while a command
-//! runs for weeks.
+//! The destination is reopened for each message. A command may run for weeks, during which log files are
+//! rotated and syslog is restarted.
 
 mod form;
 
@@ -22,16 +22,17 @@ use leasehold::{Clock, Code, Token};
 use crate::failure::Failure;
 use crate::{exit, pass};
 
-/// Where journald and syslog listen.
+/// The sockets of journald and syslog.
 const JOURNAL: &str = "/run/systemd/journal/socket";
 const SYSLOG: &str = "/dev/log";
-/// Names the device and the inode of a stderr, or stdout, that is the journal.
+/// Holds the device and inode of the stream that systemd connected to the journal.
 const STREAM: &str = "JOURNAL_STREAM";
 
-/// How long a listener may be busy before a message goes to stderr instead. Leases are watched by whoever waits here.
+/// How long to wait for a busy log socket before falling back to stderr. Short, because this thread also
+/// supervises the lease.
 const PATIENCE: Duration = Duration::from_millis(50);
 
-/// How much a message weighs, as syslog counts.
+/// The syslog severity of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Weight {
     Error = 3,
@@ -41,13 +42,13 @@ pub(crate) enum Weight {
     Debug = 7,
 }
 
-/// What is said, without who says it.
+/// A log message.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Message<'a> {
     pub(crate) weight: Weight,
-    /// Of an error.
+    /// The code, if the message is an error.
     pub(crate) code: Option<Code>,
-    /// One line or several; under `--json` an object.
+    /// One or more lines, or a JSON object under `--json`.
     pub(crate) text: &'a str,
     pub(crate) json: bool,
 }
@@ -60,22 +61,22 @@ struct About {
     holder: Option<String>,
 }
 
-/// Where they go.
+/// A log destination.
 #[derive(Debug, Clone)]
 struct Place {
     to: LogTo,
     /// The socket or the file.
     path: PathBuf,
-    /// Whether stderr ends there, too, so that what is written to both stands there twice.
+    /// Whether stderr goes to the same destination, so that writing to both would duplicate a message.
     hears_stderr: bool,
 }
 
-/// Where a process leaves its messages.
+/// The log of a process.
 #[derive(Debug)]
 pub(crate) struct Log {
     place: Mutex<Place>,
     about: Mutex<About>,
-    /// That it failed was said.
+    /// Whether a write failure has been reported.
     failed: AtomicBool,
 }
 
@@ -87,12 +88,13 @@ impl Log {
         Self { place: Mutex::new(place), about: Mutex::new(about), failed: AtomicBool::new(false) }
     }
 
-    /// That of this process: stderr until somebody chooses.
+    /// Returns this process's log, which defaults to stderr.
     pub(crate) fn ours() -> &'static Self {
         &OURS
     }
 
-    /// Where nobody chose: the journal if stderr ends there anyway, since it keeps more than lines.
+    /// Switches to the journal if stderr is connected to it, because the native protocol carries structured
+    /// fields.
     pub(crate) fn follow_stderr(&self) {
         let place = Place { to: LogTo::Journal, path: JOURNAL.into(), hears_stderr: true };
         if is_journal(io::stderr()) && place.try_out().is_ok() {
@@ -100,7 +102,7 @@ impl Log {
         }
     }
 
-    /// Goes where somebody chose, if that can be written to.
+    /// Switches to the chosen destination. Fails if it is not writable.
     pub(crate) fn turn_to(&self, choice: &Setting<LogTo>) -> Result<(), Failure> {
         let (path, hears_stderr) = match &choice.value {
             LogTo::Journal => (JOURNAL.into(), is_journal(io::stderr())),
@@ -114,7 +116,8 @@ impl Log {
         Ok(())
     }
 
-    /// What follows is about this lock, and goes where the files say it does, unless a flag or the environment has said it.
+    /// Tags later messages with this lock. Applies its configured log, unless a flag or the environment has
+    /// set one.
     pub(crate) fn is_about(&self, name: &OsStr, config: &Config) -> Result<(), Failure> {
         let name = name.to_string_lossy();
         *lock(&self.about) = About { name: Some(name.clone().into_owned()), ..About::default() };
@@ -124,13 +127,13 @@ impl Log {
         }
     }
 
-    /// What follows is about this lease, or about these names without one.
+    /// Tags later messages with these lock names and, if there is a lease, its token and holder.
     pub(crate) fn is_about_lease(&self, names: String, token: Option<Token>, holder: Option<&str>) {
         let (token, holder) = (token.map(|token| token.to_string()), holder.map(str::to_owned));
         *lock(&self.about) = About { name: Some(names), token, holder };
     }
 
-    /// As `--log` takes it, for processes of our own.
+    /// Returns the destination as a `--log` value for helper processes, or `None` for stderr.
     pub(crate) fn choice(&self) -> Option<String> {
         Some(lock(&self.place).to.clone()).filter(|to| *to != LogTo::Stderr).map(|to| to.to_string())
     }
@@ -139,7 +142,8 @@ impl Log {
         lock(&self.place).hears_stderr
     }
 
-    /// Whether a message was left there. If not, stderr is where it belongs; of a log that fails, `why` is told, once.
+    /// Logs a message. Returns `false` if the caller should print it to stderr instead. Calls `why` on the
+    /// first failure.
     pub(crate) fn keep(&self, message: Message<'_>, why: impl FnOnce(&str)) -> bool {
         let place = lock(&self.place).clone();
         if place.to == LogTo::Stderr {
@@ -150,13 +154,13 @@ impl Log {
         if let Err(error) = &written
             && !self.failed.swap(true, Ordering::Relaxed)
         {
-            why(&format!("cannot write to the log {}, it goes on here: {error}", place.path.display()));
+            why(&format!("cannot write to the log {}, using stderr instead: {error}", place.path.display()));
         }
         written.is_ok()
     }
 }
 
-/// Each change is one assignment; a panic between two of them leaves nothing half done.
+/// Ignores poisoning, which is harmless because each update is a single assignment.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -182,7 +186,7 @@ impl Place {
         }
     }
 
-    /// Without waiting for whoever reads, should it be a pipe.
+    /// Opens the file in non-blocking mode, in case it is a pipe with no reader.
     fn open_file(&self) -> io::Result<std::fs::File> {
         let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
         OpenOptions::new().append(true).create(true).custom_flags(flags).open(&self.path)
@@ -199,7 +203,8 @@ impl Place {
         }
     }
 
-    /// Whether it is there at all. Who does not listen now may do so in a moment, and is no reason not to run.
+    /// Checks that the destination exists. A refused connection is accepted, because the daemon may be
+    /// restarting.
     fn try_out(&self) -> io::Result<()> {
         let tried = match self.to {
             LogTo::Stderr => Ok(()),
@@ -220,7 +225,7 @@ fn connect(path: &Path) -> io::Result<UnixDatagram> {
 }
 
 fn is_too_long(error: &io::Error) -> bool {
-    // The second where the socket's buffer is smaller than the message.
+    // ENOBUFS occurs if the socket's buffer is smaller than the message.
     let long = [rustix::io::Errno::MSGSIZE, rustix::io::Errno::NOBUFS];
     error.raw_os_error().is_some_and(|number| long.iter().any(|errno| errno.raw_os_error() == number))
 }
@@ -228,11 +233,12 @@ fn is_too_long(error: &io::Error) -> bool {
 fn wait_until_writable(socket: &UnixDatagram) {
     use rustix::event::{PollFd, PollFlags, poll};
     let patience = rustix::event::Timespec::try_from(PATIENCE).ok();
-    // Sending will tell.
+    // The next send reports any error.
     let _ = poll(&mut [PollFd::new(socket, PollFlags::OUT)], patience.as_ref());
 }
 
-/// Whether this file is the journal: the variable is inherited also by those whose stderr went elsewhere.
+/// Returns whether this file is the journal. The variable alone is not enough: a process with redirected
+/// stderr inherits it too.
 fn is_journal(file: impl AsFd) -> bool {
     let Ok(stream) = std::env::var(STREAM) else { return false };
     rustix::fs::fstat(file).is_ok_and(|stat| stream == format!("{}:{}", stat.st_dev, stat.st_ino))
@@ -242,14 +248,14 @@ fn unusable(choice: &Setting<LogTo>, path: &Path, error: &io::Error) -> Failure 
     let typed = matches!(choice.origin, Origin::Flag(_));
     let path = path.display();
     let message = match choice.value {
-        LogTo::File(_) => format!("{} {path}: it cannot be written to: {error}", choice.origin),
-        _ => format!("{} {}: nothing takes messages at {path}: {error}", choice.origin, choice.value),
+        LogTo::File(_) => format!("{} {path}: cannot write to the file: {error}", choice.origin),
+        _ => format!("{} {}: cannot connect to {path}: {error}", choice.origin, choice.value),
     };
     let exit = if typed { exit::USAGE } else { exit::CONFIG };
     let hint = match choice.value {
-        LogTo::File(_) => "name a file in a folder that is there and that this user may write to",
-        LogTo::Journal => "--log syslog, a file or stderr   where there is no systemd",
-        _ => "--log journal, a file or stderr   where there is no syslog",
+        LogTo::File(_) => "name a file in an existing directory that this user can write to",
+        LogTo::Journal => "without systemd, use --log syslog, a file or stderr",
+        _ => "without syslog, use --log journal, a file or stderr",
     };
     Failure::new(Code::VALUE, exit, message).row("effect", "nothing was done").hint(hint)
 }
@@ -303,7 +309,7 @@ mod tests {
         let lost = (0..5000).filter(|_| !log.keep(message("x"), |_| told.set(told.get() + 1))).count();
         assert!(lost > 0 && told.get() == 1, "{lost} lost, told {} times", told.get());
         assert!(Clock::system().now().since(start) < Duration::from_secs(20));
-        // It goes on as soon as it can.
+        // Logging resumes as soon as the socket has room.
         assert!(received(&deaf).ends_with("]: x"));
         assert!(log.keep(message("x"), |_| ()));
     }

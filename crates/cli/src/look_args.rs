@@ -1,4 +1,4 @@
-//! The arguments of the commands that look.
+//! The arguments of the read-only commands.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -11,17 +11,18 @@ use leasehold::{Code, ConfigError, Period, Record};
 
 pub(crate) const LIST_HELP: &str = "\
 Examples:
-  leasehold list                        all locks that somebody holds or waits for
-  leasehold list 'order:*' stock        those that match
-  leasehold list --stale                those that somebody should look at
+  leasehold list                        all locks that have a holder or a waiter
+  leasehold list 'order:*' stock        only the matching locks
+  leasehold list --stale                only the locks that may be stuck
   leasehold list --mine -o name | xargs -n1 leasehold status
   leasehold list --json | jq .name";
 
 pub(crate) const HISTORY_HELP: &str = "\
-The newest stands first, also among the bars, which show how long each took. A store keeps the last 1000 runs and skips
-of a name, at least for a day. Times are those of the host that it ran on.
+Runs are listed newest first, as are the bars that show their durations. A store keeps the last 1000
+runs and skips of a lock for at least a day. Times come from the host on which each run happened.
 
-unknown     others found it running, and it left no record: it died or was cut off, or it was no `leasehold run`
+  unknown     seen running but left no record: it died, was partitioned, or did not use `run`
+  reserved    held by a `run --also` that is waiting for another lock; its command has not started
 
 Examples:
   leasehold history report:daily -n 5
@@ -29,38 +30,41 @@ Examples:
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ListArgs {
-    /// Names or patterns; * stands for any text
+    /// Names or patterns; * matches any text
     pub(crate) patterns: Vec<String>,
-    /// Only those held far longer than usual, or whose renewal is late
+    /// Only locks held far longer than usual, or with a late renewal
     #[arg(long)]
     pub(crate) stale: bool,
-    /// Only those that you hold or wait for on this host
+    /// Only locks you hold or wait for on this host
     #[arg(long)]
     pub(crate) mine: bool,
-    /// Only those that somebody on this host holds or waits for
+    /// Only locks held or waited for by the given host
     #[arg(long, value_name = "HOST")]
     pub(crate) host: Option<String>,
-    /// Also free ones that were used lately
+    /// Include recently used free locks
     #[arg(long)]
     pub(crate) all: bool,
-    /// held: the longest first · left: the first to end · wait: the most waiters · name [default]
+    /// held: longest held first · left: first to expire · wait: most waiters · name [default]
     #[arg(long, value_name = "held|left|wait|name", value_parser = Order::from_str)]
     pub(crate) sort: Option<Order>,
-    /// name: names alone, one per line, for xargs
+    /// name: print only the names, for xargs
     #[arg(short, long, value_name = "name", value_parser = Shape::from_str)]
     pub(crate) output: Option<Shape>,
 }
 
 pub(crate) const WATCH_HELP: &str = "\
-held        it was held when the watch began
-acquired    somebody has it now
-skipped     somebody found it taken, or its work done
-suspect     its renewal is late; renewed: it came after all
-released    held for so long, and how the command ended
-lost        its holder had to stop, or was not heard of any more
-broken, paused, resumed     by people
+Events:
+  held        the lock was already held when the watch began
+  acquired    a client acquired the lock
+  reserved    a `run --also` holds it while waiting for another lock; held follows when it starts
+  skipped     a run was skipped, for example because the lock was held or the work was done
+  suspect     the holder's renewal is late; renewed follows if it arrives
+  released    the lock was released; shows the hold time and the command's outcome
+  lost        the holder had to stop, or stopped renewing
+  broken, paused, resumed     caused by break, pause and resume
 
-With --until it prints nothing, and ends once that is true (exit 0) or --timeout is over (exit 75).
+With --until it prints no events. It exits with 0 once the condition holds, or 75 at --timeout.
+It retries through a store outage. If --timeout expires during one, the exit code is 69.
 
 Examples:
   leasehold watch 'report:*'
@@ -69,21 +73,22 @@ Examples:
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct WatchArgs {
-    /// Names or patterns; * stands for any text
+    /// Names or patterns; * matches any text
     #[arg(required = true, value_name = "PATTERN")]
     pub(crate) patterns: Vec<String>,
-    /// Wait for it: all are free · one is held, or by this host · all are done, as by run --once
+    /// Wait until: all are free · one is held · one is held by HOST · all are done (run --once)
     #[arg(long, value_name = "free|held|held-by=HOST|done=PERIOD", value_parser = Until::from_str)]
     pub(crate) until: Option<Until>,
-    // It takes the place of the flag that is there everywhere, and means the wait: so it must have its name.
-    /// Watch for so long at most [default: for ever]
+    // This overrides the global `--timeout` and limits the watch instead, so the field must have the same
+    // name.
+    /// Stop after this long [default: forever]
     #[arg(long, value_name = "DUR", value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,
 }
 
 #[cfg(feature = "top")]
 pub(crate) const TOP_HELP: &str = "\
-It looks, and changes nothing. q ends it, s sorts otherwise, the arrows scroll.
+The view is read-only. Keys: q quits, s changes the sort order, the arrows scroll.
 
 Examples:
   leasehold top
@@ -92,12 +97,12 @@ Examples:
 #[cfg(feature = "top")]
 #[derive(Debug, Clone, Args)]
 pub(crate) struct TopArgs {
-    /// Names or patterns; * stands for any text
+    /// Names or patterns; * matches any text
     #[arg(value_name = "PATTERN")]
     pub(crate) patterns: Vec<String>,
 }
 
-/// What is waited for.
+/// The condition of `--until`.
 #[derive(Debug, Clone)]
 pub(crate) enum Until {
     Free,
@@ -135,12 +140,12 @@ impl fmt::Display for Until {
 pub(crate) struct HistoryArgs {
     /// The lock
     pub(crate) name: OsString,
-    /// How many runs
+    /// Runs to show
     #[arg(short = 'n', long, value_name = "N", default_value = "10", value_parser = some_runs)]
     pub(crate) runs: usize,
 }
 
-/// What stands first.
+/// The sort order of `list`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Order {
     Held,
@@ -164,7 +169,7 @@ impl FromStr for Order {
     }
 }
 
-/// In which other form locks are listed.
+/// An alternative output format of `list`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
     Name,
@@ -182,13 +187,13 @@ impl FromStr for Shape {
 }
 
 pub(crate) fn not_a_choice(text: &str, help: &str) -> ConfigError {
-    ConfigError::new(format!("{text:?} is not a choice")).code(Code::VALUE).help(help)
+    ConfigError::new(format!("invalid value {text:?}")).code(Code::VALUE).help(help)
 }
 
 fn some_runs(text: &str) -> Result<usize, ConfigError> {
     match usize::from_str(text) {
         Ok(runs) if (1..=usize::from(Record::MOST)).contains(&runs) => Ok(runs),
-        _ => Err(ConfigError::new(format!("it takes 1 to {}", Record::MOST))
+        _ => Err(ConfigError::new(format!("expected 1 to {}", Record::MOST))
             .code(Code::VALUE)
             .help("write a number such as 5")),
     }

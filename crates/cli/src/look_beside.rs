@@ -1,4 +1,4 @@
-//! The rows of `status` and the column of `list` that tell what stands beside a lock: marks, runs, pauses.
+//! Formats a lock's markers, recent runs and pauses for `status` and `list`.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::options::Once;
 use crate::pause;
 use crate::view;
 
-/// The rows of `status`.
+/// Returns the additional rows of `status`.
 pub(crate) fn rows(
     look: &Look,
     once: Option<&Once>,
@@ -26,7 +26,7 @@ pub(crate) fn rows(
     }
     if let Some(slot) = view::slot(look, once) {
         let now = slot.done.as_ref().map_or_else(|| "not done yet".to_owned(), |mark| done(mark, clock));
-        let earlier = look.marks.iter().find(|mark| mark.key != slot.slot);
+        let earlier = look.marks.iter().find(|mark| slot.done.as_ref() != Some(*mark));
         let earlier =
             earlier.map_or_else(String::new, |mark| format!(" · {} {}", mark.key, done(mark, clock)));
         rows.push(("once", format!("{}: {} {now}{earlier}", slot.period, slot.slot)));
@@ -53,7 +53,7 @@ pub(crate) fn rows(
     rows
 }
 
-/// When it was done and by whom; of a slot that is a day, the time is enough.
+/// Formats when and where a slot was done. Omits the date if the slot's key already shows it.
 fn done(mark: &Mark, clock: &Clock) -> String {
     let at = clock.wall_micros().saturating_sub(millis(mark.age).saturating_mul(1000));
     let at = utc_seconds(at).unwrap_or_default();
@@ -70,7 +70,7 @@ fn past(past: &Past) -> String {
     format!("{} {took} ({code}{})", past.words().to_uppercase(), past.host)
 }
 
-/// What is said of a lock that nobody holds.
+/// Returns the pause or cooldown note of a lock with no holder.
 pub(crate) fn note(snapshot: &Snapshot, look: &Look) -> Option<String> {
     if let Some(mark) = &look.paused {
         return pause::note(mark).map(|note| format!("{note:?}"));

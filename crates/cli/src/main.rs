@@ -1,4 +1,4 @@
-//! `leasehold`, the command. All of it is in the library of this package.
+//! The `leasehold` binary. The implementation is in this package's library.
 
 fn main() -> std::process::ExitCode {
     leasehold_cli::main()

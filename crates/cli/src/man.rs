@@ -1,4 +1,4 @@
-//! `leasehold man`: pages for `man`, from the same source as the help.
+//! `leasehold man`: generates man pages from the command-line parser.
 
 use std::path::{Path, PathBuf};
 
@@ -15,16 +15,16 @@ use crate::talk::{Talk, print};
 pub(crate) const MAN_HELP: &str = "\
 Examples:
   leasehold man | man -l -
-  leasehold man --dir /usr/share/man/man1     a page for each command";
+  leasehold man --dir /usr/share/man/man1     write one page per command";
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ManArgs {
-    /// Write a page for each command into this folder, rather than print the first
+    /// Write one page per command to this directory instead of printing one
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
 }
 
-/// Prints the page of `leasehold`, or writes all.
+/// Prints the main page, or writes all pages to a directory.
 pub(crate) fn man(args: &ManArgs, talk: Talk) -> Result<u8, Failure> {
     let Some(dir) = &args.dir else {
         print(&page(&grammar()).1);
@@ -38,7 +38,7 @@ pub(crate) fn man(args: &ManArgs, talk: Talk) -> Result<u8, Failure> {
     Ok(exit::OK)
 }
 
-/// The name of each page, and the page.
+/// Returns the file name and content of every page.
 pub(crate) fn pages() -> Vec<(String, String)> {
     let mut pages = Vec::new();
     collect(&grammar(), &mut pages);
@@ -51,7 +51,7 @@ fn grammar() -> Command {
     grammar
 }
 
-/// With a text for each flag, also where a short help leaves it out.
+/// Unhides the flags that the short help omits.
 fn in_full(command: Command) -> Command {
     command.mut_args(|flag| flag.hide_short_help(false)).mut_subcommands(in_full)
 }
@@ -59,7 +59,7 @@ fn in_full(command: Command) -> Command {
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
     std::fs::write(path, text).map_err(|error| {
         Failure::usage(Code::VALUE, format!("--dir: cannot write {}: {error}", path.display()))
-            .hint("name a folder that is there and that you may write to")
+            .hint("name an existing directory that you can write to")
     })
 }
 
@@ -70,7 +70,7 @@ fn collect(command: &Command, pages: &mut Vec<(String, String)>) {
     }
 }
 
-/// The name of a page, and the page.
+/// Returns the file name and content of one command's page.
 fn page(command: &Command) -> (String, String) {
     let source = format!("leasehold {}", env!("CARGO_PKG_VERSION"));
     let man = Man::new(command.clone()).source(source).manual("Leasehold");
@@ -89,7 +89,7 @@ fn page(command: &Command) -> (String, String) {
     (man.get_filename(), String::from_utf8_lossy(&page).into_owned())
 }
 
-/// A section line by line: it has columns and examples, which must not run into one another.
+/// Writes a section in no-fill mode, to preserve its columns and examples.
 fn lines<'a>(page: &mut Vec<u8>, title: &str, lines: impl Iterator<Item = &'a str>) {
     let mut roff = Roff::new();
     roff.control("SH", [title]).control("nf", []);

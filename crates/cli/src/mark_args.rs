@@ -6,24 +6,25 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::config::parse_duration;
-use leasehold::{Code, ConfigError, Period};
+use leasehold::marks::OnceSpec;
+use leasehold::{Code, ConfigError};
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct PauseArgs {
-    /// A name, or a pattern in quotes; * stands for any text
+    /// A name, or a quoted pattern; * matches any text
     #[arg(value_name = "PATTERN")]
     pub(crate) pattern: String,
-    /// How long; a pause always has an end, so that none is forgotten
+    /// Pause duration; required, so that no pause is forgotten
     #[arg(long = "for", value_name = "DUR", value_parser = some_pause)]
     pub(crate) lasting: Duration,
-    /// Why; shown to everybody who looks or is kept out
+    /// The reason, shown by status and to skipped runs
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
 }
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ResumeArgs {
-    /// As it was paused
+    /// The pause to end
     #[arg(value_name = "PATTERN")]
     pub(crate) pattern: String,
 }
@@ -32,19 +33,22 @@ pub(crate) struct ResumeArgs {
 pub(crate) struct ForgetArgs {
     /// The lock
     pub(crate) name: OsString,
-    /// The period, for its present slot; or a slot or text as it is marked: 2025-06-03
-    #[arg(long, value_name = "PERIOD|KEY", value_parser = Period::from_str)]
-    pub(crate) once: Option<Period>,
-    /// The zone of the period [default: UTC]
+    /// A period (its current slot), a key, or a slot such as 2025-06-03
+    #[arg(long, value_name = "PERIOD|KEY", value_parser = OnceSpec::from_str)]
+    pub(crate) once: Option<OnceSpec>,
+    /// A key that is never read as a period
+    #[arg(long, value_name = "KEY", value_parser = OnceSpec::key, conflicts_with = "once")]
+    pub(crate) once_key: Option<OnceSpec>,
+    /// Time zone of the period: a name, or local [default: UTC; local for a cron expression]
     #[arg(long, value_name = "ZONE")]
     pub(crate) tz: Option<String>,
 }
 
 fn some_pause(text: &str) -> Result<Duration, ConfigError> {
     match parse_duration(text)? {
-        Duration::ZERO => Err(ConfigError::new("0 pauses nothing")
+        Duration::ZERO => Err(ConfigError::new("the pause must be longer than 0")
             .code(Code::VALUE)
-            .help("write one such as 2h; leasehold resume ends a pause")),
+            .help("write a duration such as 2h; leasehold resume ends a pause")),
         duration => Ok(duration),
     }
 }

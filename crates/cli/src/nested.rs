@@ -1,65 +1,66 @@
-//! A lock that a `run` around this process holds already: proved by asking that `run`, and used instead of waited
-//! for.
+//! Detects that an enclosing `run` already holds a lock, and reuses its lease instead of waiting for it.
 //!
-//! `LEASE_CHAIN` only says whom to ask. What counts is the answer, and it is yes only to a descendant of the
-//! `run` that is asked: the variable itself may have leaked anywhere, to another session, a daemon, a host.
+//! `LEASE_CHAIN` only lists the sockets to ask, because the variable may have leaked to another session,
+//! daemon or host. The enclosing `run` confirms its lease only to its own descendants.
 
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use leasehold::config::{Config, StoreChoice};
 use leasehold::{Code, LockName, Scheme, StoreUrl};
 use serde_json::{Value, json};
 
 use crate::ask::{self, Question};
-use crate::exit;
 use crate::failure::Failure;
 use crate::human::harmless;
 use crate::plan::Plan;
+use crate::script::exports;
+use crate::{exit, sys};
 
-/// The variable; only its holder reads it.
+/// The environment variable that lists the enclosing runs. Its format is private.
 pub(crate) const VARIABLE: &str = "LEASE_CHAIN";
 const VERSION: &str = "v1";
-/// Where a Redis is, and what stands before its names, if the URL does not say.
+/// Default ports and key prefix for Redis.
 const REDIS_PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
 const REDIS_PREFIX: &str = "lock:";
-/// Where a MySQL or MariaDB is, if the URL does not say.
+/// Default port for MySQL and MariaDB.
 const MYSQL_PORT: u16 = 3306;
-/// Where an etcd is, if the URL does not say.
+/// Default port for etcd.
 const ETCD_PORT: u16 = 2379;
-/// And under what its locks are then.
+/// Default key prefix for etcd.
 const ETCD_PREFIX: &str = "lock";
-/// The same of a ZooKeeper.
+/// Default port and root node for ZooKeeper.
 const ZOOKEEPER_PORT: u16 = 2181;
 const ZOOKEEPER_ROOT: &str = "leasehold";
-/// The same of a PostgreSQL.
+/// Default port and schema for PostgreSQL.
 const POSTGRES_PORT: u16 = 5432;
 const POSTGRES_SCHEMA: &str = "public";
-/// More `run`s inside each other than make sense.
+/// Maximum number of enclosing runs in the chain.
 const MOST_LINKS: usize = 16;
 
-/// A `run` around this process, as `LEASE_CHAIN` names it.
+/// One entry of `LEASE_CHAIN`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Link {
     token: u64,
     path: PathBuf,
 }
 
-/// A lease that a `run` around this process holds, by its own word.
+/// An enclosing `run` that has confirmed its lease.
 #[derive(Debug)]
 pub(crate) struct Around {
-    /// What it holds of what is asked for, with its answers.
+    /// The requested locks that it holds, with its response for each.
     held: Vec<(LockName, Value)>,
-    /// What it does not.
+    /// A requested lock that it does not hold.
     missing: Option<LockName>,
     path: PathBuf,
 }
 
-/// The `run` around this process that holds what the plan asks for, if there is one; or else one that holds a part.
+/// Finds an enclosing `run` that holds all of the plan's locks, or else one that holds some of them.
 pub(crate) async fn around(plan: &Plan, config: &Config) -> Option<Around> {
     let text = std::env::var(VARIABLE).ok()?;
     let namespace = config.namespace().value;
@@ -71,7 +72,7 @@ pub(crate) async fn around(plan: &Plan, config: &Config) -> Option<Around> {
             let full = name.clone().within(&namespace).ok()?;
             let details = json!({"name": full.as_str(), "store": store, "token": token});
             let holds = Question { line: "POST /holds", details: Some(&details) };
-            // One that is silent, gone, or says no counts for nothing.
+            // Ignore a `run` that is unresponsive, is gone or denies holding the lock.
             match ask::ask(&path, holds, ask::SOON).await {
                 Ok(answer) if answer["yes"] == true => held.push((name.clone(), answer)),
                 Ok(_) => missing = Some(name.clone()),
@@ -88,28 +89,34 @@ pub(crate) async fn around(plan: &Plan, config: &Config) -> Option<Around> {
 }
 
 impl Around {
-    /// That it cannot be had a second time.
+    /// Builds the error for a lock that cannot be reused.
     pub(crate) fn refuse(&self, why: &str) -> Failure {
         let name = self.held.first().map_or("it", |(name, _)| name.as_str());
-        let message = format!("{name} is held by a run around this one: {why}");
+        let message = format!("{name} is held by an outer run: {why}");
         Failure::new(Code::NESTED, exit::TEMPFAIL, message)
             .row("holder", self.who())
-            .hint("use another name for what the inner part protects")
+            .hint("use a different lock name for the inner command")
     }
 
-    /// Why a command that asks for this share of it cannot run under its lease. Waiting for another share would never
-    /// end: the outer one gives its own back only when this one has ended.
+    /// Returns why the plan cannot run under the outer lease, if it cannot. Waiting for a different lock mode
+    /// would deadlock, because the outer run releases only after this one ends.
     pub(crate) fn differs(&self, plan: &Plan) -> Option<String> {
         if let Some(missing) = &self.missing {
-            // It may be held by somebody who waits for what the outer one has.
-            return Some(format!("this one asks for {missing} too, which has to be asked for with it"));
+            // Acquiring it separately could deadlock with a holder that waits for the outer lock.
+            return Some(format!("this run also needs {missing}, and both must be acquired together"));
         }
         let (theirs, ours) = (self.answer()["share"].as_str().unwrap_or("?"), plan.share.to_string());
-        (theirs != ours).then(|| harmless(&format!("its share is {theirs}, and this one asks for {ours}")))
+        (theirs != ours)
+            .then(|| harmless(&format!("its lock mode is {theirs}, but this run requests {ours}")))
     }
 
     fn answer(&self) -> &Value {
         self.held.first().map_or(&Value::Null, |(_, answer)| answer)
+    }
+
+    /// The TTL of the outer lease.
+    pub(crate) fn ttl(&self) -> Duration {
+        Duration::from_millis(self.answer()["ttl_ms"].as_u64().unwrap_or(0))
     }
 
     pub(crate) fn who(&self) -> String {
@@ -117,8 +124,8 @@ impl Around {
         harmless(&format!("{}, token {}", answer["holder"].as_str().unwrap_or("?"), answer["token"]))
     }
 
-    /// Becomes the command: its signals, its terminal and its end are those of the `run` around us, which stops
-    /// it with its own command if the lease is lost. Returns only if that fails.
+    /// Execs the command. The enclosing `run` then handles its signals and terminal, and stops it if the
+    /// lease is lost. Returns only on failure.
     pub(crate) fn become_command(&self, words: &[OsString]) -> io::Error {
         let Some((program, arguments)) = words.split_first() else { return io::ErrorKind::NotFound.into() };
         let text = |key: &str| match &self.answer()[key] {
@@ -133,7 +140,13 @@ impl Around {
         } else {
             command.env_remove("LEASE_TOKENS");
         }
-        command
+        for (name, value) in exports::for_command() {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+        sys::inherit_sigpipe(&mut command)
             .args(arguments)
             .env("LEASE_NAME", names.join(","))
             .env("LEASE_TOKEN", text("token"))
@@ -144,26 +157,26 @@ impl Around {
     }
 }
 
-/// What `LEASE_TOKENS` says: each name with its token.
+/// Formats `LEASE_TOKENS`: each name with its token.
 pub(crate) fn tokens<'a>(each: impl Iterator<Item = (&'a str, String)>) -> String {
     each.map(|(name, token)| format!("{name}={token}")).collect::<Vec<_>>().join(",")
 }
 
-/// A store by what it is, however it was written: two paths to one file are one.
+/// Returns a canonical identity for a store, so that different spellings of the same store compare equal.
 pub(crate) fn place(choice: &StoreChoice) -> String {
     place_of(&choice.url).unwrap_or_else(|| choice.to_string())
 }
 
-/// One server by what it locks with: address, database and prefix, whoever asks it and how. `None` for what is only
-/// known by its URL.
+/// Builds the identity from address, database and prefix, ignoring credentials and connection options.
+/// Returns `None` if the URL cannot be normalized.
 fn place_of(url: &StoreUrl) -> Option<String> {
-    // Destructured in full: a new part of a URL may make another store of it.
+    // Destructure fully, so that a new URL field has to be considered here.
     let StoreUrl { scheme, user, password: _, hosts, path, options } = url;
     let socket = *scheme == Scheme::RedisUnix;
     let quorum = matches!(scheme, Scheme::RedlockRedis | Scheme::RedlockRediss);
     let cluster = matches!(scheme, Scheme::RedisCluster | Scheme::RedissCluster);
     let watched = matches!(scheme, Scheme::RedisSentinel | Scheme::RedissSentinel);
-    // However they are ordered.
+    // Host order is irrelevant.
     let members = |kind: &str, port: u16, usual: &str| {
         let mut all: Vec<_> =
             hosts.iter().map(|at| format!("{}:{}", at.host, at.port.unwrap_or(port))).collect();
@@ -178,7 +191,7 @@ fn place_of(url: &StoreUrl) -> Option<String> {
         }
         Scheme::Etcd | Scheme::Etcds => return Some(members("etcd", ETCD_PORT, ETCD_PREFIX)),
         Scheme::Postgres => {
-            // The database of a user is called as he is, if the URL names none.
+            // The database name defaults to the user name.
             let schema = options.get("schema").map_or(POSTGRES_SCHEMA, |schema| schema);
             let database = members("postgres", POSTGRES_PORT, user.as_deref().unwrap_or(""));
             return Some(format!("{database}/{schema}"));
@@ -186,7 +199,7 @@ fn place_of(url: &StoreUrl) -> Option<String> {
         Scheme::Zookeeper | Scheme::Zookeepers => {
             return Some(members("zookeeper", ZOOKEEPER_PORT, ZOOKEEPER_ROOT));
         }
-        // A socket may be that of any server.
+        // With a socket, the host does not identify the server.
         Scheme::Mysql | Scheme::Mariadb if !options.contains_key("socket") => {
             return Some(members("mysql", MYSQL_PORT, ""));
         }
@@ -205,13 +218,13 @@ fn place_of(url: &StoreUrl) -> Option<String> {
         | Scheme::Tairs => {}
         _ => return None,
     }
-    // Sentinels call a server by a name.
+    // A Sentinel URL's path starts with the master name.
     let (master, path) =
         if watched { path.split_once('/').unwrap_or((path, "")) } else { ("", path.as_str()) };
     let database = || if path.is_empty() { Some(0) } else { path.parse::<u16>().ok() };
     let named = |host: &str, port: Option<u16>| format!("{host}:{}", port.unwrap_or(REDIS_PORT));
     let (server, database) = match &hosts[..] {
-        // However they are ordered: each has one vote, or knows all others.
+        // Host order is irrelevant: each Redlock node has one vote, and each cluster node knows the others.
         all if quorum || cluster => {
             let mut all: Vec<_> = all.iter().map(|at| named(&at.host, at.port)).collect();
             all.sort_unstable();
@@ -231,7 +244,7 @@ fn place_of(url: &StoreUrl) -> Option<String> {
     Some(format!("redis {server} {database} {prefix}"))
 }
 
-/// The chain for what is started under one more lease.
+/// Appends a lease to the chain, for a child's environment.
 pub(crate) fn longer(chain: Option<&str>, token: u64, path: &Path) -> Option<String> {
     let path = path.to_str().filter(|path| !path.contains(';'))?;
     let mut links = parse(chain.unwrap_or(""));
@@ -245,7 +258,7 @@ pub(crate) fn longer(chain: Option<&str>, token: u64, path: &Path) -> Option<Str
     Some(text)
 }
 
-/// Its links, the outermost first; none if it is not of this version.
+/// Parses the chain, outermost first. Returns no links for an unknown version.
 fn parse(text: &str) -> Vec<Link> {
     let mut parts = text.split(';');
     if parts.next() != Some(VERSION) {

@@ -1,4 +1,4 @@
-//! What `lead` tells whoever started it, in the words of systemd: that it is ready, who leads, and that it is alive.
+//! systemd notifications from `lead`: readiness, the current leader and watchdog pings.
 
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -9,30 +9,32 @@ use leasehold::{Leasehold, Snapshot};
 use crate::human::harmless;
 use crate::plan::Plan;
 
-/// The variables by which a supervisor asks for it. They are for this process: what it runs is not the service.
+/// The sd_notify variables. They are removed from the command's environment, because this process is the
+/// service.
 pub(crate) const VARIABLES: [&str; 3] = [SOCKET, WATCHDOG, FOR_WHOM];
 const SOCKET: &str = "NOTIFY_SOCKET";
 const WATCHDOG: &str = "WATCHDOG_USEC";
 const FOR_WHOM: &str = "WATCHDOG_PID";
 
-/// How often it is looked who leads.
+/// How often to poll the current leader.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
-/// Who wants to be told.
+/// The service manager's notification socket.
 pub(crate) struct Supervisor {
     socket: UnixDatagram,
     address: SocketAddr,
-    /// After how long without a word this process counts as dead.
+    /// The watchdog timeout, after which the service manager considers this process dead.
     watchdog: Option<Duration>,
 }
 
 impl Supervisor {
-    /// As the environment names it. One that cannot be reached is no reason not to lead.
+    /// Reads the socket from the environment. Returns `None` on any error, because leading does not depend on
+    /// it.
     pub(crate) fn of_environment() -> Option<Self> {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let address = address(&variable(SOCKET)?).ok()?;
         let socket = UnixDatagram::unbound().ok()?;
-        // Nobody is waited for who does not listen.
+        // Never block on a service manager that is not reading.
         socket.set_nonblocking(true).ok()?;
         let for_us = variable(FOR_WHOM).is_none_or(|pid| pid == std::process::id().to_string());
         let watchdog = variable(WATCHDOG).filter(|_| for_us).and_then(|micros| micros.parse().ok());
@@ -43,18 +45,18 @@ impl Supervisor {
         let _ = self.socket.send_to_addr(text.as_bytes(), &self.address);
     }
 
-    /// Tells of a campaign until it is dropped. Only a store that answers keeps the watchdog quiet: a host that is cut
-    /// off from it will never lead.
+    /// Reports the election's status until dropped. Pings the watchdog only while the store responds, because
+    /// a partitioned host can never lead.
     pub(crate) async fn follow(&self, client: &Leasehold, plan: &Plan) {
         self.tell("READY=1");
-        // Twice in its time, as its manual wants it, and once more for an answer that is late.
+        // systemd recommends two pings per timeout. The third allows for a slow store response.
         let every = self.watchdog.map_or(LOOK_EVERY, |watchdog| LOOK_EVERY.min(watchdog / 3));
         let mut told = String::new();
         loop {
             let seen = client.inspect(&plan.name).await;
             let status = match &seen {
                 Ok(snapshot) => status(client, snapshot),
-                Err(error) => format!("it is not known who leads: {error}"),
+                Err(error) => format!("leader unknown: {error}"),
             };
             let mut text = String::new();
             if told != status {
@@ -78,14 +80,14 @@ impl Drop for Supervisor {
     }
 }
 
-/// Who leads, as this host sees it.
+/// Formats the status line from this host's point of view.
 fn status(client: &Leasehold, snapshot: &Snapshot) -> String {
     let us = client.owner().id();
     match snapshot.holders.iter().find(|holder| holder.owner.id() == us) {
         Some(ours) => {
             ours.token.map_or_else(|| "leading".to_owned(), |token| format!("leading, token {token}"))
         }
-        None if snapshot.holders.is_empty() => "standby, nobody leads".to_owned(),
+        None if snapshot.holders.is_empty() => "standby, no leader".to_owned(),
         None => {
             let hosts: Vec<_> = snapshot.holders.iter().map(|holder| holder.owner.host.as_str()).collect();
             format!("standby, leader is {}", hosts.join(", "))
@@ -93,7 +95,7 @@ fn status(client: &Leasehold, snapshot: &Snapshot) -> String {
     }
 }
 
-/// A path, or after an `@` the name of a socket that is in no folder.
+/// Parses a socket path, or an abstract socket name after `@`.
 fn address(text: &str) -> io::Result<SocketAddr> {
     match text.strip_prefix('@') {
         None => SocketAddr::from_pathname(text),

@@ -1,22 +1,39 @@
-//! `--only-errors`: the command's output goes into files without a name, and comes out only if it fails.
+//! `--only-errors`: the command's output is captured through pipes, and printed only if the command fails.
 
-use std::fs::File;
-use std::io::{self, Seek as _};
-use std::path::PathBuf;
+mod buffer;
 
+use std::io::{self, PipeReader, PipeWriter, Read as _, Write};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, Stdio};
+use std::thread::JoinHandle;
+
+use buffer::Buffer;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fd::OwnedFd;
 use rustix::stdio::{dup2_stderr, dup2_stdout, stderr, stdout};
 
-/// The output that is kept back. Files rather than memory, so that a chatty command costs none; without a name,
-/// so that nothing is left behind however this process ends.
+/// The hidden first argument of a process that discards its stdin.
+pub(crate) const DISCARD_FLAG: &str = "--discard";
+
+/// The size of one read: a pipe's default capacity.
+const CHUNK: usize = 64 << 10;
+
+/// The capture of a running command's output.
 #[derive(Debug)]
 pub(crate) struct Kept {
-    out: File,
-    /// `None` where both went to one place: then what came first is to come out first.
-    err: Option<File>,
+    out: Capture,
+    /// `None` if stdout and stderr lead to the same place: one pipe then preserves their order.
+    err: Option<Capture>,
 }
 
-/// While it lives, what is started writes into the files.
+/// What a command wrote.
+#[derive(Debug)]
+pub(crate) struct Output {
+    out: Buffer,
+    err: Buffer,
+}
+
+/// While it lives, child processes inherit the capture's pipes.
 #[derive(Debug)]
 pub(crate) struct Diverted {
     out: OwnedFd,
@@ -24,54 +41,115 @@ pub(crate) struct Diverted {
 }
 
 impl Kept {
-    /// Makes the files.
-    pub(crate) fn new() -> io::Result<Self> {
-        let out = nameless()?;
-        let err = if same_place() { None } else { Some(nameless()?) };
-        Ok(Self { out, err })
-    }
-
-    /// From now on stdout and stderr of this process are the files, until what is returned is dropped: just so long
-    /// that the command inherits them. What we ourselves have to say still goes to people.
-    pub(crate) fn divert(&self) -> io::Result<Diverted> {
+    /// Starts capturing. This process's stdout and stderr are the pipes until the second value is dropped, which must
+    /// happen as soon as the command has inherited them.
+    pub(crate) fn start() -> io::Result<(Self, Diverted)> {
+        let (out, out_pipe) = Capture::start()?;
+        let (err, err_pipe) = (!same_place()).then(Capture::start).transpose()?.unzip();
         let diverted = Diverted {
             out: rustix::io::fcntl_dupfd_cloexec(stdout(), 3)?,
             err: rustix::io::fcntl_dupfd_cloexec(stderr(), 3)?,
         };
-        dup2_stdout(&self.out)?;
-        dup2_stderr(self.err.as_ref().unwrap_or(&self.out))?;
-        Ok(diverted)
+        dup2_stdout(&out_pipe)?;
+        dup2_stderr(err_pipe.as_ref().unwrap_or(&out_pipe))?;
+        Ok((Self { out, err }, diverted))
     }
 
-    /// Prints it after all.
-    pub(crate) fn print(mut self) -> io::Result<()> {
-        self.out.rewind()?;
-        // A stream that is closed, or whose reader has gone, changes nothing.
-        drop(io::copy(&mut self.out, &mut io::stdout().lock()));
-        if let Some(mut err) = self.err {
-            err.rewind()?;
-            drop(io::copy(&mut err, &mut io::stderr().lock()));
-        }
-        Ok(())
+    /// Stops capturing, after everything that has been written so far.
+    pub(crate) fn finish(self) -> Output {
+        Output { out: self.out.finish(), err: self.err.map(Capture::finish).unwrap_or_default() }
     }
+}
+
+impl Output {
+    /// Prints the output, and returns how many bytes of it could not be kept.
+    pub(crate) fn print(self) -> u64 {
+        let omitted = self.out.omitted() + self.err.omitted();
+        print(self.out, &mut io::stdout().lock());
+        print(self.err, &mut io::stderr().lock());
+        omitted
+    }
+}
+
+fn print(buffer: Buffer, to: &mut impl Write) {
+    // Ignore a closed stream or a broken pipe.
+    drop(buffer.write_to(to).and_then(|()| to.flush()));
 }
 
 impl Drop for Diverted {
     fn drop(&mut self) {
-        // Both were open a moment ago, and a number that is open can always be replaced.
+        // This cannot fail, because both descriptors are open.
         let _ = dup2_stdout(&self.out);
         let _ = dup2_stderr(&self.err);
     }
 }
 
-fn nameless() -> io::Result<File> {
-    // A relative TMPDIR would be read from the current directory.
-    let folder = std::env::var_os("TMPDIR").map(PathBuf::from).filter(|path| path.is_absolute());
-    let file = tempfile::tempfile_in(folder.unwrap_or_else(|| PathBuf::from("/tmp")))?;
-    // Two writers of one file, as of one terminal, must not overwrite each other.
-    let flags = rustix::fs::fcntl_getfl(&file)?;
-    rustix::fs::fcntl_setfl(&file, flags | rustix::fs::OFlags::APPEND)?;
-    Ok(file)
+/// One pipe and the thread that empties it. A thread, so that a slow disk cannot delay supervision.
+#[derive(Debug)]
+struct Capture {
+    /// Closing it stops the thread.
+    stop: PipeWriter,
+    thread: JoinHandle<(Buffer, PipeReader)>,
+}
+
+impl Capture {
+    fn start() -> io::Result<(Self, PipeWriter)> {
+        let (source, sink) = io::pipe()?;
+        let (stopped, stop) = io::pipe()?;
+        let thread = std::thread::Builder::new().name("leasehold-output".to_owned());
+        let thread = thread.spawn(move || (collect(&source, &stopped), source))?;
+        Ok((Self { stop, thread }, sink))
+    }
+
+    fn finish(self) -> Buffer {
+        drop(self.stop);
+        let Ok((buffer, source)) = self.thread.join() else { return Buffer::default() };
+        if has_writers(&source) {
+            // What `--descendants release` leaves running would die of SIGPIPE once this process exits.
+            let mut discard = Command::new("/proc/self/exe");
+            discard.arg0("leasehold").arg(DISCARD_FLAG).process_group(0).current_dir("/");
+            drop(discard.stdin(source).stdout(Stdio::null()).stderr(Stdio::null()).spawn());
+        }
+        buffer
+    }
+}
+
+/// Reads until the pipe has no writer left or `stopped` closes.
+fn collect(mut source: &PipeReader, stopped: &PipeReader) -> Buffer {
+    let mut buffer = Buffer::default();
+    let mut chunk = vec![0; CHUNK];
+    loop {
+        let mut polled = [PollFd::new(source, PollFlags::IN), PollFd::new(stopped, PollFlags::IN)];
+        if poll(&mut polled, None).is_err() {
+            continue;
+        }
+        if !polled[1].revents().is_empty() {
+            // Read only what is buffered now: a leftover process may write forever.
+            let pending = rustix::io::ioctl_fionread(source).unwrap_or(0);
+            chunk.clear();
+            drop(source.take(pending).read_to_end(&mut chunk));
+            buffer.push(&chunk);
+            return buffer;
+        }
+        match source.read(&mut chunk) {
+            Ok(count) if count > 0 => buffer.push(&chunk[..count]),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Ok(_) | Err(_) => return buffer,
+        }
+    }
+}
+
+fn has_writers(source: &PipeReader) -> bool {
+    let mut polled = [PollFd::new(source, PollFlags::IN)];
+    let _ = poll(&mut polled, Some(&Timespec::default()));
+    !polled[0].revents().contains(PollFlags::HUP)
+}
+
+/// The process behind [`DISCARD_FLAG`].
+pub(crate) fn discard() -> u8 {
+    let _ = rustix::thread::set_name(c"leasehold-null");
+    drop(io::copy(&mut io::stdin().lock(), &mut io::sink()));
+    crate::exit::OK
 }
 
 /// Whether stdout and stderr lead to the same pipe, file or terminal.

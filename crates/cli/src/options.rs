@@ -1,93 +1,101 @@
-//! The flags of `run` that go beyond a lock: periods, marks, reports. From what was typed to what holds.
+//! The scheduling and reporting flags of `run`, and how they combine with the configuration.
 
 use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::config::{LockSettings, OnFail, OnceAfter, Origin, Setting, parse_duration};
+use leasehold::config::{LockSettings, OnFail, OnPaused, OnceAfter, Origin, Setting, parse_duration};
+use leasehold::marks::{OnceSpec, PeriodSlot};
 use leasehold::{Code, ConfigError, Period, Zone};
 
 use crate::exit;
 use crate::failure::Failure;
 use crate::report::Report;
 
-/// The zone of periods unless another is asked for.
-pub(crate) const DEFAULT_ZONE: &str = "UTC";
-
-/// As typed.
+/// The scheduling and reporting flags.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct OptionArgs {
-    /// Keep others out until this long after the start [default: 0]
-    #[arg(long, help_heading = "How long", value_name = "DUR", value_parser = parse_duration)]
+    /// Block other runs until this long after start [default: 0]
+    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = parse_duration)]
     pub(crate) at_least: Option<Duration>,
-    /// Skip if already done: hourly, daily, weekly, monthly, 15m .. or any text
-    #[arg(long, help_heading = "How long", value_name = "PERIOD|KEY", value_parser = Period::from_str)]
-    pub(crate) once: Option<Period>,
-    /// When it counts as done [default: success]
-    #[arg(long, help_heading = "How long", value_name = "success|start", value_parser = OnceAfter::from_str, hide_short_help = true)]
+    /// Skip if done: hourly, daily, weekly, monthly, 15m, '0 2 * * *', or a key
+    #[arg(long, help_heading = "Timing", value_name = "PERIOD|KEY", value_parser = OnceSpec::from_str)]
+    pub(crate) once: Option<OnceSpec>,
+    /// Skip if already done for this key, which is never read as a period
+    #[arg(long, help_heading = "Timing", value_name = "KEY", value_parser = OnceSpec::key, conflicts_with = "once", hide_short_help = true)]
+    pub(crate) once_key: Option<OnceSpec>,
+    /// When to mark the run as done [default: success]
+    #[arg(long, help_heading = "Timing", value_name = "success|start", value_parser = OnceAfter::from_str, hide_short_help = true)]
     pub(crate) once_after: Option<OnceAfter>,
-    /// How long it is known that it was done [default: two periods, 30d for a text]
-    #[arg(long, help_heading = "How long", value_name = "DUR", value_parser = some_keep, hide_short_help = true)]
+    /// How long to keep the done marker [default: two periods, 30d for a key]
+    #[arg(long, help_heading = "Timing", value_name = "DUR", value_parser = some_keep, hide_short_help = true)]
     pub(crate) once_keep: Option<Duration>,
-    /// Zone of hourly, daily, weekly and monthly [default: UTC]
-    #[arg(long, help_heading = "How long", value_name = "ZONE", value_parser = known_zone, hide_short_help = true)]
+    /// Time zone of the period: a name, or local [default: UTC; local for a cron expression]
+    #[arg(long, help_heading = "Timing", value_name = "ZONE", value_parser = known_zone, hide_short_help = true)]
     pub(crate) tz: Option<String>,
-    /// Complain, also on skips, if no run has gone well for so long
-    #[arg(long, help_heading = "When things go wrong", value_name = "DUR", value_parser = some_limit)]
+    /// Warn, even on skips, if no run has succeeded for this long
+    #[arg(long, help_heading = "Failure handling", value_name = "DUR", value_parser = some_limit)]
     pub(crate) overdue: Option<Duration>,
-    /// Command failed: --at-least holds all the same [default] · let another host try now
-    #[arg(long, help_heading = "When things go wrong", value_name = "hold|release", value_parser = OnFail::from_str, hide_short_help = true)]
+    /// If the command fails: keep the --at-least cooldown [default] · let another host retry at once
+    #[arg(long, help_heading = "Failure handling", value_name = "hold|release", value_parser = OnFail::from_str, hide_short_help = true)]
     pub(crate) on_fail: Option<OnFail>,
-    /// Write a JSON account of this run, also if it was skipped
+    /// If the lock is paused: exit 0 [default] · exit 75
+    #[arg(long, help_heading = "Failure handling", value_name = "skip|fail", value_parser = OnPaused::from_str, hide_short_help = true)]
+    pub(crate) paused: Option<OnPaused>,
+    /// Write a JSON report of this run, even if it was skipped
     #[arg(long, help_heading = "Output", value_name = "FILE|fd:N", hide_short_help = true)]
     pub(crate) report: Option<String>,
-    /// Keep the command's output back, and print it only if it fails
+    /// Capture the command's output, and print it only if the command fails
     #[arg(long, help_heading = "Output", hide_short_help = true)]
     pub(crate) only_errors: bool,
-    /// Show store, holder and the time line; run nothing
+    /// Show store, holder and timeline; run nothing
     #[arg(long, help_heading = "Output")]
     pub(crate) dry_run: bool,
 }
 
-/// What holds.
+/// The effective options.
 #[derive(Debug)]
 pub(crate) struct Options {
     pub(crate) at_least: Duration,
     pub(crate) once: Option<Once>,
     pub(crate) overdue: Option<Duration>,
     pub(crate) on_fail: OnFail,
+    pub(crate) paused: OnPaused,
     pub(crate) report: Option<Report>,
     pub(crate) only_errors: bool,
     pub(crate) dry_run: bool,
 }
 
-/// What is done once.
+/// The effective `--once` settings.
 #[derive(Debug)]
 pub(crate) struct Once {
-    pub(crate) period: Period,
+    pub(crate) spec: OnceSpec,
     pub(crate) zone: Zone,
     pub(crate) after: OnceAfter,
-    pub(crate) keep: Duration,
+    /// The marker's lifetime, if it is not the slot's default.
+    pub(crate) keep: Option<Duration>,
 }
 
 impl Options {
-    /// Flags before what the files say.
+    /// Merges flags and config. Flags take precedence.
     pub(crate) fn new(args: OptionArgs, file: LockSettings) -> Result<Self, Failure> {
         let OptionArgs {
             at_least,
             once,
+            once_key,
             once_after,
             once_keep,
             tz,
             overdue,
             on_fail,
+            paused,
             report,
             only_errors,
             dry_run,
         } = args;
-        let once = Once::new(once, tz, &file)?.map(|once| Once {
+        let once = Once::of(once.or(once_key), tz, &file)?.map(|once| Once {
             after: once_after.or(value(file.once_after)).unwrap_or(OnceAfter::Success),
-            keep: once_keep.or(value(file.once_keep)).unwrap_or(once.keep),
+            keep: once_keep.or(value(file.once_keep)),
             ..once
         });
         Ok(Self {
@@ -95,6 +103,7 @@ impl Options {
             once,
             overdue: overdue.or(value(file.overdue)).filter(|limit| !limit.is_zero()),
             on_fail: on_fail.or(value(file.on_fail)).unwrap_or(OnFail::Hold),
+            paused: paused.or(value(file.paused)).unwrap_or(OnPaused::Skip),
             // A dry run must not empty the report of a real one.
             report: report.filter(|_| !dry_run).map(|to| Report::open(&to)).transpose()?,
             only_errors: only_errors || value(file.only_errors).unwrap_or(false),
@@ -104,30 +113,40 @@ impl Options {
 }
 
 impl Once {
-    /// The period that was asked for, if any, with its zone.
+    /// Returns the requested period and its time zone, if any.
     pub(crate) fn new(
         period: Option<Period>,
         tz: Option<String>,
         file: &LockSettings,
     ) -> Result<Option<Self>, Failure> {
-        let period = match (period, &file.once) {
-            (Some(period), _) => period,
-            (None, Some(setting)) => setting.value.parse().map_err(|error| wrong(setting, error))?,
-            (None, None) => return Ok(None),
-        };
-        let zone_name = tz.or(file.tz.as_ref().map(|setting| setting.value.clone()));
-        let zone_name = zone_name.unwrap_or_else(|| DEFAULT_ZONE.to_owned());
-        let zone = match (zone_name.parse(), &file.tz) {
-            (Err(error), Some(setting)) if setting.value == zone_name => return Err(wrong(setting, error)),
-            (zone, _) => zone?,
-        };
-        let keep = period.keep();
-        Ok(Some(Self { period, zone, after: OnceAfter::Success, keep }))
+        Self::of(period.map(OnceSpec::from), tz, file)
     }
 
-    /// The slot that this wall clock is in.
-    pub(crate) fn slot(&self, wall_micros: u64) -> String {
-        self.period.slot(wall_micros, &self.zone)
+    /// Like [`new`](Self::new), but also accepts a key.
+    pub(crate) fn of(
+        spec: Option<OnceSpec>,
+        tz: Option<String>,
+        file: &LockSettings,
+    ) -> Result<Option<Self>, Failure> {
+        let spec: OnceSpec = match (spec, &file.once) {
+            (Some(spec), _) => spec,
+            (None, Some(setting)) => {
+                let parse = if file.once_is_key { OnceSpec::key } else { OnceSpec::from_str };
+                parse(&setting.value).map_err(|error| wrong(setting, error))?
+            }
+            (None, None) => return Ok(None),
+        };
+        let zone = match (tz, &file.tz) {
+            (Some(name), _) => name.parse()?,
+            (None, Some(setting)) => setting.value.parse().map_err(|error| wrong(setting, error))?,
+            (None, None) => spec.period().default_zone(),
+        };
+        Ok(Some(Self { spec, zone, after: OnceAfter::Success, keep: None }))
+    }
+
+    /// Returns the slot that contains this wall-clock time.
+    pub(crate) fn slot(&self, wall_micros: u64) -> PeriodSlot {
+        self.spec.slot(wall_micros, &self.zone)
     }
 }
 
@@ -144,11 +163,15 @@ fn wrong(setting: &Setting<String>, error: ConfigError) -> Failure {
 }
 
 fn some_keep(text: &str) -> Result<Duration, ConfigError> {
-    not_zero(text, "a mark that is not kept would let everybody run it again", "write one such as 30d")
+    not_zero(text, "the marker must be kept for longer than 0", "write a duration such as 30d")
 }
 
 fn some_limit(text: &str) -> Result<Duration, ConfigError> {
-    not_zero(text, "0 would be overdue at once", "write more than the time between two runs, such as 26h")
+    not_zero(
+        text,
+        "the limit must be longer than 0",
+        "write a duration longer than the interval between runs, such as 26h",
+    )
 }
 
 fn not_zero(text: &str, message: &str, help: &str) -> Result<Duration, ConfigError> {

@@ -1,4 +1,4 @@
-//! The complaint that nobody has finished well for too long: it comes by mail, so it says what to do.
+//! The `--overdue` warning. It usually arrives as cron mail, so it includes what to do.
 
 use leasehold::config::exact;
 use leasehold::{Busy, Clock, Code, LockName};
@@ -8,7 +8,7 @@ use crate::failure::rows_text;
 use crate::human::{harmless, rough, utc_seconds};
 use crate::talk::Talk;
 
-/// Says it.
+/// Prints the warning.
 pub(crate) fn complain(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock, talk: Talk) {
     talk.notice("", harmless_lines(&text(name, overdue, busy, clock)));
 }
@@ -18,9 +18,9 @@ fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock) 
     let since = rough(history.without_good_run().unwrap_or_default());
     let limit = exact(*limit);
     let mut text = match &history.ok {
-        Some(_) => format!("{name} is overdue: last good run ended {since} ago (limit {limit})"),
+        Some(_) => format!("{name} is overdue: last successful run ended {since} ago (limit {limit})"),
         None => {
-            format!("{name} is overdue: no good run since it was first heard of {since} ago (limit {limit})")
+            format!("{name} is overdue: no successful run since its first record {since} ago (limit {limit})")
         }
     };
     let mut rows: Vec<(&str, String)> = Vec::new();
@@ -45,7 +45,7 @@ fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock) 
     match (holder, failed) {
         (Some(holder), _) => {
             let (host, pid, token) = (&holder.host, holder.pid, holder.token);
-            rows.push(("likely", format!("the job on {host} hangs: its lease is renewed, so it is alive")));
+            rows.push(("likely", format!("the job on {host} hangs: its lease is still being renewed")));
             rows.push((
                 "do",
                 format!("ssh {host} kill {pid}     or     leasehold break {name} --token {token}"),
@@ -59,7 +59,7 @@ fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock) 
                 "not_started" => "could not be started".to_owned(),
                 _ => format!("{}{code}", past.words()),
             };
-            rows.push(("likely", format!("it fails: the last run ({}) {how}", past.host)));
+            rows.push(("likely", format!("the job is failing: the last run ({}) {how}", past.host)));
             rows.push(("do", format!("leasehold status {name}")));
         }
         (None, None) => rows.push(("do", format!("leasehold status {name}"))),
@@ -69,7 +69,7 @@ fn text(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock) 
     text
 }
 
-/// Names of others may hold anything; the breaks between lines are ours.
+/// Sanitizes each line, because names from the store may contain control characters.
 fn harmless_lines(text: &str) -> String {
     text.lines().map(harmless).collect::<Vec<_>>().join("\n")
 }
@@ -94,9 +94,9 @@ mod tests {
         let overdue = Overdue { limit: Duration::from_secs(93_600), history };
         let text = text(&name, &overdue, None, &Clock::frozen());
         for line in [
-            "report:daily is overdue: last good run ended 31h00m ago (limit 26h)",
+            "report:daily is overdue: last successful run ended 31h00m ago (limit 26h)",
             "  skipped  1741 times since then on 2 hosts",
-            "  likely   it fails: the last run (web-3) failed with 3",
+            "  likely   the job is failing: the last run (web-3) failed with 3",
             "  help     leasehold explain LH0051",
         ] {
             assert!(text.lines().any(|found| found == line), "{line}: {text}");

@@ -1,4 +1,4 @@
-//! Bytes over a socket, and a descriptor that goes with them.
+//! Sends and receives bytes with an attached file descriptor over a Unix socket.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -9,7 +9,7 @@ use rustix::net::{
     SendFlags, recvmsg, sendmsg,
 };
 
-/// Sends all of these bytes at once, or fails: it never waits.
+/// Sends all bytes in one call, or fails. Never blocks.
 pub(crate) fn send(to: impl AsFd, bytes: &[u8], along: Option<BorrowedFd<'_>>) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut rights = SendAncillaryBuffer::new(&mut space);
@@ -24,7 +24,7 @@ pub(crate) fn send(to: impl AsFd, bytes: &[u8], along: Option<BorrowedFd<'_>>) -
     }
 }
 
-/// What there is, up to so many bytes, and the last descriptor that came with it; no bytes at the end.
+/// Receives bytes and the last descriptor attached to them. A count of 0 means end of file.
 pub(crate) fn receive(from: impl AsFd, into: &mut [u8]) -> io::Result<(usize, Option<OwnedFd>)> {
     loop {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];

@@ -1,4 +1,4 @@
-//! `leasehold history`: who ran when, how long, and what became of it.
+//! `leasehold history`: lists a lock's past runs with host, start, duration and outcome.
 
 use std::time::Duration;
 
@@ -8,34 +8,43 @@ use serde_json::json;
 use crate::args::Global;
 use crate::columns::columns;
 use crate::failure::Failure;
-use crate::human::{clock as on_a_clock, millis, rough, utc, utc_seconds};
+use crate::human::{clock as on_a_clock, harmless, millis, rough, utc, utc_seconds};
 use crate::look::{NOTHING_SHOWN, open};
 use crate::look_args::HistoryArgs;
 use crate::runs::{Run, good, runs};
 use crate::talk::{Talk, print};
-use crate::{books, exit, hold, settings};
+use crate::view::reserved;
+use crate::{books, breaking, exit, hold, settings};
 
-/// How many runs the line of bars shows.
+/// Number of runs in the sparkline.
 const BARS: usize = 30;
 
-/// The last runs of a lock, the newest first.
+/// Prints the last runs of a lock, newest first.
 pub(crate) async fn history(args: HistoryArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let name = settings::name(&args.name, global.raw_name)?;
     let config = settings::config(global)?;
     let (client, timeout) = open(&config, Some(name.as_str()), talk).await?;
     let failed = |error: &leasehold::Error| hold::failure(error, NOTHING_SHOWN, false);
-    // Before its records are read: who ends in between is in both, rather than in neither.
+    // Take the snapshot first, so that a run that ends in between appears in both rather than in neither.
     let snapshot = client.inspect(&name).await.map_err(|error| failed(&error))?;
     let records = books::records(&client, &name, books::ALL).await.map_err(|error| failed(&error))?;
     let mut runs = runs(&records, &snapshot.holders, Clock::system().wall_micros());
+    if let Some(run) = runs.iter_mut().find(|run| run.is_running()) {
+        run.waiting_for = reserved::waiting_for(&client, &snapshot).await.as_deref().map(harmless);
+    }
     runs.reverse();
     let shown = &runs[..runs.len().min(args.runs)];
     if talk.json {
         print(&shown.iter().map(|run| object(&name, run)).collect::<String>());
     } else {
         print(&text(&runs, shown));
+        if let Some(ended) = breaking::last_ended_cooldown(&records) {
+            print(&format!("{ended}\n"));
+        }
         if runs.is_empty() {
-            talk.tell(format_args!("no run of {name} is on record; `leasehold run` writes them"));
+            talk.tell(format_args!(
+                "no runs of {name} are recorded; only `leasehold run` and `lead` record runs"
+            ));
         }
     }
     hold::close(client, timeout, talk).await;
@@ -71,7 +80,7 @@ fn text(runs: &[Run], shown: &[Run]) -> String {
     text
 }
 
-/// As a clock shows it, unless it would show nothing.
+/// Formats a duration in clock style, or in tenths below one second.
 fn length(took: Duration) -> String {
     if took < Duration::from_secs(1) { rough(took) } else { on_a_clock(took) }
 }
@@ -84,7 +93,7 @@ fn skipped((host, times): &(String, u64)) -> String {
     if *times == 1 { host.clone() } else { format!("{host} ({times} times)") }
 }
 
-/// One bar for each, in the order of the rows. By its root, so that one run that hung does not make all others alike.
+/// Draws the sparkline in row order. The square-root scale keeps one hung run from flattening the others.
 fn bars(took: &[Duration]) -> String {
     const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
     let longest = took.iter().max().map_or(0.0, Duration::as_secs_f64);
@@ -96,7 +105,7 @@ fn bars(took: &[Duration]) -> String {
     took.iter().map(bar).collect()
 }
 
-/// A line of `--json`: every key always there.
+/// Formats a run as one line of JSON. Every key is always present.
 fn object(name: &LockName, run: &Run) -> String {
     let ended = run
         .took
@@ -107,7 +116,7 @@ fn object(name: &LockName, run: &Run) -> String {
         "v": 1, "name": name.as_str(), "started_at": utc(run.started), "ended_at": ended.and_then(utc),
         "host": run.host, "ms": run.took.map(millis), "outcome": run.outcome, "exit_code": run.code,
         "signal": run.signal, "token": run.token, "waited_ms": run.waited.map(millis), "slot": run.slot,
-        "broken_by": run.broken_by,
+        "broken_by": run.broken_by, "reserved": run.waiting_for.is_some(),
         "skipped_by": skipped.collect::<Vec<_>>(),
     });
     format!("{value}\n")

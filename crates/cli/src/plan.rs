@@ -1,4 +1,4 @@
-//! What one `run` is to do: flags, rules and defaults brought together and checked, before anything is asked.
+//! Merges and validates the flags, config rules and defaults of a `run`, before any store access.
 
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
@@ -15,37 +15,37 @@ use crate::options::Options;
 use crate::script_args::Nested;
 use crate::{exit, human, settings, share, timetable, waiting};
 
-/// The shortest lease that a command can be stopped inside of.
+/// The shortest TTL that leaves enough time to stop a command.
 pub(crate) const LEAST_TTL: Duration = Duration::from_secs(1);
 
-/// What reads the line of `-c`.
+/// The shell for `-c`.
 const SHELL: &str = "/bin/sh";
 
-/// What holds where nobody says anything: ttl, what to do when busy, and when the store is down.
+/// The defaults of `--ttl`, `--busy` and `--store-down`.
 pub(crate) const DEFAULTS: (Duration, OnBusy, StoreDown) = (DEFAULT_TTL, OnBusy::Skip, StoreDown::Fail);
 
-/// What one `run` is to do.
+/// The effective settings of one `run`.
 #[derive(Debug)]
 pub(crate) struct Plan {
-    /// The name as it was typed.
+    /// The primary lock's name, as typed.
     pub(crate) name: LockName,
-    /// What is held with it, in the order of the names.
+    /// The `--also` locks, sorted by name.
     pub(crate) also: Vec<LockName>,
     pub(crate) command: Vec<OsString>,
-    /// How much of the lock is taken: all of it, unless others may hold it too.
+    /// The lock mode: exclusive, shared or one semaphore slot.
     pub(crate) share: Share,
     pub(crate) ttl: Duration,
     pub(crate) grace: Duration,
     pub(crate) wait: Option<Wait>,
     pub(crate) fair: bool,
     pub(crate) busy: OnBusy,
-    /// Whether it is a term of many.
+    /// Whether this run is a term of `lead`.
     pub(crate) leads: bool,
     pub(crate) store_down: StoreDown,
     pub(crate) nested: Nested,
     pub(crate) on_lost: OnLost,
     pub(crate) descendants: Descendants,
-    /// How long the command may take.
+    /// The command's time limit.
     pub(crate) at_most: Option<Duration>,
     pub(crate) note: Note,
     pub(crate) store: StoreChoice,
@@ -57,7 +57,7 @@ impl Plan {
         Self::under(args, global, config, |rules| rules)
     }
 
-    /// A term of a leader. What files say of runs that come to an end says nothing of one that never does.
+    /// Builds the plan for a term of `lead`. Ignores config settings that only apply to finite jobs.
     pub(crate) fn of_leader(args: RunArgs, global: &Global, config: &Config) -> Result<Self, Failure> {
         let plan = Self::under(args, global, config, |mut rules| {
             (rules.wait, rules.busy, rules.store_down, rules.shared) = (None, None, None, None);
@@ -118,11 +118,12 @@ impl Plan {
             .or(file_ttl)
             .unwrap_or(Setting { value: DEFAULT_TTL, origin: Origin::Default });
         if ttl.value < LEAST_TTL {
-            return Err(wrong(&ttl, "a lease lasts at least 1s").hint("write one such as 30s"));
+            return Err(wrong(&ttl, "the TTL must be at least 1s").hint("write a duration such as 30s"));
         }
         let note = match flag(note, "--note").or(file_note) {
             Some(note) => Note::parse(&note.value).map_err(|error| {
-                Failure::usage(Code::VALUE, format!("{}: {error}", note.origin)).hint("write one plain line")
+                Failure::usage(Code::VALUE, format!("{}: {error}", note.origin))
+                    .hint("write a single line of plain text")
             })?,
             None => Note::NONE,
         };
@@ -133,16 +134,16 @@ impl Plan {
         let busy = busy.or(file_busy.map(|busy| busy.value)).unwrap_or(DEFAULTS.1);
         Ok(Self {
             store: config.store(Some(name.as_str()))?,
-            // Last: it empties the report of the run before, which a plan that is refused must not.
+            // This comes last because it truncates the previous report, which an invalid plan must not do.
             options: {
                 let file = share::check(&share, &options, rules)?;
                 Options::new(options, file)?
             },
-            // Who sends a holder away stays to take its place.
+            // `--busy replace` implies waiting for the lock.
             wait: wait
                 .or(file_wait.map(|wait| wait.value))
                 .or((busy == OnBusy::Replace).then_some(Wait::Forever)),
-            // Else reader after reader would pass a writer who waits.
+            // Shared locks are always fair. Otherwise a stream of readers would starve a waiting writer.
             fair: fair || file_fair.is_some_and(|fair| fair.value) || share.value == Share::SHARED,
             share: share.value,
             busy,
@@ -163,18 +164,18 @@ impl Plan {
         })
     }
 
-    /// All that is held, that by which the run is called first.
+    /// Iterates over the lock names, primary first.
     pub(crate) fn names(&self) -> impl Iterator<Item = &LockName> {
         std::iter::once(&self.name).chain(&self.also)
     }
 
-    /// The same in one word.
+    /// Returns the lock names joined with commas.
     pub(crate) fn title(&self) -> String {
         let names: Vec<_> = self.names().map(LockName::as_str).collect();
         names.join(",")
     }
 
-    /// Which of them is meant by a name as the store knows it.
+    /// Maps a name that includes the namespace back to the name as typed.
     pub(crate) fn typed(&self, full: &LockName) -> &LockName {
         let known = |name: &&LockName| {
             let before = full.as_str().strip_suffix(name.as_str());
@@ -183,19 +184,33 @@ impl Plan {
         self.names().filter(known).max_by_key(|name| name.as_str().len()).unwrap_or(&self.name)
     }
 
-    /// That somebody else has it.
+    /// Builds the error for a busy lock.
     pub(crate) fn refused(&self, busy: &Busy) -> Failure {
         let mut failure = Failure::new(Code::BUSY, exit::TEMPFAIL, busy.to_string());
         failure.retryable = true;
         failure.rows = waiting::holder_rows(busy);
-        failure.hint(format!("{}   shows who has it and who waits", self.status_line(Some(busy))))
+        failure.hint(self.busy_hint(busy))
     }
 
-    /// The command line that looks at the same lock in the same store; of several at that which is busy.
+    /// Returns hints for inspecting a busy lock and for ending its cooldown, if it has one.
+    pub(crate) fn busy_hint(&self, busy: &Busy) -> String {
+        let status = format!("{}   shows the holder and waiters", self.status_line(Some(busy)));
+        match busy.closed {
+            Some(_) => format!("{status}\n{}   ends the cooldown", self.command_line("break", Some(busy))),
+            None => status,
+        }
+    }
+
+    /// Returns the `status` command line for this store and the busy lock, or the primary lock.
     pub(crate) fn status_line(&self, busy: Option<&Busy>) -> String {
+        self.command_line("status", busy)
+    }
+
+    /// Returns the command line of any subcommand for that store and lock.
+    pub(crate) fn command_line(&self, subcommand: &str, busy: Option<&Busy>) -> String {
         let store = &self.store;
         let name = busy.map_or(&self.name, |busy| self.typed(&busy.name));
-        let mut words = vec!["leasehold".to_owned(), "status".to_owned()];
+        let mut words = vec!["leasehold".to_owned(), subcommand.to_owned()];
         if matches!(store.origin, Origin::Flag(_)) {
             words.extend(["--store".to_owned(), store.name.clone().unwrap_or_else(|| store.to_string())]);
         }
@@ -208,14 +223,14 @@ fn flag<T>(value: Option<T>, name: &'static str) -> Option<Setting<T>> {
     value.map(|value| Setting { value, origin: Origin::Flag(name) })
 }
 
-/// A grace that the lease can hold. One that was typed is refused if it cannot; one of a file is cut, since the
-/// ttl may come from another place and every run would fail.
+/// Checks that the grace period fits in the TTL. An oversized flag is an error. An oversized config value is
+/// clamped, because the TTL may be set elsewhere and every run would fail.
 fn checked_grace(grace: &Setting<Duration>, ttl: &Setting<Duration>) -> Result<Duration, Failure> {
     let most = timetable::Timetable::most_grace(ttl.value);
     if grace.value <= most || !matches!(grace.origin, Origin::Flag(_)) {
         return Ok(grace.value.min(most));
     }
-    let message = format!("at most a third of the ttl, which is {}", exact(ttl.value));
+    let message = format!("must be at most a third of the TTL, which is {}", exact(ttl.value));
     Err(wrong(grace, &message).hint(format!("--grace {}   or a longer --ttl", exact(most))))
 }
 

@@ -1,6 +1,5 @@
-//! What holds of command lines, of crontabs, of the records of past runs, and of what `run`, its guard and its command say
-//! to each other, whatever comes in. Each function panics where it does not hold; fuzzing calls them, and so do the tests
-//! below.
+//! Fuzz properties of command lines, crontabs, history records, guard messages and control socket requests.
+//! Each function panics if its property is violated. The fuzz targets and the tests below call them.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -15,11 +14,11 @@ use crate::history::History;
 use crate::human::command_line;
 use crate::{cron, dashes, shell_line, sock, usage};
 
-/// Where it stands in a URL, it is a secret.
+/// The password to look for in URLs.
 const SECRET: &str = ":hunter2@";
 
-/// Words, one on each line, are a command line or are refused with what is wrong; that shows no password. `run` and `check`
-/// are read by a small grammar as the whole one reads them.
+/// Checks that arguments, one per line, either parse or give an error that contains no password. Also checks
+/// that the fast parser for `run` and `check` agrees with the full one.
 pub fn arguments(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let typed: Vec<OsString> =
@@ -35,13 +34,13 @@ pub fn arguments(input: &[u8]) {
     }
 }
 
-/// Whether a word has a password in it where URLs have one, and nowhere else.
+/// Returns whether a word contains the password in the URL's password position and nowhere else.
 fn is_secret(word: &str) -> bool {
     let login = word.split_once("://").and_then(|(_, rest)| rest.split_once(SECRET)).map(|(user, _)| user);
     login.is_some_and(|user| user.chars().all(char::is_alphanumeric)) && word.matches("hunter2").count() == 1
 }
 
-/// What the whole grammar reads.
+/// Parses arguments with the full parser.
 pub(crate) fn in_full(words: &[OsString]) -> Option<Cli> {
     let grammar = Cli::command();
     if dashes::missing(&grammar, words).is_some() {
@@ -50,8 +49,8 @@ pub(crate) fn in_full(words: &[OsString]) -> Option<Cli> {
     Cli::from_arg_matches(&grammar.try_get_matches_from(words).ok()?).ok()
 }
 
-/// A line for a shell is taken apart into commands, and words that are written for a shell come back as they were; so a
-/// line that is proposed can be typed.
+/// Checks that any crontab can be analyzed, and that shell-quoted words round-trip so that suggested commands
+/// are valid.
 pub fn shell_lines(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let nowhere = Path::new("/nowhere");
@@ -71,7 +70,7 @@ pub fn shell_lines(input: &[u8]) {
     );
 }
 
-/// A question at the socket of a `run` is the same question in whatever pieces it arrives.
+/// Checks that a control socket request parses the same however it is split.
 pub fn questions(input: &[u8]) {
     let whole = sock::parse(input);
     for end in 0..input.len() {
@@ -80,7 +79,7 @@ pub fn questions(input: &[u8]) {
     }
 }
 
-/// Records of past runs, one on each line, tell a history whatever is in them, and the next record carries it on.
+/// Checks that any history records, one per line, give a summary that the next record preserves.
 pub fn records(input: &[u8]) {
     let Ok(name) = LockName::parse("report:daily") else { return };
     let text = String::from_utf8_lossy(input);

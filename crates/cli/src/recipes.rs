@@ -1,4 +1,4 @@
-//! Holds each command line in `docs/recipes` to our own grammar: no page tells of a flag that is gone.
+//! Tests that every command line in `docs/recipes` is accepted by the parser.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -11,14 +11,14 @@ use crate::failure::Failure;
 use crate::plan::Plan;
 use crate::usage::{self, Asked};
 
-/// What stands between two commands of one line.
+/// Shell operators that separate commands.
 const BETWEEN: [&str; 5] = ["|", "||", "&&", ";", "&"];
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/recipes")
 }
 
-/// All pages and files, by their paths below the folder.
+/// Collects all files recursively, as paths relative to `folder`.
 fn files(folder: &Path, below: &Path, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(folder.join(below)).unwrap() {
         let entry = entry.unwrap();
@@ -27,7 +27,7 @@ fn files(folder: &Path, below: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// What of a page is code, a line for each block's line and for each span in its text.
+/// Extracts a page's code blocks and inline code spans, one span per line.
 fn code(page: &str) -> String {
     let mut code = String::new();
     for (index, part) in page.split("```").enumerate() {
@@ -43,7 +43,7 @@ fn code(page: &str) -> String {
     code
 }
 
-/// The words of a line, as a shell reads them; half a quotation stands in no command line.
+/// Splits a line into shell words. Returns `None` for an unclosed quote.
 fn words(line: &str) -> Option<Vec<String>> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut letters = line.chars();
@@ -63,10 +63,10 @@ fn words(line: &str) -> Option<Vec<String>> {
     quote.is_none().then_some(words)
 }
 
-/// Our command lines in a text, as words.
+/// Finds the `leasehold` command lines in a text and splits them into words.
 fn command_lines(text: &str) -> Vec<Vec<String>> {
     let mut found = Vec::new();
-    // Lists of words, as YAML and JSON have them.
+    // Argument arrays in YAML and JSON.
     for (at, _) in text.match_indices("[\"leasehold\"") {
         found.push(serde_json::Deserializer::from_str(&text[at..]).into_iter().next().unwrap().unwrap());
     }
@@ -83,18 +83,18 @@ fn in_line(line: &str) -> Option<Vec<String>> {
     if let Some(at) = words.iter().position(ours) {
         let rest = words[at + 1..].iter().take_while(|word| !BETWEEN.contains(&word.as_str()));
         let words: Vec<String> = std::iter::once("leasehold".to_owned()).chain(rest.cloned()).collect();
-        // Else it is a file that is copied.
+        // If a path follows, the line copies the binary instead of running it.
         return words.get(1).is_some_and(|word| !word.starts_with('/')).then_some(words);
     }
-    // One that another command is given: `sh '..'`.
+    // A command line quoted inside another: `sh '..'`.
     words.iter().filter(|word| word.contains("leasehold ") && *word != line).find_map(|word| in_line(word))
 }
 
-/// Goes as far as a command can without a store.
+/// Validates a command line as far as possible without a store.
 fn check(words: &[String]) -> Result<(), Failure> {
     let mut words: Vec<OsString> = words.iter().map(OsString::from).collect();
     if words.len() == 2 {
-        // What a text calls by its name alone.
+        // The text only mentions the subcommand by name.
         words.push("--help".into());
     }
     let Asked::Work(cli) = usage::parse(&words)? else { return Ok(()) };

@@ -1,103 +1,211 @@
-//! `--busy replace`: ends the lease of whoever is in the way, and does not start before his command has stopped.
+//! `--busy replace`: breaks the conflicting leases, and blocks the lock until their commands have stopped.
+//!
+//! Each broken lease becomes a cooldown, which every client honours, so no waiter starts early. The cooldown
+//! lasts as long as the holder could still consider its lease valid. It ends early once the holder reports
+//! that its command has stopped.
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use leasehold::{
-    AsyncLedger, BootTime, Clock, Entry, Leasehold, Ledger, LockName, RecordId, RecordKind, Result, Token,
+    AsyncLedger, BootTime, Closure, Entry, Leasehold, Ledger, LockName, RecordId, RecordKind, Result, Share,
+    Snapshot, Token,
 };
 use serde_json::Value;
 
 use crate::breaking;
 use crate::history::WINDOW;
+use crate::hold;
 use crate::plan::Plan;
 use crate::share;
 use crate::talk::Talk;
 use crate::timetable;
 
-/// What stands beside each lease that is ended, for who looks at the history.
+/// The note of the cooldown, and of the history record of each lease that is ended.
 const WHY: &str = "--busy replace";
-/// A holder that lives hears of it at its next renewal, stops its command, and is done this much later at most.
-const TO_STOP: Duration = Duration::from_secs(1);
-/// How often it is looked whether it has said that it is.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The shortest cooldown: the time that a command gets to stop, plus one second.
+const MIN_COOLDOWN: Duration = timetable::WHEN_GONE.saturating_add(Duration::from_secs(1));
+/// How long waiters at a free lock get to take it or to expire.
+const HANDOVER: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A holder whose lease was ended, and whose command may still run.
+/// The holders of one lock whose leases were ended, and whose commands may still run.
 #[derive(Debug)]
 pub(crate) struct Stopping {
     name: LockName,
-    token: Token,
-    /// By then it is dead, whether or not we hear of it.
+    holders: Vec<Entry>,
+    /// The time by which they are dead, even if they never report it.
     until: BootTime,
 }
 
-/// Ends the leases that are in the way of a plan, and writes down who did it.
-pub(crate) async fn make_way(
-    client: &Leasehold,
-    plan: &Plan,
-    clock: &Clock,
-    talk: Talk,
-) -> Result<Vec<Stopping>> {
-    let mut all = Vec::new();
-    for name in plan.names() {
-        let snapshot = client.inspect(name).await?;
-        for entry in share::in_the_way(plan.share, &snapshot) {
-            // A lock of another client that has no token cannot be ended without the danger of hitting a newer one.
-            let Some(token) = entry.token else { continue };
-            let Some(holder) = client.break_lease(name, token).await? else { continue };
-            talk.tell(format_args!(
-                "ended the lease of {holder} on {name} (token {token}); its command is stopped"
-            ));
-            if let Err(error) = breaking::record(client, name, token, &holder.id, Some(WHY)).await {
-                talk.warn(format_args!(
-                    "{name}: a lease was ended, but that could not be written down: {error}"
-                ));
+/// Breaks the leases that conflict with a plan, and records who did it.
+pub(crate) async fn make_way(client: &Leasehold, plan: &Plan, talk: Talk) -> Result<Vec<Stopping>> {
+    loop {
+        let (mut all, mut missed) = (Vec::new(), false);
+        for (name, snapshot) in plan.names().zip(settled(client, plan).await?) {
+            // A third-party lock has no token, so breaking it could hit a newer holder.
+            let holders = share::in_the_way(plan.share, &snapshot).into_iter();
+            let holders: Vec<_> = holders.filter(|entry| entry.token.is_some()).cloned().collect();
+            let Some(cooldown) = holders.iter().map(cooldown_for).max() else { continue };
+            let mut ended = false;
+            for token in holders.iter().filter_map(|entry| entry.token) {
+                ended |= end_lease(client, name, token, cooldown, talk).await?;
             }
-            all.push(Stopping { name: name.clone(), token, until: clock.now().after(longest(entry)) });
+            if ended {
+                all.push(Stopping {
+                    name: name.clone(),
+                    holders,
+                    until: client.clock().now().after(cooldown),
+                });
+            }
+            missed |= !ended;
         }
+        // If the holder left by itself or another run replaced it first, its successor is the one to replace.
+        if !all.is_empty() || !missed {
+            return Ok(all);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Ok(all)
 }
 
-/// How long its command may go on: until its next renewal tells it, and then for what is left to it to clean up in. It
-/// never outlives the lease that it knows of.
-fn longest(entry: &Entry) -> Duration {
-    (entry.ttl / 3 + timetable::WHEN_GONE + TO_STOP).min(entry.left)
+/// Returns a snapshot of each lock once none of them is changing hands.
+async fn settled(client: &Leasehold, plan: &Plan) -> Result<Vec<Snapshot>> {
+    let clock = client.clock();
+    let mut since = clock.now();
+    loop {
+        let mut snapshots = Vec::new();
+        for name in plan.names() {
+            snapshots.push(client.inspect(name).await?);
+        }
+        if snapshots.iter().any(is_being_replaced) {
+            since = clock.now();
+        } else if clock.now().since(since) >= HANDOVER || !snapshots.iter().any(is_changing_hands) {
+            return Ok(snapshots);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
-/// Returns once their commands have stopped.
+/// Whether a cooldown was started by `--busy replace`.
+pub(crate) fn is_replacement(cooldown: &Closure) -> bool {
+    cooldown.note.text() == Some(WHY)
+}
+
+fn is_being_replaced(snapshot: &Snapshot) -> bool {
+    snapshot.closed.as_ref().is_some_and(is_replacement)
+}
+
+/// Whether a waiter is about to take the lock, or has taken it and not yet started its command.
+fn is_changing_hands(snapshot: &Snapshot) -> bool {
+    let Snapshot { holders, waiters, closed, .. } = snapshot;
+    holders.iter().any(hold::is_unclaimed) || (holders.is_empty() && closed.is_none() && !waiters.is_empty())
+}
+
+/// Breaks one lease and starts a cooldown. Returns whether the lease was still held.
+async fn end_lease(
+    client: &Leasehold,
+    name: &LockName,
+    token: Token,
+    cooldown: Duration,
+    talk: Talk,
+) -> Result<bool> {
+    let Some(holder) = client.break_lease_with_cooldown(name, token, cooldown, WHY).await? else {
+        return Ok(false);
+    };
+    talk.tell(format_args!(
+        "ended the lease of {holder} on {name} (token {token}); waiting for its command to stop"
+    ));
+    if let Err(error) = breaking::record(client, name, token, &holder.id, Some(WHY)).await {
+        talk.warn(format_args!("{name}: ended a lease, but cannot record that in the history: {error}"));
+    }
+    Ok(true)
+}
+
+/// Returns how long a holder's command can keep running. A partitioned holder never learns of the break and
+/// runs until its lease expires. A healthy holder may have renewed since the snapshot.
+fn cooldown_for(holder: &Entry) -> Duration {
+    let lease = if holder.never_ends() {
+        Duration::ZERO
+    } else if holder.renewed > holder.ttl / 2 || holder.ttl == Duration::MAX {
+        holder.left
+    } else {
+        holder.left.max(holder.ttl)
+    };
+    lease.max(MIN_COOLDOWN)
+}
+
+/// Waits until the replaced commands have stopped, then ends their cooldowns.
 ///
 /// # Cancel safety
 ///
-/// Nothing happens when it is dropped.
-pub(crate) async fn have_stopped(client: &Leasehold, all: Vec<Stopping>, clock: &Clock) {
-    for Stopping { name, token, until } in all {
-        while clock.now() < until {
-            let Ok(name) = name.clone().within(client.namespace()) else { break };
-            // A store that keeps no records says nothing, and the time is waited for.
-            if client.read_ledger(HasEnded { name, token }).await.unwrap_or(false) {
-                break;
+/// If cancelled, the cooldowns expire by themselves.
+pub(crate) async fn have_stopped(client: &Leasehold, all: &[Stopping], talk: Talk) {
+    join_all(all.iter().map(|stopping| stopping.wait(client, talk))).await;
+}
+
+impl Stopping {
+    async fn wait(&self, client: &Leasehold, talk: Talk) {
+        let Self { name, holders, until } = self;
+        let clock = client.clock();
+        let mut saw_cooldown = false;
+        while clock.now() < *until {
+            if let Ok(snapshot) = client.inspect(name).await {
+                let by =
+                    snapshot.closed.as_ref().filter(|closed| is_replacement(closed)).map(|closed| &closed.by);
+                let ours = by.filter(|by| holders.iter().any(|holder| holder.owner.id() == by.id()));
+                // A third-party lock leaves no cooldown, so the absence of one counts only after it was seen.
+                if saw_cooldown && ours.is_none() {
+                    return;
+                }
+                saw_cooldown |= ours.is_some();
+                if self.have_reported(client).await {
+                    let Some(by) = ours else { return };
+                    match client.end_cooldown(name, by).await {
+                        Ok(_) => return,
+                        Err(error) => talk.explain(format_args!("{name}: cannot end the cooldown: {error}")),
+                    }
+                }
             }
-            tokio::time::sleep(LOOK_EVERY.min(until.since(clock.now()))).await;
+            tokio::time::sleep(POLL_INTERVAL.min(until.since(clock.now()))).await;
         }
+    }
+
+    /// Returns whether every holder has written its history record. Always `false` on a store with no ledger.
+    async fn have_reported(&self, client: &Leasehold) -> bool {
+        let Ok(name) = self.name.clone().within(client.namespace()) else { return false };
+        let tokens = self.holders.iter().filter_map(|holder| holder.token).collect();
+        client.read_ledger(HaveEnded { name, tokens }).await.unwrap_or(false)
     }
 }
 
-/// Whether the run with this token has written down how it ended.
-#[derive(Clone)]
-struct HasEnded {
-    name: LockName,
-    token: Token,
+/// Ends the cooldown that a replacement put on this run's locks, now that its command has stopped. This needs
+/// no history records, and works even if the replacing run has died. It skips non-exclusive locks, because
+/// only the replacing run knows when all their holders have stopped.
+pub(crate) async fn report_stopped(client: &Leasehold, plan: &Plan) -> Result<()> {
+    for name in plan.names().filter(|_| plan.share == Share::EXCLUSIVE) {
+        if is_being_replaced(&client.inspect(name).await?) {
+            client.end_cooldown(name, client.owner()).await?;
+        }
+    }
+    Ok(())
 }
 
-impl AsyncLedger<bool> for HasEnded {
+/// Query for whether the runs with these tokens have recorded their outcome.
+#[derive(Clone)]
+struct HaveEnded {
+    name: LockName,
+    tokens: Vec<Token>,
+}
+
+impl AsyncLedger<bool> for HaveEnded {
     fn run(self, ledger: &dyn Ledger) -> std::pin::Pin<Box<dyn Future<Output = Result<bool>> + Send + '_>> {
         Box::pin(async move {
             let records = ledger.records(Some(&self.name), RecordId(0), WINDOW).await?;
-            let mut runs = records.iter().filter(|(_, record)| record.kind == RecordKind::Run);
-            Ok(runs.any(|(_, record)| {
-                serde_json::from_str::<Value>(&record.text)
-                    .is_ok_and(|text| text["token"] == self.token.get())
-            }))
+            let ends = records.iter().filter(|(_, record)| record.kind != RecordKind::Event);
+            let ended: Vec<_> = ends
+                .filter_map(|(_, record)| serde_json::from_str::<Value>(&record.text).ok()?["token"].as_u64())
+                .collect();
+            Ok(self.tokens.iter().all(|token| ended.contains(&token.get())))
         })
     }
 }

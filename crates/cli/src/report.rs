@@ -1,4 +1,4 @@
-//! Where `--report` writes to: opened before anything runs, so that a wrong path is not found out too late.
+//! The destination of `--report`. It is opened before the command runs, so that a bad path fails early.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::failure::Failure;
 use crate::sys;
 
-/// Where the account of a run goes.
+/// An open report destination.
 #[derive(Debug)]
 pub(crate) struct Report {
     file: File,
@@ -17,14 +17,16 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Opens `FILE`, emptied, or `fd:N`, which the caller must have left open for us.
+    /// Opens and truncates `FILE`, or takes the inherited descriptor `fd:N`.
     pub(crate) fn open(to: &str) -> Result<Self, Failure> {
         let wrong = |error: &dyn std::fmt::Display, hint: &str| {
             Failure::usage(Code::VALUE, format!("--report {to}: {error}")).hint(hint)
         };
         let file = match to.strip_prefix("fd:") {
             Some(number) => {
-                let number = number.parse().map_err(|_| wrong(&"not a number", "write one such as fd:3"))?;
+                let number = number.parse().map_err(|_| {
+                    wrong(&"invalid file descriptor: expected a number", "write a descriptor such as fd:3")
+                })?;
                 sys::inherited(number)
                     .map(File::from)
                     .map_err(|error| wrong(&error, "open it for leasehold, as in 3>report.json"))?
@@ -37,7 +39,7 @@ impl Report {
         Ok(Self { file, shown: to.to_owned() })
     }
 
-    /// Writes the account, as one line.
+    /// Writes the report as one line.
     pub(crate) fn write(mut self, account: &Value) -> Result<(), String> {
         let line = format!("{account}\n");
         self.file.write_all(line.as_bytes()).map_err(|error| format!("--report {}: {error}", self.shown))

@@ -1,16 +1,19 @@
-//! `leasehold run`: from the plan to the exit code.
+//! `leasehold run`: acquires the lock, runs the command and computes the exit code.
 
+mod acquire;
+mod command;
 mod ends;
+mod finish;
 mod under;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ffi::OsString;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use ends::{bug, under_another};
-use leasehold::config::{OnBusy, StoreDown, exact};
-use leasehold::{Busy, Clock, Error, Leasehold, Lost};
+use ends::bug;
+use leasehold::config::{OnBusy, Origin, StoreDown, exact};
+use leasehold::{BootTime, Busy, Clock, Error, Leasehold, Lost};
 use tracing::Instrument as _;
 
 use crate::account::Skipped;
@@ -23,14 +26,14 @@ use crate::human::{self, rough};
 use crate::leases::Leases;
 use crate::listener::Listener;
 use crate::log::Log;
-use crate::nested::{self};
 use crate::only_errors::Kept;
 use crate::plan::Plan;
 use crate::signals::Signals;
 use crate::supervise::Ended;
 use crate::talk::Talk;
 use crate::timetable::Timetable;
-use crate::{dry_run, exit, hold, replace, settings, stand_in, traces, waiting};
+use crate::view::reserved;
+use crate::{dry_run, exit, hold, settings, traces, waiting};
 
 pub(crate) const NOT_RUN: &str = "the command was not run";
 
@@ -48,19 +51,18 @@ pub(crate) async fn run(
     let report = plan.options.report.take();
     let listener = Arc::new(Listener::new(talk));
     talk.explain(format_args!("{}: ttl {}, grace {}", plan.name, exact(plan.ttl), exact(plan.grace)));
-    if let Some(around) = nested::around(&plan, &config).await {
-        return match signals.asked_to_end() {
-            Some(signal) => Ok(exit::signalled(signal)),
-            None => Err(under_another(&plan, &around, talk)),
-        };
+    if let Some(result) = ends::under_outer_lease(&mut plan, &config, words, global, &mut signals, talk).await
+    {
+        return result;
     }
-    // Before the store is asked, so that the guard gets ready while we wait for the answer.
+    // Spawn the guard first, so that its startup overlaps with the store request.
     let later = plan.options.only_errors || plan.options.dry_run;
     let guard = if later { None } else { Some(start_guard(&plan)?) };
     let run = Run::new(&plan, words, global, &listener, talk, guard);
     let opened = {
         let program = hold::program(&plan);
         let open = hold::open(&config, &plan.store, program.as_deref(), &listener, talk);
+        let open = hold::silence::within_wait(&plan, run.began, plan.wait, open);
         tokio::select! {
             biased;
             signal = signals.next_ending() => Err(Ok(exit::signalled(signal))),
@@ -81,7 +83,7 @@ pub(crate) async fn run(
         Err(Err(error)) => (None, run.traced(run.without_store(&error, &mut signals)).await),
         Err(Ok(signalled)) => (None, Ok(signalled)),
     };
-    // Said before what may take a while.
+    // Print the error first, because the remaining store requests may be slow.
     let code = result.as_ref().copied().unwrap_or_else(|failure| {
         talk.fail(failure);
         failure.exit
@@ -90,20 +92,18 @@ pub(crate) async fn run(
         run.beside.report(report, &plan.store.to_string(), &result);
     }
     if let Some(client) = client {
-        // What both may take together.
-        let end = run.clock.now().after(plan.store.timeout.value);
-        run.beside.conclude(&client, &result, plan.store.timeout.value).await;
-        hold::close(client, end.since(run.clock.now()), talk).await;
+        run.conclude(&client, &result).await;
+        run.close(client).await;
     }
     Ok(code)
 }
 
-/// The signals of this process from now on.
+/// Installs this process's signal handlers.
 pub(crate) fn catch_signals() -> Result<Signals, Failure> {
     Signals::catch().map_err(|error| bug(&format!("cannot catch signals: {error}")))
 }
 
-/// One command under one lock, from the question to the store to the end of the lease.
+/// One run of a command, from requesting the lock to releasing it.
 pub(crate) struct Run<'a> {
     plan: &'a Plan,
     words: &'a [OsString],
@@ -112,28 +112,33 @@ pub(crate) struct Run<'a> {
     talk: Talk,
     pub(crate) beside: Beside<'a>,
     global: &'a Global,
-    /// It waits for its command.
+    /// A guard that was spawned early and has not started the command yet.
     guard: RefCell<Option<Guard>>,
-    /// What keeps the lease alive, if that is not this process alone; kept to its very end.
+    /// The liveness fd, if the stand-in process acquired the lease. It stays open until the run ends.
     life: RefCell<Option<OwnedFd>>,
+    /// When `--wait` began to count.
+    began: BootTime,
+    /// Whether the lock was requested, so that there may be something to release.
+    requested: Cell<bool>,
+    /// The end of the one timeout that all requests share once the outcome is known.
+    cleanup_deadline: Cell<Option<BootTime>>,
 }
 
-/// A command that runs, its timetable, and where its output is if that is kept back.
+/// A running command, its stop deadlines and its output capture, if any.
 type Started = (Child, Option<Timetable>, Option<Kept>);
 
 fn start_guard(plan: &Plan) -> Result<Guard, Failure> {
-    Guard::start(&plan.command).map_err(|error| {
-        bug(&format!("cannot start the guard of the command: {error}")).row("effect", NOT_RUN)
-    })
+    Guard::start(&plan.command)
+        .map_err(|error| bug(&format!("cannot start the guard process: {error}")).row("effect", NOT_RUN))
 }
 
-/// How a start ended.
+/// The result of trying to run the command.
 enum Done {
-    /// A signal came first: the command never ran.
+    /// A signal arrived first, so the command never ran.
     Signalled(i32),
-    /// It ran.
+    /// The command ran.
     Ended {
-        /// Whether the lease held when it ended.
+        /// Whether the lease was still held when the command ended.
         stands: Result<(), Lost>,
         ended: Ended,
         lease: Option<Leases>,
@@ -141,7 +146,7 @@ enum Done {
 }
 
 impl<'a> Run<'a> {
-    /// With a guard that is ready already, or one that is started with the command.
+    /// Creates a run. If `guard` is `None`, one is spawned when the command starts.
     pub(crate) fn new(
         plan: &'a Plan,
         words: &'a [OsString],
@@ -153,17 +158,31 @@ impl<'a> Run<'a> {
         let clock = Clock::system();
         let beside = Beside::new(plan, clock.clone(), talk);
         let (guard, life) = (RefCell::new(guard), RefCell::default());
-        Self { plan, words, listener, clock, talk, beside, global, guard, life }
+        let (began, requested, cleanup_deadline) = (clock.now(), Cell::default(), Cell::default());
+        Self {
+            plan,
+            words,
+            listener,
+            clock,
+            talk,
+            beside,
+            global,
+            guard,
+            life,
+            began,
+            requested,
+            cleanup_deadline,
+        }
     }
 }
 
 impl Run<'_> {
-    /// Asks for the lock, and runs the command under it.
+    /// Acquires the lock and runs the command under it.
     pub(crate) async fn with(&self, client: &Leasehold, signals: &mut Signals) -> Result<u8, Failure> {
-        self.traced(self.ask(client, signals)).await
+        self.traced(async { self.beside.verdict(Box::pin(self.ask(client, signals)).await) }).await
     }
 
-    /// With a span around it that tells how it ended.
+    /// Runs `work` in a span that records the outcome.
     async fn traced(&self, work: impl Future<Output = Result<u8, Failure>>) -> Result<u8, Failure> {
         let span = traces::span(self.plan);
         let result = work.instrument(span.clone()).await;
@@ -173,61 +192,43 @@ impl Run<'_> {
 
     async fn ask(&self, client: &Leasehold, signals: &mut Signals) -> Result<u8, Failure> {
         let (plan, talk) = (self.plan, self.talk);
-        let asked = self.clock.now();
-        // Who leads has had others before.
+        // Clear the token of an earlier term of `lead`.
         Log::ours().is_about_lease(plan.title(), None, None);
+        let may_ask = hold::silence::within_wait(plan, self.began, plan.wait, self.beside.may_ask(client));
         let may_run = tokio::select! {
             biased;
             signal = signals.next_ending() => return Ok(exit::signalled(signal)),
-            may_run = self.beside.may_ask(client) => may_run,
+            may_run = may_ask => may_run,
         };
         match may_run {
             Ok(true) => {}
             Ok(false) => return Ok(exit::OK),
             Err(error) => return self.without_store(&error, signals).await,
         }
-        let mut stopping = Vec::new();
-        let acquire = async {
-            if plan.busy == OnBusy::Replace {
-                stopping = match replace::make_way(client, plan, &self.clock, talk).await {
-                    Ok(stopping) => stopping,
-                    Err(error) => return Err(error),
-                };
-            }
-            let (answer, life) = stand_in::acquire(client, plan, self.global, talk).await;
-            self.life.replace(life);
-            answer
-        };
-        match waiting::acquire(client, plan, acquire, signals, self.listener, talk).await {
+        match waiting::acquire(client, plan, Box::pin(self.acquire(client)), signals, self.listener, talk)
+            .await
+        {
             waiting::Ended::Signalled(signal) => Ok(exit::signalled(signal)),
             waiting::Ended::Held(lease, seen) => {
                 self.beside.saw(seen);
-                let stopped = replace::have_stopped(client, stopping, &self.clock);
-                tokio::select! {
-                    biased;
-                    signal = signals.next_ending() => {
-                        drop(lease.unused());
-                        return Ok(exit::signalled(signal));
-                    }
-                    () = stopped => {}
-                }
                 self.under(client, lease, signals).await
             }
             waiting::Ended::Refused(Error::Busy(busy)) => self.busy(client, &busy).await,
             waiting::Ended::Refused(Error::TimedOut { waited, busy, .. }) => {
                 self.beside.held_by(&busy);
-                let waited = waited.max(self.clock.now().since(asked));
+                let waited = waited.max(self.clock.now().since(self.began));
                 Err(waiting::ran_out(client, plan, waited, &busy).await)
             }
             waiting::Ended::Refused(error) => self.without_store(&error, signals).await,
         }
     }
 
-    /// The store did not give an answer.
+    /// Handles a store error, applying `--store-down` if it is an outage.
     async fn without_store(&self, error: &Error, signals: &mut Signals) -> Result<u8, Failure> {
         let (plan, talk) = (self.plan, self.talk);
         match plan.store_down {
             StoreDown::Skip if hold::is_down(error) => {
+                self.note_failure(error);
                 self.beside.skip(Skipped::StoreDown);
                 talk.tell(format_args!("skipped, --store-down skip: {error}"));
                 Ok(exit::OK)
@@ -239,21 +240,33 @@ impl Run<'_> {
                     Done::Ended { ended, .. } => ended.code(),
                 })
             }
-            _ => Err(hold::failure(error, NOT_RUN, true)),
+            _ => {
+                self.note_failure(error);
+                Err(hold::failure(error, NOT_RUN, true))
+            }
         }
     }
 
     async fn busy(&self, client: &Leasehold, busy: &Busy) -> Result<u8, Failure> {
         self.beside.held_by(busy);
-        if self.beside.is_paused_too(client).await {
+        if self.cleanup(self.beside.is_paused_too(client)).await == Some(true) {
             return Ok(exit::OK);
         }
+        let reservation = self.cleanup(reserved::explain(client, busy)).await.flatten();
+        if reservation.is_some() {
+            // Nothing runs under that lease, so it does not belong in the history.
+            self.beside.saw(None);
+        }
         if self.plan.busy == OnBusy::Fail {
-            return Err(self.plan.refused(busy).also(&format!("{}   waits", self.with_wait())));
+            let mut failure = self.plan.refused(busy).also(&format!("{}   waits", self.with_wait()));
+            failure.rows.extend(reservation.map(|text| ("note", text)));
+            return Err(self.timeout_note().into_iter().fold(failure, Failure::also));
         }
         self.beside.skip(Skipped::Busy);
-        if self.talk.told() {
-            let usual = self.beside.history(client).await.usual();
+        if let Some(text) = reservation {
+            self.talk.warn(format_args!("skipped, {text}"));
+        } else if self.talk.told() {
+            let usual = self.cleanup(self.beside.history(client)).await.and_then(|history| history.usual());
             let usual = usual.map_or_else(String::new, |usual| format!("; usual run {}", rough(usual)));
             let ends = busy
                 .holder
@@ -261,12 +274,14 @@ impl Run<'_> {
                 .map(|holder| ("ends", format!("within {} unless renewed{usual}", rough(holder.left))));
             let shut = busy.closed.as_ref().map(|closed| {
                 let why = closed.note.text().map_or_else(String::new, |note| format!(" ({note})"));
-                ("shut", human::harmless(&format!("by {}{why}", closed.by.host)))
+                ("cooldown", human::harmless(&format!("by {}{why}", closed.by.host)))
             });
             let rows = ends
                 .or(shut)
                 .into_iter()
-                .chain([("wait", self.with_wait()), ("look", self.plan.status_line(Some(busy)))]);
+                .chain(self.timeout_note().map(|note| ("note", note.to_owned())))
+                .chain([("wait", self.with_wait()), ("status", self.plan.status_line(Some(busy)))])
+                .chain(busy.closed.as_ref().map(|_| ("end it", self.plan.command_line("break", Some(busy)))));
             let rows: Vec<_> = rows.collect();
             let rows = rows_text(rows.iter().map(|(label, text)| (*label, text)));
             self.talk.tell(format_args!("skipped, {}{rows}", human::harmless(&busy.to_string())));
@@ -274,7 +289,13 @@ impl Run<'_> {
         Ok(exit::OK)
     }
 
-    /// The same command line, but waiting.
+    /// Returns a note for users of flock, whose `--timeout` waits for the lock.
+    fn timeout_note(&self) -> Option<&'static str> {
+        matches!(self.plan.store.timeout.origin, Origin::Flag(_))
+            .then_some("--timeout limits how long the store may take to respond; --wait waits for the lock")
+    }
+
+    /// Returns the same command line with `--wait` added.
     fn with_wait(&self) -> String {
         let dashes = self.words.iter().position(|word| word == "--").unwrap_or(self.words.len());
         let (before, after) = self.words.split_at(dashes);

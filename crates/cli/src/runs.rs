@@ -1,7 +1,7 @@
-//! The past runs of a name, from its records: each with those who were skipped for it.
+//! Reconstructs a lock's past runs from its records, and attributes each skip to the run that caused it.
 //!
-//! Whoever dies or is cut off writes no record. That it ran is known from others, who found the name taken and wrote down
-//! by whom.
+//! A holder that dies or is partitioned writes no record. Its run is inferred from the records of other runs
+//! that saw it hold the lock.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -11,24 +11,25 @@ use serde_json::Value;
 
 use crate::human::millis;
 
-/// Ages are told in whole seconds by some stores, and a command starts a little after its lease.
+/// Tolerance for comparing ages. Some stores report whole seconds, and a command starts slightly after its
+/// lease.
 const BLUR: Duration = Duration::from_secs(2);
-/// For so long every store keeps what was written, up to [so many records](Record::MOST).
+/// Every store retains records at least this long, up to [the record limit](Record::MOST).
 const KEPT: Duration = Duration::from_secs(24 * 3600);
 
-/// A run that has ended, or that still goes on.
+/// A finished or running run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Run {
-    /// Rises with each that ended.
+    /// The id of its record, which increases in order of completion.
     id: RecordId,
-    /// For how long it has been going on, or how long ago it began.
+    /// How long ago the run began.
     began: Duration,
-    /// The same by the clock of the host that it ran on, in microseconds.
+    /// The start time on its host's wall clock, in microseconds.
     pub(crate) started: u64,
     pub(crate) host: String,
     pub(crate) took: Option<Duration>,
-    /// As its record says it: `ok`, `failed`, `at_most`, `lost`, `not_started`, `resigned`; where there is none
-    /// `running` or `unknown`; and `broken` if that is how its lease was lost.
+    /// The recorded outcome: `ok`, `failed`, `at_most`, `lost`, `not_started` or `resigned`. Without a record
+    /// it is `running` or `unknown`. It is `broken` if the lease was lost to a break.
     pub(crate) outcome: String,
     pub(crate) code: Option<i64>,
     pub(crate) signal: Option<i64>,
@@ -37,7 +38,10 @@ pub(crate) struct Run {
     pub(crate) slot: Option<String>,
     /// Who broke its lease: `user@host`.
     pub(crate) broken_by: Option<String>,
-    /// The hosts that were skipped for it, and how often.
+    /// The lock that the run is still waiting for. It has only reserved this one, and its command has not
+    /// started.
+    pub(crate) waiting_for: Option<String>,
+    /// The hosts that skipped because of this run, with counts.
     pub(crate) skipped: Vec<(String, u64)>,
 }
 
@@ -54,8 +58,11 @@ impl Run {
         self.outcome == "unknown"
     }
 
-    /// What became of it, as people read it.
+    /// Returns the outcome for display.
     pub(crate) fn words(&self) -> String {
+        if let Some(other) = &self.waiting_for {
+            return format!("reserved (waiting for {other})");
+        }
         match (self.outcome.as_str(), self.code, self.signal) {
             ("failed", Some(code), _) => format!("exit {code}"),
             ("failed", None, Some(signal)) => format!("signal {signal}"),
@@ -84,20 +91,21 @@ impl Run {
             waited: ms("waited_ms"),
             slot: text["slot"].as_str().map(str::to_owned),
             broken_by: None,
+            waiting_for: None,
             skipped: Vec::new(),
         }
     }
 
-    /// Whom the writer of a record saw hold the name: a run without an end, unless more is known of it.
+    /// Returns the holder that the record's writer saw, as a run with an unknown outcome.
     fn seen(record: &Record, text: &Value, now: u64) -> Option<Self> {
         let seen = text.get("held_by").filter(|seen| seen.is_object())?;
         let (took, outcome) = (None, "unknown".to_owned());
         Some(Self { took, outcome, ..Self::ended(RecordId(0), record, seen, now) })
     }
 
-    /// What its own host could not know, or not say.
+    /// Marks the run as broken, which its own record cannot say.
     fn was_broken(&mut self, by: &str) {
-        // Who ended well all the same did so before he heard of it.
+        // A run with any other outcome finished before it noticed the break.
         if matches!(self.outcome.as_str(), "lost" | "unknown") {
             "broken".clone_into(&mut self.outcome);
             self.broken_by = Some(by.to_owned());
@@ -118,6 +126,7 @@ impl Run {
             waited: None,
             slot: None,
             broken_by: None,
+            waiting_for: None,
             skipped: Vec::new(),
         }
     }
@@ -127,20 +136,27 @@ fn before(now: u64, age: Duration) -> u64 {
     now.saturating_sub(millis(age).saturating_mul(1000))
 }
 
-/// The runs that the records of a name tell of, and those of its holders, oldest first. `now` is the wall clock, in
+/// Returns the runs found in a lock's records and current holders, oldest first. `now` is the wall clock in
 /// microseconds.
 pub(crate) fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -> Vec<Run> {
     let (mut runs, mut skips, mut seen) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut known, mut broken) = (HashSet::new(), HashMap::new());
+    let (mut known, mut broken, mut recorded) = (HashSet::new(), HashMap::new(), HashSet::new());
     for (id, record) in records {
-        // What a later version or somebody else wrote is a run of which less is known.
+        // A record in an unknown format still counts, with fewer details.
         let text = serde_json::from_str(&record.text).unwrap_or(Value::Null);
-        // Who was there a moment ago may be about to write it down.
+        // A holder that was seen very recently may still write its own record.
         seen.extend(Run::seen(record, &text, now).filter(|_| record.age > BLUR));
         match record.kind {
-            RecordKind::Run => runs.push(Run::ended(*id, record, &text, now)),
+            RecordKind::Run => {
+                // A retry after a lost reply can write a run's record twice, if the first write had not committed yet.
+                let run = Run::ended(*id, record, &text, now);
+                if run.token.is_none_or(|token| recorded.insert((&record.by, token, run.started, run.took))) {
+                    runs.push(run);
+                }
+            }
             RecordKind::Skip => {
-                // Whose turn came may have found the work done.
+                // A run can acquire the lock and then skip because the slot is done. Its token is not an
+                // unknown run.
                 known.extend(text["token"].as_u64());
                 skips.push((*id, record.age, text));
             }
@@ -155,7 +171,7 @@ pub(crate) fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) 
     }
     for entry in holders {
         let run = Run::running(entry, now);
-        // It may have ended between the two looks.
+        // The holder may have finished between the snapshot and the read of the records.
         if run.token.is_none() || runs.iter().all(|ended| ended.token != run.token) {
             runs.push(run);
         }
@@ -175,7 +191,7 @@ pub(crate) fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) 
         }
     }
     for (id, age, text) in skips {
-        // No run stood in the way of these.
+        // No run caused these skips.
         if matches!(text["reason"].as_str(), Some("paused" | "store_down")) {
             continue;
         }
@@ -190,15 +206,15 @@ pub(crate) fn runs(records: &[(RecordId, Record)], holders: &[Entry], now: u64) 
     runs
 }
 
-/// The run for which somebody was skipped.
+/// Returns the index of the run that caused a skip.
 fn in_the_way(runs: &[Run], id: RecordId, age: Duration, skip: &Value) -> Option<usize> {
-    // Who waited for one may have found the work done by another.
+    // A run that waited for one holder may have found the slot done by another.
     let holder = skip["held_by"]["token"].as_u64().filter(|_| skip["reason"] != "done");
     if let Some(at) = runs.iter().position(|run| holder.is_some() && run.token == holder) {
         return Some(at);
     }
-    // The first to end after it, unless that had not begun yet: then it found the work of the one before done, or the
-    // name still shut.
+    // Use the first run that ended after the skip. If that run had not begun yet, the previous run's marker
+    // or cooldown caused the skip.
     let known = || runs.iter().enumerate().filter(|(_, run)| !run.is_unknown());
     let next = known().find(|(_, run)| run.id > id);
     match next {
@@ -208,7 +224,7 @@ fn in_the_way(runs: &[Run], id: RecordId, age: Duration, skip: &Value) -> Option
     }
 }
 
-/// How long good runs took, shortest first.
+/// Returns the durations of the successful runs, shortest first.
 pub(crate) fn good(runs: &[Run]) -> Vec<Duration> {
     let mut good: Vec<_> = runs.iter().filter(|run| run.ok()).filter_map(|run| run.took).collect();
     good.sort_unstable();
@@ -234,7 +250,7 @@ mod tests {
         let skip =
             |host: &str, reason: Option<&str>| json!({"host": host, "outcome": "skipped", "reason": reason});
         let records = [
-            // It ran from 1000 s to 900 s ago.
+            // The first run lasted from 1000 s ago to 900 s ago.
             record(2, RecordKind::Skip, &skip("b", Some("busy")), 1001),
             record(3, RecordKind::Skip, &skip("c", None), 950),
             record(4, RecordKind::Run, &run("a", 100_000), 900),
@@ -258,7 +274,7 @@ mod tests {
         let seen = |token: u64, ms: u64| json!({"host": "dead", "token": token, "ms": ms});
         let skip = json!({"host": "b", "reason": "busy", "held_by": seen(7, 5000)});
         let heir = json!({"host": "c", "outcome": "ok", "ms": 1000, "token": 8, "held_by": seen(7, 9000)});
-        // These waited for others, and found the work done.
+        // These waited for other runs and then found the slot done.
         let late = json!({"host": "d", "reason": "done", "token": 9, "held_by": seen(7, 9000)});
         let later = json!({"host": "e", "reason": "done", "token": 10, "held_by": seen(9, 1)});
         let met = record(1, RecordKind::Skip, &skip, 100);
@@ -274,12 +290,12 @@ mod tests {
         assert_eq!(told, [("dead", "unknown", Some(7)), ("c", "ok", Some(8))]);
         assert_eq!((runs[0].started, runs[0].took), (95_000_000, None));
         assert_eq!((runs[0].skipped.as_slice(), runs[1].skipped.len()), (&[("b".to_owned(), 1)][..], 2));
-        // Its own record came after all.
+        // The holder's own record arrives after all.
         let own = json!({"host": "dead", "outcome": "lost", "ms": 9000, "token": 7});
         let all = [met, record(2, RecordKind::Run, &own, 90), record(3, RecordKind::Run, &heir, 80)];
         let outcomes: Vec<_> = super::runs(&all, &[], 0).into_iter().map(|run| run.outcome).collect();
         assert_eq!(outcomes, ["lost", "ok"]);
-        // What a store has forgotten is not unknown.
+        // A run whose record may have been evicted is not reported as unknown.
         let late = [record(9, RecordKind::Run, &heir, 2 * 24 * 3600)];
         assert_eq!(super::runs(&late, &[], 0).len(), 1);
     }
@@ -310,5 +326,18 @@ mod tests {
         assert_eq!(words(json!("what is this")), "?");
         let foreign = &runs(&[record(1, RecordKind::Run, &json!(7), 5)], &[], 9_000_000)[0];
         assert_eq!((foreign.started, foreign.took), (4_000_000, None));
+    }
+
+    #[test]
+    fn a_record_that_was_written_twice_is_one_run() {
+        let text = r#"{"outcome": "ok", "token": 7, "ms": 5, "started_at": "2026-01-01T00:00:00Z"}"#;
+        let record = Record {
+            kind: RecordKind::Run,
+            name: leasehold::LockName::parse("a").unwrap(),
+            by: "web-1/1/a".to_owned(),
+            text: text.to_owned(),
+            age: Duration::ZERO,
+        };
+        assert_eq!(runs(&[(RecordId(1), record.clone()), (RecordId(2), record)], &[], 0).len(), 1);
     }
 }

@@ -1,4 +1,4 @@
-//! One frame of `leasehold top`, made of what is known: words say all, colour only repeats it.
+//! Renders one frame of `leasehold top`. Color never carries information that the text does not.
 
 use std::collections::VecDeque;
 
@@ -14,21 +14,21 @@ use crate::human::{harmless, time_of_day};
 use crate::look_args::Order;
 use crate::view::State;
 
-/// More events than a large screen has lines are not kept.
+/// Maximum number of events to keep; more than a large screen can show.
 const EVENTS: usize = 200;
-/// What the title, the line below it, the heads of both parts, the line between them and the keys take.
+/// Lines used by the title, the summary, two section headers, the separator and the key help.
 const AROUND: usize = 6;
 
 pub(crate) const HEADER: [&str; 8] = ["NAME", "STATE", "HOLDER", "HELD", "LEFT", "WAIT", "LAST OK", "NOTE"];
 
-/// A lock as it is shown: its state, and a text for each column.
+/// A table row: the lock's state and its cells.
 #[derive(Debug, Clone)]
 pub(crate) struct Row {
     pub(crate) state: State,
     pub(crate) cells: [String; 8],
 }
 
-/// All that is on the screen.
+/// The state of the screen.
 #[derive(Debug, Default)]
 pub(crate) struct Screen {
     store: String,
@@ -37,18 +37,18 @@ pub(crate) struct Screen {
     /// The wall clock, in microseconds.
     pub(crate) now: u64,
     pub(crate) locks: Vec<Row>,
-    /// Why nothing is known, or nothing new.
+    /// Why the data is missing or stale.
     pub(crate) trouble: Option<String>,
     pub(crate) order: Order,
     events: VecDeque<Event>,
-    /// How many locks are above the screen.
+    /// The scroll offset, in locks.
     above: usize,
 }
 
 impl Screen {
-    /// An empty one: with colour or without, in ASCII alone or not.
+    /// Creates an empty screen. `paint` enables color, and `ascii` restricts the output to ASCII.
     pub(crate) fn new(store: String, paint: bool, ascii: bool) -> Self {
-        let trouble = Some("asking the store ..".to_owned());
+        let trouble = Some("querying the store...".to_owned());
         Self { store, paint, ascii, trouble, ..Self::default() }
     }
 
@@ -98,17 +98,17 @@ impl Screen {
             Some(trouble) => self.line(trouble, Style::new().fg(Color::Red)),
             None => self.line(&self.summary(), Style::new()),
         });
-        // Who scrolled down sees the last ones when others are gone.
+        // Clamp the scroll offset when the list shrinks.
         let above = self.above.min(self.locks.len().saturating_sub(room));
         let table = columns(HEADER, self.locks.iter().map(|row| row.cells.clone()).collect());
         let mut table = table.lines();
-        let nothing = if self.trouble.is_some() { "" } else { "nobody holds anything" };
+        let nothing = if self.trouble.is_some() { "" } else { "no locks are held" };
         lines.push(self.line(table.next().unwrap_or(nothing), bold));
         for (row, text) in self.locks.iter().zip(table).skip(above).take(room) {
             lines.push(self.line(text, style(row.state)));
         }
         lines.resize(height.saturating_sub(newest + 2), Line::default());
-        lines.push(self.line(if newest == 0 { "" } else { "WHAT HAPPENED" }, bold));
+        lines.push(self.line(if newest == 0 { "" } else { "EVENTS" }, bold));
         let names = self.events.iter().rev().take(newest).map(|event| event.name.len()).max().unwrap_or(0);
         for event in self.events.iter().skip(self.events.len() - newest) {
             lines.push(self.line(event.text(names).trim_end(), Style::new()));
@@ -197,7 +197,7 @@ mod tests {
         assert_eq!(lines[1], "30 held · 1 suspect · 30 shown");
         assert!(lines[2].starts_with("NAME      STATE    HOLDER      HELD"), "{}", lines[2]);
         assert!(lines[4].starts_with("report    suspect  web-2/4121  3:12"), "{}", lines[4]);
-        assert_eq!(lines[21], "WHAT HAPPENED");
+        assert_eq!(lines[21], "EVENTS");
         assert_eq!(lines[22], "02:00:00.412  report  suspect    web-2/4121");
         assert_eq!(lines[23], "q quit · s sort: name · up, down");
         screen.ascii = true;
@@ -217,6 +217,6 @@ mod tests {
         screen.locks.truncate(1);
         assert!(shown(&screen)[3].starts_with("order:00"));
         screen.locks.clear();
-        assert_eq!(shown(&screen)[2], "nobody holds anything");
+        assert_eq!(shown(&screen)[2], "no locks are held");
     }
 }

@@ -1,13 +1,16 @@
-//! The lease of a script, whose steps are processes of their own: found by `LEASE_NAME` and `LEASE_TOKEN`,
-//! renewed, given back.
+//! Leases that a script holds across processes. Finds them by `LEASE_NAME` and `LEASE_TOKEN`, and implements
+//! `renew` and `release`.
+
+pub(crate) mod exports;
 
 use std::ffi::OsString;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::config::Config;
+use leasehold::config::{Config, StoreChoice};
 use leasehold::{Builder, Code, Error, Lease, Leasehold, LockName, Token};
 
+use self::exports::Exported;
 use crate::args::Global;
 use crate::check::{self, Least};
 use crate::failure::Failure;
@@ -16,11 +19,11 @@ use crate::listener::Listener;
 use crate::log::Log;
 use crate::script_args::HeldArgs;
 use crate::talk::Talk;
-use crate::{exit, hold, settings};
+use crate::{breaking, exit, hold, settings};
 
-const NOTHING_CHANGED: &str = "nothing is known of the lease; it runs to its end unless it is renewed";
+const NOTHING_CHANGED: &str = "the state of the lease is unknown; it expires unless it is renewed";
 
-/// Which lease is meant.
+/// Identifies a lease by lock name and token.
 #[derive(Debug, Clone)]
 pub(crate) struct Held {
     pub(crate) name: LockName,
@@ -28,7 +31,7 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    /// What the environment says, and the command line.
+    /// Identifies the lease from the command line and the environment.
     pub(crate) fn new(typed: Option<&OsString>, raw: bool) -> Result<Self, Failure> {
         let held = Self::find(typed, raw)?;
         Log::ours().is_about_lease(held.name.to_string(), Some(held.token), None);
@@ -40,91 +43,110 @@ impl Held {
         let of_environment = variable("LEASE_NAME");
         let name = match (typed, &of_environment) {
             (Some(typed), _) => settings::name(typed, raw)?,
-            // Ours: what was typed once may have been a raw name.
+            // Accept any valid name, because the lease may have been acquired with `--raw-name`.
             (None, Some(name)) => LockName::parse(name)?,
             (None, None) => return Err(which("LEASE_NAME is not set")),
         };
-        // Of several that are held together each has a token of its own.
-        let several = variable("LEASE_TOKENS").unwrap_or_default();
+        // Each lock of a `run --also` has its own token.
+        let several = several_tokens().unwrap_or_default();
         let mut each = several.split(',').filter_map(|one| one.rsplit_once('='));
         let of_several = each.find(|(other, _)| *other == name.as_str()).map(|(_, token)| token.to_owned());
         if of_several.is_none() && of_environment.is_some_and(|other| other != name.as_str()) {
-            return Err(which(&format!("LEASE_NAME and LEASE_TOKEN are of another lock than {name}")));
+            if let Some(earlier) = Exported::inherited().iter().rfind(|lease| lease.name == name.as_str()) {
+                return Ok(Self { name, token: earlier.token });
+            }
+            return Err(which(&format!("LEASE_NAME and LEASE_TOKEN belong to a lock other than {name}")));
         }
         let Some(text) = of_several.or_else(|| variable("LEASE_TOKEN")) else {
             return Err(which("LEASE_TOKEN is not set"));
         };
         let token = text.parse().ok().and_then(Token::new);
-        let token = token.ok_or_else(|| which("LEASE_TOKEN is not a token"))?;
+        let token = token.ok_or_else(|| which("LEASE_TOKEN is not a valid token"))?;
         Ok(Self { name, token })
     }
 
-    /// The same, where only one can be meant.
+    /// Like `new`, but requires a name if the environment lists several locks.
     fn one(typed: Option<&OsString>, raw: bool) -> Result<Self, Failure> {
-        if typed.is_none() && std::env::var("LEASE_TOKENS").is_ok_and(|tokens| !tokens.is_empty()) {
-            return Err(which("LEASE_NAME names several").hint("write the name of one of them"));
+        if typed.is_none() && several_tokens().is_some() {
+            return Err(which("LEASE_NAME lists several locks").hint("pass the name of one of them"));
         }
         Self::new(typed, raw)
     }
 
-    /// That it is not ours any more.
+    /// Builds the error for a lost lease.
     pub(crate) fn gone(&self, reason: &str) -> Failure {
         let message = format!("lost {} (token {}): {reason}", self.name, self.token);
         let mut failure = Failure::new(Code::LOST, exit::LOST, message);
         failure.retryable = true;
-        failure.hint("somebody else may hold it now: stop, and take a new lease before going on")
+        failure.hint("another client may hold the lock now: stop, and acquire a new lease before continuing")
     }
 
-    /// What a failure means for the lease.
+    /// Explains why the store no longer has this lease.
+    pub(crate) async fn missing(&self, client: &Leasehold) -> Failure {
+        let broken = breaking::broken_by(client, &self.name, self.token).await;
+        self.gone(broken.as_deref().unwrap_or("it expired, was released, or was broken"))
+    }
+
+    /// Opens the store that has this lease. Also returns the timeout for closing it.
+    pub(crate) async fn open(&self, global: &Global, talk: Talk) -> Result<(Leasehold, Duration), Failure> {
+        let (config, choice) = exports::locate(&self.name, self.token, global)?;
+        open(&config, &choice, talk).await.map_err(with_password_hint)
+    }
+
+    /// Converts a library error, adding its effect on the lease.
     pub(crate) fn failed(&self, error: &Error) -> Failure {
         match error {
             Error::Lost(lost) => self.gone(&lost.reason.to_string()),
-            error => hold::failure(error, NOTHING_CHANGED, false),
+            error => with_password_hint(hold::failure(error, NOTHING_CHANGED, false)),
         }
     }
 
-    /// Goes on with it, renewed from now on.
+    /// Resumes the lease in this process, which renews it.
     pub(crate) async fn resume(&self, client: &Leasehold) -> Result<Lease, Failure> {
         let ticket = client.find(&self.name, self.token).await.map_err(|error| self.failed(&error))?;
-        let Some(ticket) = ticket else {
-            return Err(self.gone("it ran out, was given back, or was ended by somebody"));
-        };
+        let Some(ticket) = ticket else { return Err(self.missing(client).await) };
         client.resume(ticket).await.map_err(|error| self.failed(&error))
     }
 }
 
+fn with_password_hint(failure: Failure) -> Failure {
+    if failure.exit == exit::NOPERM && exports::is_from_acquire() {
+        return failure.also("LEASE_STORE has no password: pass the same --store as to acquire");
+    }
+    failure
+}
+
+/// `LEASE_TOKENS` of a `run --also`, unless an `acquire` inside it has replaced `LEASE_NAME`.
+fn several_tokens() -> Option<String> {
+    std::env::var("LEASE_TOKENS").ok().filter(|tokens| !tokens.is_empty() && !exports::is_from_acquire())
+}
+
 fn which(problem: &str) -> Failure {
-    Failure::usage(Code::VALUE, format!("which lease? {problem}"))
+    Failure::usage(Code::VALUE, format!("cannot identify the lease: {problem}"))
         .hint("vars=$(leasehold acquire NAME --print sh) || exit\neval \"$vars\"")
 }
 
-/// The store of a name, by a client whose leases outlive this process; and how long to wait for its close.
+/// Opens a client whose leases outlive this process. Also returns the timeout for closing it.
 pub(crate) async fn open(
     config: &Config,
-    name: &LockName,
+    choice: &StoreChoice,
     talk: Talk,
-    shape: impl FnOnce(Builder) -> Builder,
 ) -> Result<(Leasehold, Duration), Failure> {
-    let choice = config.store(Some(name.as_str()))?;
     let listener = Arc::new(Listener::new(talk));
-    let client = hold::open_as(config, &choice, &listener, talk, |builder| shape(builder.detached())).await;
+    let client = hold::open_as(config, choice, &listener, talk, Builder::detached).await;
     let client = client.map_err(|error| hold::failure(&error, NOTHING_CHANGED, false))?;
     Ok((client, choice.timeout.value))
 }
 
-/// Prolongs a lease. That of a `run` around us is renewed by that `run`: on some stores who renews a lease takes it over.
+/// Renews a lease. An enclosing `run` renews its own lease, because on some stores renewing transfers
+/// ownership.
 pub(crate) async fn renew(args: HeldArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let held = Held::one(args.name.as_ref(), global.raw_name)?;
     if let Some(left) = check::of_the_run(&held, Least::Renewed, global, talk).await {
-        talk.explain(format_args!(
-            "{}: renewed by the run around this command, {} left",
-            held.name,
-            rough(left?)
-        ));
+        talk.explain(format_args!("{}: renewed by the outer run, {} left", held.name, rough(left?)));
         return Ok(exit::OK);
     }
-    let config = settings::config(global)?;
-    let (client, timeout) = open(&config, &held.name, talk, |builder| builder).await?;
+    let (client, timeout) = held.open(global, talk).await?;
     let renewed = held.resume(&client).await.map(|lease| {
         talk.explain(format_args!("{}: renewed, {} left", held.name, rough(lease.remaining())));
         lease.keep();
@@ -133,17 +155,23 @@ pub(crate) async fn renew(args: HeldArgs, global: &Global, talk: Talk) -> Result
     renewed.map(|()| exit::OK)
 }
 
-/// Gives a lease back.
+/// Releases a lease.
 pub(crate) async fn release(args: HeldArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let held = Held::one(args.name.as_ref(), global.raw_name)?;
-    let config = settings::config(global)?;
-    let (client, timeout) = open(&config, &held.name, talk, |builder| builder).await?;
+    let (client, timeout) = held.open(global, talk).await?;
     let released = match held.resume(&client).await {
-        Ok(lease) => lease.release().await.map_err(|error| held.failed(&error)),
+        Ok(lease) => {
+            // Resuming it has renewed it.
+            let effect = format!("the lease may remain for up to {}", rough(lease.remaining()));
+            lease.release().await.map_err(|error| match error {
+                Error::Lost(_) => held.failed(&error),
+                error => hold::failure(&error, &effect, false),
+            })
+        }
         Err(failure) => Err(failure),
     };
     hold::close(client, timeout, talk).await;
     released?;
-    talk.explain(format_args!("{}: given back", held.name));
+    talk.explain(format_args!("{}: released", held.name));
     Ok(exit::OK)
 }

@@ -11,62 +11,75 @@ use leasehold::{Code, ConfigError, Token};
 use crate::args::some_ttl;
 
 pub(crate) const ACQUIRE_HELP: &str = "\
-Nobody renews a lease that is taken this way: it ends by itself after --ttl, unless the script says
-`leasehold renew` in time, or --while-pid has it renewed until that process ends.
+The lease is not renewed automatically. It expires after --ttl unless the script calls
+`leasehold renew` in time, or --while-pid renews it in the background.
 
-In a script, in two lines, since eval of an empty text succeeds and a failed acquire would go on:
+Acquire and eval on separate lines. eval of an empty string succeeds and would hide a failure:
   vars=$(leasehold acquire import --ttl 5m --wait 30s --print sh) || exit
   eval \"$vars\"
   trap 'leasehold release' EXIT
   step_one; leasehold renew || exit 79
   step_two
 
-Exit code: 0 it is yours · 75 somebody else has it · 69 the store cannot be reached";
+The variables include the store and namespace (never a password) for check, renew and release.
+While they are set, `leasehold run` on the same lock runs its command under this lease.
+
+If the lock is paused, acquire waits for the pause to end.
+
+Exit code: 0 acquired · 75 the lock is held or paused · 69 the store is unreachable";
 
 pub(crate) const TRY_HELP: &str = "\
-Exit code: 0 it is yours · 75 somebody else has it · 69 the store cannot be reached
-Everything else is as in `leasehold acquire`; see there how a script uses it.";
+Exit code: 0 acquired · 75 the lock is held or paused · 69 the store is unreachable
+
+See `leasehold acquire --help` for how to use the lease in a script.";
 
 pub(crate) const CHECK_HELP: &str = "\
-Exit code: 0 yes · 79 no, the lease is gone · 69 the store cannot be reached
+Exit code: 0 still held · 79 the lease was lost · 69 the store is unreachable
 
-Under `leasehold run`, and after eval of `leasehold acquire --print sh`:
+Use it under `leasehold run`, or after eval of `leasehold acquire --print sh`:
   for f in *.csv; do
     leasehold check --left 30s || exit 1     renews if less than 30s is left
     load \"$f\"
   done";
 
 pub(crate) const RENEW_HELP: &str = "\
-It is renewed for its whole ttl from now on. LEASE_NAME and LEASE_TOKEN say which lease is meant.
-Exit code: 0 renewed · 79 the lease is gone · 69 the store cannot be reached";
+Resets the lease to its full TTL. LEASE_NAME and LEASE_TOKEN identify the lease.
+
+Exit code: 0 renewed · 79 the lease was lost · 69 the store is unreachable";
 
 pub(crate) const RELEASE_HELP: &str = "\
-LEASE_NAME and LEASE_TOKEN say which lease is meant. Somebody else's is ended by `leasehold break`.
-Exit code: 0 given back · 79 it was gone before · 69 the store cannot be reached";
+LEASE_NAME and LEASE_TOKEN identify the lease. To end another holder's, use `leasehold break`.
+
+Exit code: 0 released · 79 the lease had already ended · 69 the store is unreachable";
 
 pub(crate) const BREAK_HELP: &str = "\
-A second job may start at once while the first still runs: its holder hears of it at its next renewal, and then
-stops its command. The token (see `leasehold status`) makes sure that nobody newer is hit.
+A second job may start at once, while the first is still running. The first holder notices at its
+next renewal and then stops its command. The token (see `leasehold status`) ensures that a newer
+lease is not broken by mistake.
+
+If the lock has no holder but is in cooldown (run --at-least), break ends the cooldown. That needs
+no token.
 
 Examples:
-  leasehold break report:daily                        shows the holder, and asks for the name
-  leasehold break report:daily --token 4182 --yes     asks nothing; exit 75 if 4182 is not the holder's any more";
+  leasehold break report:daily                      show the holder and ask for confirmation
+  leasehold break report:daily --token 4182 --yes   do not ask; exit 75 if the holder has changed
+  leasehold break report:daily --yes                end a cooldown without asking; never a lease";
 
-/// What `acquire` and `try` share.
+/// The arguments of both `acquire` and `try`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct TakeArgs {
-    /// What is locked, noun first: report:daily
+    /// The lock name, such as report:daily
     pub(crate) name: OsString,
-    /// Others get in after this long unless it is renewed or given back [default: 30s]
+    /// The lease expires after this long unless it is renewed [default: 30s]
     #[arg(long, value_name = "DUR", value_parser = some_ttl)]
     pub(crate) ttl: Option<Duration>,
-    /// Shown to people who wait or look
+    /// A note shown by status and list
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
-    /// Print variables to be evaluated by a shell, rather than the token alone
+    /// Print shell variables for eval instead of only the token
     #[arg(long, value_name = "sh", value_parser = Print::from_str)]
     pub(crate) print: Option<Print>,
-    /// Renew it in the background until this process ends, then give it back; $$ is the script itself
+    /// Renew in the background until this process exits, then release; use $$ for the script
     #[arg(long, value_name = "PID")]
     pub(crate) while_pid: Option<u32>,
 }
@@ -75,13 +88,13 @@ pub(crate) struct TakeArgs {
 pub(crate) struct AcquireArgs {
     #[command(flatten)]
     pub(crate) take: TakeArgs,
-    /// Wait in the queue, at most so long [default: forever]
+    /// Maximum time to wait in the queue [default: forever]
     #[arg(short, long, value_name = "DUR|forever", value_parser = Wait::from_str)]
     pub(crate) wait: Option<Wait>,
-    /// Do not wait: exit 75 if somebody else has it
+    /// Do not wait: exit 75 if the lock is held
     #[arg(long)]
     pub(crate) no_wait: bool,
-    /// Strict order of arrival: nobody who came later goes first
+    /// Acquire in strict arrival order (FIFO)
     #[arg(long)]
     pub(crate) fair: bool,
 }
@@ -92,7 +105,7 @@ pub(crate) struct TryArgs {
     pub(crate) take: TakeArgs,
 }
 
-/// What `renew` and `release` take.
+/// The arguments of `renew` and `release`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HeldArgs {
     /// The lock [default: LEASE_NAME]
@@ -103,7 +116,7 @@ pub(crate) struct HeldArgs {
 pub(crate) struct CheckArgs {
     /// The lock [default: LEASE_NAME]
     pub(crate) name: Option<OsString>,
-    /// Make sure that so much is left, renewing if there is less
+    /// Renew the lease if less than this much time is left
     #[arg(long, value_name = "DUR", value_parser = parse_duration)]
     pub(crate) left: Option<Duration>,
 }
@@ -112,31 +125,31 @@ pub(crate) struct CheckArgs {
 pub(crate) struct BreakArgs {
     /// The lock
     pub(crate) name: OsString,
-    /// The token of the lease to end; nothing is done if it is not the holder's any more
+    /// The token of the lease to break; does nothing if the holder has changed
     #[arg(long, value_name = "N", value_parser = some_token)]
     pub(crate) token: Option<Token>,
-    /// Do not ask; needs --token
+    /// Do not ask; needs --token, except to end a cooldown
     #[arg(long)]
     pub(crate) yes: bool,
-    /// Why, for those who look later
+    /// The reason, for the history
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
 }
 
-/// What the background renewer is started with. The lease itself comes through its stdin.
+/// The arguments of the background renewer. The lease ticket arrives on stdin.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct KeeperArgs {
     /// The process to wait for
     #[arg(long)]
     pub(crate) pid: u32,
-    /// When that process was started, in the kernel's ticks
+    /// That process's start time, in clock ticks
     #[arg(long)]
     pub(crate) started: u64,
-    /// The lock as it was typed, which says what store it is in
+    /// The lock name as typed, which selects the store
     pub(crate) name: String,
 }
 
-/// How a new lease is printed.
+/// The output format for a new lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Print {
     Sh,
@@ -148,19 +161,19 @@ impl FromStr for Print {
     fn from_str(text: &str) -> Result<Self, ConfigError> {
         match text {
             "sh" => Ok(Self::Sh),
-            _ => {
-                Err(ConfigError::new(format!("{text:?} is not a choice")).code(Code::VALUE).help("write sh"))
-            }
+            _ => Err(ConfigError::new(format!("invalid value {text:?}")).code(Code::VALUE).help("write sh")),
         }
     }
 }
 
-/// Whether an inner `run` of a lock that an outer one holds goes on under that one's lease.
+/// What a `run` does if an enclosing one already holds its lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Nested {
     #[default]
     Reuse,
     Fail,
+    /// Not a value of the flag: the run is using a script's lease, which it must not release.
+    Borrowed,
 }
 
 impl FromStr for Nested {
@@ -171,7 +184,7 @@ impl FromStr for Nested {
             "reuse" => Ok(Self::Reuse),
             "fail" => Ok(Self::Fail),
             _ => {
-                let error = ConfigError::new(format!("{text:?} is not a choice")).code(Code::VALUE);
+                let error = ConfigError::new(format!("invalid value {text:?}")).code(Code::VALUE);
                 Err(error.help("write reuse or fail"))
             }
         }
@@ -180,8 +193,8 @@ impl FromStr for Nested {
 
 fn some_token(text: &str) -> Result<Token, ConfigError> {
     text.parse().ok().and_then(Token::new).ok_or_else(|| {
-        ConfigError::new("a token is a number above 0")
+        ConfigError::new("invalid token: expected a number above 0")
             .code(Code::VALUE)
-            .help("leasehold status NAME   shows the holder's")
+            .help("leasehold status NAME   shows the holder's token")
     })
 }

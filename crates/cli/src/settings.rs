@@ -1,26 +1,50 @@
-//! From the global flags to the configuration, and from words to names.
+//! Converts global flags into configuration, and arguments into lock names.
 
 use std::ffi::OsStr;
 
-use leasehold::config::{Config, LogTo, Origin, Overrides, Setting};
+use leasehold::config::{Config, LogTo, Origin, Overrides, Setting, StoreChoice};
 use leasehold::{Code, LockName};
 
 use crate::args::{Color, Global};
 use crate::failure::Failure;
 use crate::log::Log;
 use crate::talk::Talk;
-use crate::usage;
+use crate::{human, usage};
 
-/// Where messages go.
+/// The environment variable for `--log`.
 pub(crate) const LOG: &str = "LEASEHOLD_LOG";
 
-/// The configuration under these flags.
+/// Loads the configuration with these flags as overrides.
 pub(crate) fn config(global: &Global) -> Result<Config, Failure> {
     let Global { store, namespace, scope, timeout, config, log, .. } = global.clone();
     Ok(Config::load(Overrides { store, namespace, scope, timeout, config, log })?)
 }
 
-/// From now on messages go where the flag or the environment says. Files are asked by who takes a lock.
+/// Warns when the local default file is used although the configuration suggests another store.
+pub(crate) fn warn_of_fallback(config: &Config, choice: &StoreChoice, talk: Talk) {
+    if choice.is_default()
+        && let Some(reason) = config.ineffective_store_setting()
+    {
+        let file = human::store(&choice.to_string());
+        talk.warn(format_args!("{reason}; using {file}, which locks on this machine only"));
+    }
+}
+
+/// Builds a command line for a hint: `words`, plus the flags that select the same store and names.
+pub(crate) fn command(global: &Global, words: &[&str]) -> String {
+    let config = global.config.as_ref().map(|path| path.to_string_lossy());
+    let flags = [
+        ("--store", global.store.as_deref()),
+        ("--namespace", global.namespace.as_deref()),
+        ("--config", config.as_deref()),
+    ];
+    let flags = flags.into_iter().filter_map(|(flag, value)| Some([flag, value?])).flatten();
+    let line = ["leasehold"].into_iter().chain(words.iter().copied()).chain(flags);
+    human::command_line(line.chain(global.raw_name.then_some("--raw-name")).map(OsStr::new))
+}
+
+/// Sets the log destination from the flag or the environment. Commands that take a lock apply the config
+/// file's later.
 pub(crate) fn log(flag: Option<LogTo>) -> Result<(), Failure> {
     let variable = || std::env::var(LOG).ok().filter(|text| !text.is_empty());
     let choice = match (flag, variable()) {
@@ -41,7 +65,7 @@ pub(crate) fn log(flag: Option<LogTo>) -> Result<(), Failure> {
     Log::ours().turn_to(&choice)
 }
 
-/// How to speak under these flags.
+/// Returns the output settings for these flags.
 pub(crate) fn talk(global: &Global) -> Talk {
     let stderr = std::io::stderr();
     let small = |count: u8| i8::try_from(count).unwrap_or(i8::MAX);
@@ -58,16 +82,16 @@ pub(crate) fn talk(global: &Global) -> Talk {
     }
 }
 
-/// A lock name as it was typed.
+/// Parses a lock name argument.
 pub(crate) fn name(word: &OsStr, raw: bool) -> Result<LockName, Failure> {
     let Some(text) = word.to_str() else {
-        let message = format!("{:?} is not a lock name: it is not UTF-8 text", word.to_string_lossy());
+        let message = format!("invalid lock name {:?}: expected UTF-8 text", word.to_string_lossy());
         return Err(Failure::usage(Code::NAME, message).hint("report:daily"));
     };
     let parsed = if raw { LockName::parse(text) } else { LockName::parse_plain(text) };
     parsed.map_err(|error| {
         let fits = !raw && LockName::parse(text).is_ok() && !text.starts_with("lh:");
         let failure = Failure::from(error);
-        if fits { failure.also("--raw-name   takes it as it is") } else { failure }
+        if fits { failure.also("--raw-name   accepts the name as it is") } else { failure }
     })
 }

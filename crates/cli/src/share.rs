@@ -1,4 +1,4 @@
-//! What a `run` takes: all of its lock, a reader's share or one of so many slots; and which locks besides.
+//! Resolves the lock mode of a `run` (exclusive, shared or semaphore slot) and its `--also` locks.
 
 use std::ffi::OsString;
 use std::num::NonZeroU32;
@@ -13,21 +13,21 @@ use crate::failure::Failure;
 use crate::options::OptionArgs;
 use crate::settings;
 
-/// As typed.
+/// The lock mode flags.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ShareArgs {
-    /// Hold this lock too (repeat; all or none, no deadlock)
-    #[arg(long, help_heading = "Who may enter", value_name = "NAME", hide_short_help = true)]
+    /// Also hold this lock (repeatable; all or nothing, deadlock-free)
+    #[arg(long, help_heading = "Lock mode", value_name = "NAME", hide_short_help = true)]
     pub(crate) also: Vec<OsString>,
-    /// As one of many readers; who takes the lock without this is alone with it
-    #[arg(long, help_heading = "Who may enter", hide_short_help = true)]
+    /// Take a shared (read) lock instead of an exclusive one
+    #[arg(long, help_heading = "Lock mode", hide_short_help = true)]
     pub(crate) shared: bool,
-    /// At most N holders at once; all must say the same N
-    #[arg(long, help_heading = "Who may enter", value_name = "N", value_parser = some_slots, hide_short_help = true)]
+    /// Allow up to N holders at once; all must use the same N
+    #[arg(long, help_heading = "Lock mode", value_name = "N", value_parser = some_slots, hide_short_help = true)]
     pub(crate) slots: Option<NonZeroU32>,
 }
 
-/// How much of the lock is taken: flags before what the files say.
+/// Returns the lock mode. Flags override the configuration.
 pub(crate) fn share(args: &ShareArgs, file: &LockSettings) -> Result<Setting<Share>, Failure> {
     let many = |slots: NonZeroU32, origin: Origin| {
         let share = Share::permits(1, slots.get());
@@ -40,8 +40,8 @@ pub(crate) fn share(args: &ShareArgs, file: &LockSettings) -> Result<Setting<Sha
     let ShareArgs { shared, slots, also: _ } = args;
     match (*shared, *slots) {
         (true, Some(_)) => {
-            let failure = Failure::usage(Code::FLAG, "--shared and --slots exclude each other");
-            return Err(failure.hint("--shared lets in as many as come, --slots N at most N"));
+            let failure = Failure::usage(Code::FLAG, "--shared cannot be used with --slots");
+            return Err(failure.hint("--shared admits any number of holders, --slots N at most N"));
         }
         (true, None) => {
             return Ok(Setting { value: Share::SHARED, origin: Origin::Flag("--shared") });
@@ -52,8 +52,9 @@ pub(crate) fn share(args: &ShareArgs, file: &LockSettings) -> Result<Setting<Sha
     let shared = file.shared.as_ref().filter(|shared| shared.value);
     match (shared, &file.slots) {
         (Some(shared), Some(slots)) => {
-            let message = format!("{} and {} exclude each other", shared.origin, slots.origin);
-            Err(Failure::new(Code::CONFIG, exit::CONFIG, message).hint("shared = false   where slots count"))
+            let message = format!("{} cannot be used with {}", shared.origin, slots.origin);
+            Err(Failure::new(Code::CONFIG, exit::CONFIG, message)
+                .hint("set shared = false for a lock that has slots"))
         }
         (Some(shared), None) => Ok(Setting { value: Share::SHARED, origin: shared.origin.clone() }),
         (None, Some(slots)) => many(slots.value, slots.origin.clone()),
@@ -61,7 +62,7 @@ pub(crate) fn share(args: &ShareArgs, file: &LockSettings) -> Result<Setting<Sha
     }
 }
 
-/// Which locks are held besides `name`, in the order of their names.
+/// Returns the locks to hold in addition to `name`, sorted by name.
 pub(crate) fn also(
     args: &ShareArgs,
     share: &Setting<Share>,
@@ -85,24 +86,23 @@ pub(crate) fn also(
     }
     let refused = |message: String| Failure::new(Code::FLAG, exit_of(&origin), message);
     if share.value != Share::EXCLUSIVE {
-        let failure = refused(format!("{origin} and {} exclude each other", share.origin));
-        return Err(failure.hint("several locks are held alone, each of them"));
+        let failure = refused(format!("{origin} cannot be used with {}", share.origin));
+        return Err(failure.hint("multiple locks can only be held exclusively"));
     }
     let store = config.store(Some(name.as_str()))?;
     for other in &also {
         let its = config.store(Some(other.as_str()))?;
         if its.url != store.url {
-            let message = format!("{origin}: {other} is kept in {its}, and {name} in {store}");
-            return Err(
-                refused(message).hint("locks of two stores cannot be held as one: put both into one store")
-            );
+            let message = format!("{origin}: {other} is in the store {its}, but {name} is in {store}");
+            return Err(refused(message)
+                .hint("locks in different stores cannot be acquired together: put both in one store"));
         }
     }
     Ok(also)
 }
 
-/// Refuses what nobody can promise who is not alone: that it runs once, and that others are kept out. What files say of
-/// that is meant for who is alone, and does not count for who asks for a share on the command line.
+/// Rejects `--once` and `--at-least` for non-exclusive locks, which cannot guarantee them. If the mode comes
+/// from a flag, the config's settings for them are ignored, because they are meant for exclusive runs.
 pub(crate) fn check(
     share: &Setting<Share>,
     typed: &OptionArgs,
@@ -113,34 +113,34 @@ pub(crate) fn check(
     }
     let of_flags = [
         ("--once", typed.once.is_some()),
+        ("--once-key", typed.once_key.is_some()),
         ("--at-least", typed.at_least.is_some_and(|least| !least.is_zero())),
     ];
     let flag = of_flags.iter().find(|(_, given)| *given).map(|(flag, _)| Origin::Flag(flag));
     let of_file = file.once.as_ref().filter(|_| !matches!(share.origin, Origin::Flag(_)));
     if let Some(origin) = flag.or_else(|| of_file.map(|once| once.origin.clone())) {
-        let message = format!("{origin} and {} exclude each other", share.origin);
+        let message = format!("{origin} cannot be used with {}", share.origin);
         let failure = Failure::new(Code::FLAG, exit_of(&origin), message);
-        return Err(
-            failure.hint("only who is alone with a lock can promise that; give the job a lock of its own")
-        );
+        return Err(failure.hint("this option needs an exclusive lock; give the job its own lock"));
     }
     (file.once, file.at_least) = (None, None);
     Ok(file)
 }
 
-/// Whether a claim of this share would be let in now, as far as a look can tell.
+/// Returns whether a request in this mode would be granted now, judging by the snapshot.
 pub(crate) fn fits(share: Share, snapshot: &Snapshot) -> bool {
     has_room(share, snapshot) && snapshot.closed.is_none() && snapshot.waiters.is_empty()
 }
 
-/// The leases without which there would be room for this share.
+/// Returns the leases that must end to make room for this mode.
 pub(crate) fn in_the_way(share: Share, snapshot: &Snapshot) -> Vec<&Entry> {
     if has_room(share, snapshot) {
         return Vec::new();
     }
     let all = snapshot.holders.iter().filter(|holder| holder.share.excludes(share));
     let all: Vec<_> = all.collect();
-    // Of many slots one will do: that which was taken first. Tokens tell, since not every store knows ages well.
+    // A full semaphore needs only its oldest slot freed. Compare tokens, because some stores have imprecise
+    // ages.
     let first = || snapshot.holders.iter().min_by_key(|holder| holder.token).into_iter().collect();
     if all.is_empty() { first() } else { all }
 }
@@ -158,6 +158,6 @@ fn exit_of(origin: &Origin) -> u8 {
 
 pub(crate) fn some_slots(text: &str) -> Result<NonZeroU32, ConfigError> {
     NonZeroU32::from_str(text).map_err(|_| {
-        ConfigError::new("it takes a number from 1 on").code(Code::VALUE).help("write one such as 5")
+        ConfigError::new("expected a number of at least 1").code(Code::VALUE).help("write a number such as 5")
     })
 }

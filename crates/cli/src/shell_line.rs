@@ -1,17 +1,17 @@
-//! A line for a shell, taken apart into its commands and their words, as far as that can be done without running it.
+//! Splits a shell command line into commands and words, without evaluating it.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// A word, without its quotes.
+/// A word with its quotes removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Word {
     pub(crate) text: String,
-    /// Whether a part of it is known only when it is run: `$NAME`, `$(date)`.
+    /// Whether the word contains an expansion, such as `$NAME` or `$(date)`.
     pub(crate) is_open: bool,
 }
 
-/// The commands of a line, without what is done to their input and output.
+/// Returns the commands of a line, without their redirections.
 pub(crate) fn commands(line: &str) -> Vec<Vec<Word>> {
     let mut reader = Reader {
         rest: line.chars().peekable(),
@@ -31,9 +31,9 @@ struct Reader<'a> {
     rest: Peekable<Chars<'a>>,
     all: Vec<Vec<Word>>,
     words: Vec<Word>,
-    /// The word so far; an empty text in quotes is one, too.
+    /// The current word. An empty quoted string counts as a word.
     word: Option<Word>,
-    /// Whether the next word is where something is written to or read from.
+    /// Whether the next word is the target of a redirection.
     is_file: bool,
 }
 
@@ -44,7 +44,7 @@ impl Reader<'_> {
             ';' | '&' | '|' | '(' | ')' | '\n' => self.end_command(),
             '#' if self.word.is_none() => self.rest = "".chars().peekable(),
             '<' | '>' => {
-                // The number before it is not a word.
+                // A descriptor number before the operator is not a word.
                 if self.word.as_ref().is_some_and(|word| word.text.chars().all(|c| c.is_ascii_digit())) {
                     self.word = None;
                 }
@@ -83,7 +83,7 @@ impl Reader<'_> {
         }
     }
 
-    /// What means itself, unless it stands for something else.
+    /// Appends a literal character, or the expansion that it starts.
     fn plain(&mut self, next: char) {
         self.word().text.push(next);
         match next {
@@ -99,7 +99,7 @@ impl Reader<'_> {
         self.word().is_open = true;
     }
 
-    /// Up to this character, but not to one that closes another that was opened on the way.
+    /// Copies up to the closing character, skipping nested parentheses.
     fn copy_to(&mut self, end: char) {
         let mut depth = 0_u32;
         while let Some(next) = self.rest.next() {

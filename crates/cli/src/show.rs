@@ -1,17 +1,17 @@
-//! `leasehold config show`, and the first screen.
+//! `leasehold config show`, and the overview printed when there are no arguments.
 
 use std::fmt::Display;
 
-use leasehold::config::{Config, OnFail, OnceAfter, Origin, Setting, exact};
+use leasehold::config::{Config, Descendants, OnFail, OnLost, OnPaused, OnceAfter, Origin, Setting, exact};
+use leasehold::{Period, Zone};
 use serde_json::json;
 
 use crate::args::{ConfigArgs, ConfigCommand, Global};
 use crate::failure::Failure;
-use crate::options::DEFAULT_ZONE;
 use crate::talk::{Talk, print};
 use crate::{exit, human, plan, settings};
 
-/// Prints each setting, and where it comes from.
+/// Prints each setting, optionally with its origin.
 pub(crate) fn config(args: ConfigArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let ConfigCommand::Show { name, origin } = args.what;
     let config = settings::config(global)?;
@@ -50,6 +50,9 @@ fn rows(config: &Config, name: Option<&str>) -> Result<Vec<Row>, Failure> {
     let lock = name.map_or_else(|| config.defaults(), |name| config.lock(name));
     let (ttl, busy, down) = plan::DEFAULTS;
     let default = |key, value: &str| Row { key, value: value.to_owned(), origin: Origin::Default };
+    let (once, once_key) = if lock.once_is_key { (None, lock.once) } else { (lock.once, None) };
+    let period = once.as_ref().and_then(|once| once.value.parse::<Period>().ok());
+    let zone = period.map_or_else(Zone::default, |period| period.default_zone());
     Ok(vec![
         Row { key: "store", value: store.to_string(), origin: store.origin.clone() },
         row("namespace", Some(config.namespace()), |text| text.clone())
@@ -70,18 +73,26 @@ fn rows(config: &Config, name: Option<&str>) -> Result<Vec<Row>, Failure> {
             .unwrap_or_else(|| default("store_down", down.word())),
         row("note", lock.note, |note| human::harmless(note)).unwrap_or_else(|| default("note", "")),
         row("at_least", lock.at_least, |least| exact(*least)).unwrap_or_else(|| default("at_least", "0")),
-        row("once", lock.once, |once| human::harmless(once)).unwrap_or_else(|| default("once", "")),
+        row("once", once, |once| human::harmless(once)).unwrap_or_else(|| default("once", "")),
         row("once_after", lock.once_after, ToString::to_string)
             .unwrap_or_else(|| default("once_after", OnceAfter::Success.word())),
         row("once_keep", lock.once_keep, |keep| exact(*keep))
-            .unwrap_or_else(|| default("once_keep", "two periods, 30d for a text")),
-        row("tz", lock.tz, |zone| human::harmless(zone)).unwrap_or_else(|| default("tz", DEFAULT_ZONE)),
+            .unwrap_or_else(|| default("once_keep", "two periods, 30d for a key")),
+        row("tz", lock.tz, |zone| human::harmless(zone)).unwrap_or_else(|| default("tz", &zone.to_string())),
         row("overdue", lock.overdue, |limit| exact(*limit)).unwrap_or_else(|| default("overdue", "")),
         row("on_fail", lock.on_fail, ToString::to_string)
             .unwrap_or_else(|| default("on_fail", OnFail::Hold.word())),
         row("log", config.log(name), ToString::to_string).unwrap_or_else(|| default("log", "stderr")),
         row("only_errors", lock.only_errors, ToString::to_string)
             .unwrap_or_else(|| default("only_errors", "false")),
+        row("at_most", lock.at_most, |most| exact(*most)).unwrap_or_else(|| default("at_most", "")),
+        row("on_lost", lock.on_lost, ToString::to_string)
+            .unwrap_or_else(|| default("on_lost", OnLost::Stop.word())),
+        row("descendants", lock.descendants, ToString::to_string)
+            .unwrap_or_else(|| default("descendants", Descendants::Wait.word())),
+        row("once_key", once_key, |key| human::harmless(key)).unwrap_or_else(|| default("once_key", "")),
+        row("paused", lock.paused, ToString::to_string)
+            .unwrap_or_else(|| default("paused", OnPaused::Skip.word())),
     ])
 }
 
@@ -89,9 +100,9 @@ fn row<T>(key: &'static str, setting: Option<Setting<T>>, text: impl FnOnce(&T) 
     setting.map(|Setting { value, origin }| Row { key, value: text(&value), origin })
 }
 
-/// What is printed when nothing is asked for.
+/// Returns the overview printed when there is no subcommand.
 pub(crate) fn first_screen(global: &Global) -> String {
-    // A configuration that cannot be read is told when something is to be done with it.
+    // A configuration error is shown here, but does not fail the command.
     let store = settings::config(global).and_then(|config| Ok(config.store(None)?));
     let store: Box<dyn Display> = match store {
         Ok(store) if store.is_default() => {
@@ -107,7 +118,7 @@ pub(crate) fn first_screen(global: &Global) -> String {
 
   leasehold run report:daily -- ./report.sh          skip if another server has it
   leasehold run deploy --wait 5m -- ./deploy.sh      wait for your turn
-  leasehold run report --once daily -- ./report.sh   once a day, whoever comes first
+  leasehold run report --once daily -- ./report.sh   once a day, on any one server
   leasehold lead worker -- ./worker                  one running copy, others on standby
   leasehold {look}                                     who holds what
 

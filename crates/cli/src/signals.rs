@@ -1,15 +1,17 @@
-//! The signals that `run` answers to. One that was ignored when Leasehold started stays ignored, and is inherited.
+//! Signal handling for `run`. A signal that was ignored at startup stays ignored, also in the command.
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
-use crate::sys;
+use crate::exit;
+use crate::sys::{self, Sender};
 
-/// What is passed on to the command; the first four also end a wait.
+/// Signals forwarded to the command. The first four also interrupt a wait.
 const PASSED: [i32; 8] = [
     libc::SIGTERM,
     libc::SIGINT,
@@ -21,18 +23,72 @@ const PASSED: [i32; 8] = [
     libc::SIGCONT,
 ];
 const ENDING: usize = 4;
-/// More waiting signals than any person or supervisor sends at once.
+/// Capacity of the signal queue; more than a user or supervisor sends at once.
 const ROOM: usize = 64;
 
-/// The signals of this process, from when it is made.
+/// Whether Ctrl-C was typed at the terminal.
+static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
+/// A signal that arrived.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Arrived {
+    pub(crate) number: i32,
+    /// The terminal sent it, to every process in our group.
+    pub(crate) typed: bool,
+}
+
+/// Passes on a Ctrl-C or Ctrl-\ that only the command's process group got. Without the wrapper, the calling script would
+/// have got it too.
+pub(crate) fn relay_to_caller(number: i32) {
+    INTERRUPTED.fetch_or(number == libc::SIGINT, Ordering::SeqCst);
+    if let Some(signal) = rustix::process::Signal::from_named_raw(number) {
+        let _ = rustix::process::kill_current_process_group(signal);
+    }
+}
+
+/// Dies of SIGINT if `code` is the result of a Ctrl-C. A shell continues its script after a child that merely exits with
+/// 130, because it assumes that the child handled the interrupt.
+pub(crate) fn die_if_interrupted(code: u8) {
+    // As process 1, a process cannot be killed by its own signal.
+    if code == exit::signalled(libc::SIGINT)
+        && (INTERRUPTED.load(Ordering::SeqCst) || sys::take_sender(libc::SIGINT) == Sender::Terminal)
+        && !rustix::process::getpid().is_init()
+    {
+        let _ = signal_hook::low_level::emulate_default_handler(libc::SIGINT);
+    }
+}
+
+/// Catches SIGINT, SIGTERM and SIGHUP, and returns a future for the number of the first to arrive.
+///
+/// This is not an `async fn`, which would install the handlers only when it is first polled.
+pub(crate) fn interruption() -> impl Future<Output = i32> {
+    let mut waits = JoinSet::new();
+    for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
+        if let Ok(mut wait) = signal(kind) {
+            waits.spawn(async move {
+                wait.recv().await;
+                kind.as_raw_value()
+            });
+        }
+    }
+    async move {
+        match waits.join_next().await {
+            Some(Ok(number)) => number,
+            _ => std::future::pending().await,
+        }
+    }
+}
+
+/// Receives the signals that arrive after its creation.
 pub(crate) struct Signals {
     arrived: mpsc::Receiver<i32>,
     asked_to_end: Arc<AtomicUsize>,
 }
 
 impl Signals {
-    /// Starts to catch them.
+    /// Installs the handlers.
     pub(crate) fn catch() -> io::Result<Self> {
+        sys::record_senders();
         let (sender, arrived) = mpsc::channel(ROOM);
         let asked_to_end = Arc::new(AtomicUsize::new(0));
         for (index, number) in PASSED.into_iter().enumerate() {
@@ -52,31 +108,37 @@ impl Signals {
         Ok(Self { arrived, asked_to_end })
     }
 
-    /// The next signal.
+    /// Waits for the next signal.
     ///
     /// # Cancel safety
     ///
-    /// None is lost when it is dropped.
-    pub(crate) async fn next(&mut self) -> i32 {
-        match self.arrived.recv().await {
-            Some(number) => number,
-            // All were ignored at the start.
-            None => std::future::pending().await,
+    /// This method is cancel safe.
+    pub(crate) async fn next(&mut self) -> Arrived {
+        while let Some(number) = self.arrived.recv().await {
+            let sender = sys::take_sender(number);
+            let typed = sender == Sender::Terminal;
+            INTERRUPTED.fetch_or(typed && number == libc::SIGINT, Ordering::SeqCst);
+            // Our own copy of a relayed signal: the command has had it already.
+            if sender != Sender::Process(rustix::process::getpid()) {
+                return Arrived { number, typed };
+            }
         }
+        // Every signal was ignored at startup.
+        std::future::pending().await
     }
 
-    /// The next signal that ends a wait.
+    /// Waits for the next signal that interrupts a wait.
     pub(crate) async fn next_ending(&mut self) -> i32 {
         loop {
-            let number = self.next().await;
+            let Arrived { number, .. } = self.next().await;
             if PASSED[..ENDING].contains(&number) {
                 return number;
             }
         }
     }
 
-    /// The signal that asked us to end, known from the very moment it arrived: a stream tells of it only when the
-    /// runtime comes round, and a command must not start after that.
+    /// Returns the last termination signal. The handler sets this at once, whereas the stream reports a
+    /// signal only when the runtime polls it. The command must not start in between.
     pub(crate) fn asked_to_end(&self) -> Option<i32> {
         match self.asked_to_end.load(Ordering::SeqCst) {
             0 => None,
@@ -84,12 +146,12 @@ impl Signals {
         }
     }
 
-    /// Makes nothing of what asked us to end so far. A signal that nobody has seen yet is still to come.
+    /// Clears the recorded termination signal. Signals still in the queue are delivered as usual.
     pub(crate) fn forget(&self) {
         self.asked_to_end.store(0, Ordering::SeqCst);
     }
 
-    /// The same question, for the child to ask itself before it becomes the command.
+    /// Returns a closure that tests for a termination signal, for the last check before exec.
     pub(crate) fn watch(&self) -> impl Fn() -> bool + Send + Sync + 'static {
         let asked = self.asked_to_end.clone();
         move || asked.load(Ordering::SeqCst) != 0

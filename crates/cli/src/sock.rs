@@ -1,12 +1,13 @@
-//! The socket at which a `run` answers its command: how much is left of the lease, and may it be more.
+//! The control socket of a `run`, through which its command can inspect and renew the lease.
 //!
-//! As much of HTTP as `curl --unix-socket $LEASE_SOCK http://x/lease` needs, and one line of JSON in answer.
+//! It implements just enough HTTP for `curl --unix-socket $LEASE_SOCK http://x/lease`. Each response is one
+//! line of JSON.
 //!
-//! | asked | answered |
+//! | request | response |
 //! |---|---|
 //! | `GET /lease` | the lease: 200, or 410 once it is lost |
-//! | `POST /renew {"token", "left_ms"}` | the same, renewed if less was left |
-//! | `POST /holds {"name", "store", "token"}` | whether this very lease is held here, and the asker descends from us |
+//! | `POST /renew {"token", "left_ms"}` | the same, after a renewal if less than `left_ms` remained |
+//! | `POST /holds {"name", "store", "token"}` | whether this `run` holds that lease and is an ancestor of the client |
 
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
@@ -27,46 +28,49 @@ use crate::leases::Leases;
 use crate::plan::Plan;
 use crate::{ancestry, ask};
 
-/// A socket address ends here.
+/// Maximum length of a Unix socket path.
 const MOST_PATH: usize = 107;
-/// The longest question.
+/// Maximum size of a request.
 const MOST_BYTES: usize = 16 << 10;
-/// How long a question may take to arrive, and an answer to be taken.
+/// Timeout for reading a request and for writing a response.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// So many are served at once; the others wait their turn.
+/// Maximum number of concurrent connections. Further ones wait.
 const MOST_AT_ONCE: usize = 16;
 
-/// The socket of one `run`; its file goes with it.
+/// The control socket of one `run`. Dropping it removes the socket file.
 pub(crate) struct Door {
     listener: UnixListener,
     path: PathBuf,
 }
 
-/// Which lease is answered for.
+/// The lease that the socket reports on.
 pub(crate) struct Facts<'a> {
     pub(crate) plan: &'a Plan,
-    /// The store, by what it is.
+    /// The store's canonical identity.
     pub(crate) store: String,
     pub(crate) held: &'a Held,
+    /// The TTL that the store granted.
+    pub(crate) ttl: Duration,
 }
 
-/// A question that came in.
+/// A parsed request.
 enum Asked {
     Lease,
     Renew(Value),
-    /// By the process with this number.
+    /// Includes the client's pid.
     Holds(Value, Option<u32>),
 }
 
 type Reply = oneshot::Sender<(u16, Value)>;
 
 impl Door {
-    /// Opens the socket of this process.
+    /// Creates the socket for this process.
     pub(crate) fn open() -> io::Result<Self> {
         let folder = folder()?;
         tidy(&folder);
         let pid = std::process::id();
-        // The number may be that of a living process elsewhere: containers may share the folder.
+        // Containers may share the directory, so a live process in another pid namespace can have the same
+        // pid.
         let names =
             (0..8).map(|more| if more == 0 { format!("{pid}.sock") } else { format!("{pid}-{more}.sock") });
         for path in names.map(|name| folder.join(name)) {
@@ -90,7 +94,7 @@ impl Door {
         &self.path
     }
 
-    /// Answers until it is dropped.
+    /// Serves requests until the future is dropped.
     pub(crate) async fn serve(&self, facts: &Facts<'_>) {
         let (quick, mut questions) = mpsc::channel::<(Asked, Reply)>(MOST_AT_ONCE);
         let (slow, mut renewals) = mpsc::channel::<(Asked, Reply)>(MOST_AT_ONCE);
@@ -99,13 +103,13 @@ impl Door {
             loop {
                 let Ok(permit) = room.clone().acquire_owned().await else { return };
                 let Ok((stream, _)) = self.listener.accept().await else {
-                    // Out of descriptors, as a rule: others need time to close theirs.
+                    // Usually out of descriptors. Give other connections time to close.
                     tokio::time::sleep(PATIENCE / 20).await;
                     continue;
                 };
                 let (quick, slow) = (quick.clone(), slow.clone());
                 tokio::spawn(async move {
-                    // Whoever goes away in the middle hears nothing.
+                    // Ignore a client that disconnects early.
                     drop(visit(stream, quick, slow).await);
                     drop(permit);
                 });
@@ -116,7 +120,7 @@ impl Door {
                 drop(reply.send(facts.answer(asked).await));
             }
         };
-        // Apart: a store that is silent must not make everybody wait who only looks.
+        // Renewals have their own queue, so that an unresponsive store does not block read-only requests.
         let renew = async {
             while let Some((asked, reply)) = renewals.recv().await {
                 drop(reply.send(facts.answer(asked).await));
@@ -142,22 +146,25 @@ impl Facts<'_> {
             Asked::Lease => self.shown(&lease, None),
             Asked::Renew(details) => {
                 let Some(least) = details["left_ms"].as_u64().filter(|_| details["token"] == token) else {
-                    return (400, json!({"v": 1, "error": "which lease, and how much?"}));
+                    return (
+                        400,
+                        json!({"v": 1, "error": "invalid request: expected left_ms and this lease's token"}),
+                    );
                 };
                 let ensured = lease.ensure(Duration::from_millis(least)).await;
                 self.shown(&lease, ensured.err().map(|error| Failure::from(&error)))
             }
             Asked::Holds(details, pid) => {
-                // The token is that by which the run is known; the name may be that of another lock that it holds.
+                // The token is the primary lease's, but the name may be any lock that the run holds.
                 let same = details["token"] == token && details["store"] == self.store.as_str();
                 let asked = lease.each().find(|lease| same && details["name"] == lease.name().as_str());
-                // Read last: what it says is true for as long as the asker's own ancestors live.
+                // Check ancestry last. The result holds only while the client's ancestors are alive.
                 let yes = lease.check().is_ok()
                     && pid.is_some_and(|pid| ancestry::descends(pid, std::process::id()));
                 let Some(lease) = asked.filter(|_| yes) else {
                     return (200, json!({"v": 1, "yes": false}));
                 };
-                let (token, holder, ttl) = (lease.token().get(), lease.owner_id(), millis(lease.ttl()));
+                let (token, holder, ttl) = (lease.token().get(), lease.owner_id(), millis(self.ttl));
                 let share = self.plan.share.to_string();
                 let answer = json!({
                     "v": 1, "yes": true, "token": token, "holder": holder, "ttl_ms": ttl, "share": share,
@@ -187,14 +194,14 @@ impl Facts<'_> {
         let answer = json!({
             "v": 1, "name": self.plan.title(), "names": names, "token": lease.token().get(), "tokens": tokens,
             "holder": lease.first().owner_id(), "state": state, "left_ms": millis(lease.remaining()),
-            "ttl_ms": millis(lease.first().ttl()), "reason": stands.err().map(|lost| lost.reason.to_string()),
+            "ttl_ms": millis(self.ttl), "reason": stands.err().map(|lost| lost.reason.to_string()),
             "problem": problem,
         });
         (status, answer)
     }
 }
 
-/// One conversation: a question, an answer, the end.
+/// Handles one connection: one request and one response.
 async fn visit(
     mut stream: UnixStream,
     quick: mpsc::Sender<(Asked, Reply)>,
@@ -220,7 +227,10 @@ async fn visit(
                     to.send((asked, reply)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
                     answer.await.map_err(|_| io::ErrorKind::BrokenPipe)?
                 }
-                None => (404, json!({"v": 1, "error": "known: GET /lease, POST /renew, POST /holds"})),
+                None => (
+                    404,
+                    json!({"v": 1, "error": "unknown request: expected GET /lease, POST /renew or POST /holds"}),
+                ),
             }
         }
         Err(problem) => (400, json!({"v": 1, "error": problem})),
@@ -245,7 +255,7 @@ async fn visit(
     tokio::time::timeout(PATIENCE, write).await.map_err(|_| io::ErrorKind::TimedOut)?
 }
 
-/// A question: its verb and path, and its details.
+/// Reads a request and returns its method and path, and its body.
 async fn read(stream: &mut UnixStream) -> io::Result<Result<(String, Value), &'static str>> {
     let mut bytes = Vec::new();
     loop {
@@ -253,7 +263,7 @@ async fn read(stream: &mut UnixStream) -> io::Result<Result<(String, Value), &'s
             return Ok(question);
         }
         if bytes.len() >= MOST_BYTES {
-            return Ok(Err("too long"));
+            return Ok(Err("the request is too long"));
         }
         let room = u64::try_from(MOST_BYTES - bytes.len()).unwrap_or(0);
         if (&mut *stream).take(room).read_buf(&mut bytes).await? == 0 {
@@ -262,17 +272,17 @@ async fn read(stream: &mut UnixStream) -> io::Result<Result<(String, Value), &'s
     }
 }
 
-/// `None` as long as something is missing.
+/// Parses a request. Returns `None` if it is incomplete.
 pub(crate) fn parse(bytes: &[u8]) -> Option<Result<(String, Value), &'static str>> {
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;
     let (head, body) = (&bytes[..end], &bytes[end + 4..]);
-    let Ok(head) = std::str::from_utf8(head) else { return Some(Err("not text")) };
+    let Ok(head) = std::str::from_utf8(head) else { return Some(Err("the request is not UTF-8 text")) };
     let mut lines = head.split("\r\n");
     let Some((line, version)) = lines.next().unwrap_or("").rsplit_once(' ') else {
-        return Some(Err("not HTTP"));
+        return Some(Err("the request is not HTTP"));
     };
     if !version.starts_with("HTTP/1.") {
-        return Some(Err("not HTTP/1.1"));
+        return Some(Err("the request is not HTTP/1.1"));
     }
     let length = lines.find_map(|line| {
         let (name, value) = line.split_once(':')?;
@@ -281,21 +291,26 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Result<(String, Value), &'static str
     let length = match length {
         None => 0,
         Some(Ok(length)) if length <= MOST_BYTES => length,
-        Some(_) => return Some(Err("too long")),
+        Some(_) => return Some(Err("the request is too long")),
     };
     let body = body.get(..length)?;
     if body.is_empty() {
         return Some(Ok((line.to_owned(), Value::Null)));
     }
-    Some(serde_json::from_slice(body).map(|body| (line.to_owned(), body)).map_err(|_| "not JSON"))
+    Some(
+        serde_json::from_slice(body)
+            .map(|body| (line.to_owned(), body))
+            .map_err(|_| "the request body is not JSON"),
+    )
 }
 
-/// The folder for sockets: below the user's run directory where there is one, else in the state directory.
+/// Returns the socket directory, under the user's runtime directory if there is one, else under the state
+/// directory.
 fn folder() -> io::Result<PathBuf> {
     let me = rustix::process::geteuid();
     let given = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|path| path.is_absolute());
     let usual = PathBuf::from(format!("/run/user/{}", me.as_raw()));
-    // After `su` the variable is another user's.
+    // After `su`, the variable points to another user's directory.
     let mine = |path: &PathBuf| {
         std::fs::metadata(path).is_ok_and(|found| found.is_dir() && found.uid() == me.as_raw())
     };
@@ -314,13 +329,15 @@ fn folder() -> io::Result<PathBuf> {
     }
     let found = std::fs::symlink_metadata(&folder)?;
     if !found.is_dir() || found.uid() != me.as_raw() || found.mode() & 0o077 != 0 {
-        return Err(io::Error::other(format!("{} is not a folder of this user alone", folder.display())));
+        return Err(io::Error::other(format!(
+            "{} is not a directory private to this user",
+            folder.display()
+        )));
     }
     Ok(folder)
 }
 
-/// Takes away what processes left behind that were killed: nobody listens there, and the number is nobody's, or
-/// our own.
+/// Removes sockets left by killed processes: those with no listener whose pid is unused or our own.
 fn tidy(folder: &Path) {
     let Ok(files) = std::fs::read_dir(folder) else { return };
     for path in files.flatten().map(|file| file.path()) {
@@ -364,6 +381,6 @@ mod tests {
         ] {
             assert!(matches!(line(wrong), Some(Err(_))), "{wrong:?}");
         }
-        assert!(matches!(parse(b"\xff HTTP/1.1\r\n\r\n"), Some(Err("not text"))));
+        assert!(matches!(parse(b"\xff HTTP/1.1\r\n\r\n"), Some(Err("the request is not UTF-8 text"))));
     }
 }

@@ -1,9 +1,10 @@
-//! A place in line at a terminal, which Ctrl-Z does not cost: a process of its own stands there for this one.
+//! Waits in the queue through a helper process, so that Ctrl-Z does not lose the position.
 //!
-//! Ctrl-Z stops all threads of a process, also the one that keeps its place. So where somebody can press it, the wait is
-//! left to a stand-in, outside of the job that the shell stops. When its turn comes it hands the lease over. To one that
-//! is stopped then it does not: others go first, and it stands at the end of the line when this one goes on. Whatever
-//! goes wrong with it, this process waits itself, as it would without a terminal.
+//! Ctrl-Z stops every thread of a process, including the one that refreshes its queue entry. On a terminal,
+//! the wait is therefore delegated to a stand-in process outside the shell's job, which hands over the lease
+//! once it is granted. If this process is stopped at that moment, the stand-in releases the lease, and
+//! rejoins at the back of the queue when this process continues. If the stand-in fails, this process waits by
+//! itself.
 
 mod work;
 
@@ -13,8 +14,8 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use leasehold::config::Wait;
-use leasehold::{Clock, Error, Leasehold, LockName, Owner};
+use leasehold::config::{Wait, exact};
+use leasehold::{BootTime, Clock, Error, Leasehold, LockName, Owner};
 use serde_json::{Value, json};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
@@ -25,116 +26,138 @@ use crate::args::Global;
 use crate::leases::Leases;
 use crate::plan::Plan;
 use crate::talk::Talk;
-use crate::{child, hold, pass, sys};
+use crate::{child, exit, hold, pass, sys};
 
-/// The first argument of a stand-in. It is no flag of ours, and stands in no help.
+/// The first argument of a stand-in process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--stand-in";
 
-/// What both say, a byte each. From the stand-in: its turn has come, is anybody there?
+/// Each message starts with one byte. From the stand-in: the lease was granted; are you ready?
 const TURN: u8 = b'?';
-/// Here is the lease, or several: a length of two bytes, the ticket, and what keeps them alive.
+/// From the stand-in: a two-byte length and the ticket follow, with the liveness fd attached.
 const LEASE: u8 = b'L';
-/// Nobody was there: others go first.
+/// From the stand-in: there was no response, so the lease was released.
 const PASSED: u8 = b'p';
-/// To the stand-in: yes.
+/// To the stand-in: ready.
 const HERE: u8 = b'y';
-/// The lease is in our hands.
+/// To the stand-in: the lease was resumed.
 const TAKEN: u8 = b't';
 
-/// How long a stand-in may take to leave the line before it is killed.
-const TO_LEAVE: Duration = Duration::from_millis(300);
+/// How long a stand-in may take to leave the queue before it is killed.
+const TO_LEAVE: Duration = Duration::from_secs(5);
 
-/// Waits for the lease of a plan, by a stand-in where Ctrl-Z may come. With the lease comes what keeps it alive, if that
-/// is not this process.
+/// Acquires the lease of a plan, through a stand-in if Ctrl-Z is possible. Also returns the stand-in's
+/// liveness fd, if any.
 ///
 /// # Cancel safety
 ///
-/// The line is left.
+/// Dropping the future leaves the queue.
 pub(crate) async fn acquire(
     client: &Leasehold,
     plan: &Plan,
+    wait: Option<Wait>,
     global: &Global,
     talk: Talk,
 ) -> (Result<Leases, Error>, Option<OwnedFd>) {
-    let Some(wait) = plan.wait.filter(|_| may_be_stopped()) else {
-        return (hold::acquire(client, plan).await, None);
+    let Some(wait) = wait.filter(|_| may_be_stopped()) else {
+        return (hold::acquire_within(client, plan, wait).await, None);
     };
     let asked = hold::Asked::of(plan);
     let wanted = match asked.wanted(client) {
         Ok(wanted) => wanted,
         Err(error) => return (Err(error), None),
     };
-    // In strict order nobody takes it but from the line; else a free lock needs no stand-in.
+    let clock = client.clock();
+    let start = clock.now();
+    // A free lock needs no stand-in. A fair request must always go through the queue.
     if !plan.fair {
-        match wanted.attempt().await {
-            Err(Error::Busy(_)) => {}
+        match hold::silence::within_wait(plan, start, Some(wait), wanted.attempt()).await {
+            Err(Error::Busy(_) | Error::Lost(_)) => {}
             answer => return (answer, None),
         }
     }
-    let clock = client.clock();
     let until = match wait {
-        Wait::For(longest) => Some(clock.now().after(longest)),
+        Wait::For(longest) => Some(start.after(longest)),
         Wait::Forever => None,
     };
-    let (alarm, name) = (Alarm::new(), plan.name.as_str());
-    let stood = async { StandIn::start(client, &asked, global)?.lease(client, name, talk).await };
-    tokio::select! {
-        biased;
-        stood = stood => match stood {
-            Ok((lease, life)) => return (Ok(lease), life),
-            Err(error) => talk.explain(format_args!("{name}: Ctrl-Z would lose the place in line: {error}")),
-        },
-        () = alarm.at(clock, until) => {}
+    let name = plan.name.as_str();
+    if until.is_none_or(|until| clock.now() < until) {
+        match async { StandIn::start(client, &asked, global, talk)?.lease(client, name, until).await }.await {
+            Ok(Some((lease, life))) => return (Ok(lease), life),
+            Ok(None) => {}
+            Err(error) => talk.explain(format_args!("{name}: Ctrl-Z would lose the queue position: {error}")),
+        }
     }
-    // What is left of the time, and if nothing is, an answer that says who has it.
-    let wait = until.map_or(Wait::Forever, |until| Wait::For(until.since(clock.now())));
-    (wanted.acquire_in(wait).await, None)
+    // Wait directly for the remaining time. If none remains, this still finds out who holds the lock.
+    let left = hold::remaining(wait, clock.now().since(start));
+    (hold::acquire_within(client, plan, Some(left)).await, None)
 }
 
-/// Whether somebody at a terminal may stop this process, and have it go on.
+/// Returns whether a user at the terminal can suspend this process.
 fn may_be_stopped() -> bool {
     child::in_foreground() && !sys::is_ignored(libc::SIGTSTP)
 }
 
-/// A process that stands in line.
+/// A stand-in process and the socket connected to it.
 struct StandIn {
     process: Child,
     link: UnixStream,
     heard: Vec<u8>,
     life: Option<OwnedFd>,
+    talk: Talk,
+    /// The warning to print if it exits without finishing its cleanup.
+    leftover: String,
 }
 
 impl StandIn {
-    fn start(client: &Leasehold, asked: &hold::Asked<'_>, global: &Global) -> io::Result<Self> {
+    fn start(client: &Leasehold, asked: &hold::Asked<'_>, global: &Global, talk: Talk) -> io::Result<Self> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         let mut command = Command::new("/proc/self/exe");
         command.arg0("leasehold").arg(FLAG).arg(theirs.as_raw_fd().to_string()).process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        // Before it is there, so that nothing has to be waited for.
+        // Send the request before spawning, so that neither side has to wait.
         let question = question(client.owner(), asked, global).to_string();
         let length = u16::try_from(question.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
         pass::send(&ours, &[&length.to_le_bytes()[..], question.as_bytes()].concat(), None)?;
         rustix::io::fcntl_setfd(&theirs, rustix::io::FdFlags::empty())?;
         let process = command.spawn()?;
-        Ok(Self { process, link: UnixStream::from_std(ours)?, heard: Vec::new(), life: None })
+        let link = UnixStream::from_std(ours)?;
+        let names: Vec<_> = std::iter::once(asked.name).chain(asked.also).map(LockName::as_str).collect();
+        let leftover = format!("{} may remain locked for up to {}", names.join(","), exact(asked.ttl));
+        Ok(Self { process, link, heard: Vec::new(), life: None, talk, leftover })
     }
 
-    /// Returns with the lease once it was handed over.
+    /// Returns the lease once it is handed over, or `None` if it is not granted by `until`.
     async fn lease(
         mut self,
         client: &Leasehold,
         name: &str,
-        talk: Talk,
-    ) -> io::Result<(Leases, Option<OwnedFd>)> {
+        until: Option<BootTime>,
+    ) -> io::Result<Option<(Leases, Option<OwnedFd>)>> {
+        let alarm = Alarm::new();
+        let mut deadline = until;
         loop {
-            match self.bytes(1).await?[..] {
-                // Said again and again by one who was stopped: what is said to nobody does no harm.
-                [TURN] => pass::send(&self.link, &[HERE], None)?,
-                [PASSED] => talk.notice(
-                    "",
-                    format_args!("{name}: its turn came while it was stopped; at the end of the line again"),
-                ),
+            let message = tokio::select! {
+                biased;
+                message = self.bytes(1) => message?,
+                () = alarm.at(client.clock(), deadline) => return Ok(None),
+            };
+            match message[..] {
+                // After a stop this message may be stale, but responding is harmless.
+                [TURN] => {
+                    // A handover that has begun is completed.
+                    deadline = None;
+                    pass::send(&self.link, &[HERE], None)?;
+                }
+                [PASSED] => {
+                    deadline = until;
+                    self.talk.notice(
+                        "",
+                        format_args!(
+                            "{name}: missed its turn while suspended; rejoining the back of the queue"
+                        ),
+                    );
+                }
                 [LEASE] => break,
                 _ => return Err(io::ErrorKind::InvalidData.into()),
             }
@@ -145,17 +168,20 @@ impl StandIn {
         let ticket = String::from_utf8(ticket).map_err(io::Error::other)?;
         let lease = Leases::resume(client, &ticket).await.map_err(io::Error::other)?;
         pass::send(&self.link, &[TAKEN], None)?;
-        Ok((lease, self.life.take()))
+        Ok(Some((lease, self.life.take())))
     }
 
-    /// The next so many bytes.
+    /// Reads exactly `count` bytes.
     async fn bytes(&mut self, count: usize) -> io::Result<Vec<u8>> {
         while self.heard.len() < count {
             let mut into = [0; 1024];
             let link = &self.link;
             let (got, life) = link.async_io(Interest::READABLE, || pass::receive(link, &mut into)).await?;
             if got == 0 {
-                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "who stood there for us is gone"));
+                return Err(io::Error::new(
+                    io::ErrorKind::UnexpectedEof,
+                    "the queue helper process has exited",
+                ));
             }
             self.heard.extend_from_slice(&into[..got]);
             self.life = life.or(self.life.take());
@@ -166,24 +192,27 @@ impl StandIn {
 }
 
 impl Drop for StandIn {
-    /// Waits for its end: no process of ours may be left when a command starts, and no place in line when this one
-    /// ends. It hears the end of the link.
+    /// Shuts down the socket and waits for the stand-in to exit. It must be gone before the command starts,
+    /// and must leave no queue entry behind.
     fn drop(&mut self) {
         let _ = rustix::net::shutdown(&self.link, rustix::net::Shutdown::Write);
         let clock = Clock::system();
         let end = clock.now().after(TO_LEAVE);
         while clock.now() < end {
-            if !matches!(self.process.try_wait(), Ok(None)) {
-                return;
+            match self.process.try_wait() {
+                Ok(None) => std::thread::sleep(Duration::from_millis(1)),
+                Ok(Some(status)) if exit::like(status) == exit::UNAVAILABLE => break,
+                _ => return,
             }
-            std::thread::sleep(Duration::from_millis(1));
         }
+        self.talk.warn(format_args!("a release was not acknowledged: {}", self.leftover));
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// What the stand-in is told. The store may have a password in its URL, so nothing of it is an argument.
+/// Builds the request for the stand-in. It is not passed as arguments, because the store URL may contain a
+/// password.
 fn question(owner: &Owner, asked: &hold::Asked<'_>, global: &Global) -> Value {
     let Owner { host, user, pid, program, tag } = owner;
     let hold::Asked { name, also, share, ttl, grace, fair, note, at_least } = asked;
@@ -192,7 +221,7 @@ fn question(owner: &Owner, asked: &hold::Asked<'_>, global: &Global) -> Value {
     json!({
         "store": store, "namespace": namespace, "timeout": timeout.as_ref().map(nanos),
         "config": config.as_ref().and_then(|path| path.to_str()),
-        // Whoever looks at the line shall find the process that can be signalled.
+        // The queue entry should name this process, which is the one that users can signal.
         "owner": {"host": host, "user": user, "pid": pid, "program": program, "tag": tag},
         "name": name.as_str(), "also": also.iter().map(LockName::as_str).collect::<Vec<_>>(),
         "share": [share.take(), share.of()], "ttl": nanos(ttl), "grace": nanos(grace), "fair": fair, "note": note.text(),

@@ -1,4 +1,4 @@
-//! The watch over a running command: signals are passed on, and it is stopped before its lease ends.
+//! Supervises a running command: forwards signals to it, and stops it before its lease expires.
 
 mod state;
 
@@ -6,7 +6,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use leasehold::config::{Descendants, OnLost};
+use leasehold::config::{Descendants, OnLost, exact};
 use leasehold::{BootTime, Clock, LostReason};
 pub(crate) use state::State;
 
@@ -17,31 +17,31 @@ use crate::guard::Deadline;
 use crate::human::rough;
 use crate::job::{Elsewhere, Held};
 use crate::listener::Listener;
-use crate::signals::Signals;
+use crate::signals::{Arrived, Signals};
 use crate::talk::Talk;
 use crate::timetable::{Timetable, grace_when_gone};
 
-/// What is still there so long after it was killed, without a lease, is of another user or stuck in the kernel: it
-/// is not waited for.
+/// After a lost lease, stop waiting for processes that survive SIGKILL this long. They belong to another user
+/// or are stuck in the kernel.
 const UNKILLABLE: Duration = Duration::from_secs(2);
 
 /// Why the command was stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Why {
-    /// Somebody sent us a signal.
+    /// This process received a termination signal.
     Asked,
-    /// Somebody asked us to let others lead.
+    /// The leader was asked to step down.
     Resigned,
-    /// Its own time was over: `--at-most`.
+    /// `--at-most` elapsed.
     AtMost,
-    /// The lease was about to end, and could not be renewed.
+    /// The lease was about to expire and could not be renewed.
     NotRenewed,
-    /// The lease is gone.
+    /// The lease was lost.
     Gone(LostReason),
 }
 
 impl Why {
-    /// Whether the lease was the reason.
+    /// Returns whether the command was stopped because of the lease.
     pub(crate) fn lost(self) -> bool {
         matches!(self, Self::NotRenewed | Self::Gone(_))
     }
@@ -51,18 +51,18 @@ impl Why {
 #[derive(Debug)]
 pub(crate) struct Ended {
     pub(crate) status: ExitStatus,
-    /// Why it was stopped, if it was, and when it was asked to.
+    /// Why and when the command was told to stop, if it was.
     pub(crate) stopped: Option<(Why, BootTime)>,
     killed: bool,
 }
 
 impl Ended {
-    /// Whether the command itself was killed.
+    /// Returns whether the command itself was killed.
     pub(crate) fn was_killed(&self) -> bool {
         self.killed && self.status.signal() == Some(libc::SIGKILL)
     }
 
-    /// The exit code that tells it.
+    /// Returns the exit code for this outcome.
     pub(crate) fn code(&self) -> u8 {
         match self.stopped {
             Some((Why::AtMost, _)) => exit::AT_MOST,
@@ -71,20 +71,20 @@ impl Ended {
     }
 }
 
-/// Watches one command.
+/// The supervisor of one command.
 pub(crate) struct Watch<'a> {
     pub(crate) name: &'a str,
     /// Empty for a command that runs without a lock.
     pub(crate) lease: &'a Held,
-    /// How to go on with it elsewhere while we are stopped.
+    /// What is needed to hand the lease to the guard while this process is stopped.
     pub(crate) elsewhere: Option<Elsewhere<'a>>,
     pub(crate) table: Option<Timetable>,
     pub(crate) grace: Duration,
     pub(crate) on_lost: OnLost,
     pub(crate) descendants: Descendants,
-    /// Whether USR1 has us step down, rather than being the command's.
+    /// Whether SIGUSR1 makes this leader step down instead of being forwarded.
     pub(crate) leads: bool,
-    /// When its own time is over.
+    /// When `--at-most` elapses.
     pub(crate) at_most: Option<BootTime>,
     pub(crate) clock: &'a Clock,
     pub(crate) listener: &'a Listener,
@@ -92,16 +92,16 @@ pub(crate) struct Watch<'a> {
     pub(crate) talk: Talk,
 }
 
-/// What happens next.
+/// The next event in the supervision loop.
 enum Next {
     Child(News),
-    Signal(i32),
+    Signal(Arrived),
     Lost(LostReason),
-    /// A renewal, or a moment of the timetable: look again.
+    /// A renewal or a deadline: re-evaluate.
     Look,
 }
 
-/// Until when the guard lets the command live, by the timetable.
+/// Returns the guard's deadline for this timetable and `--on-lost` policy.
 pub(crate) fn deadline(table: Timetable, on_lost: OnLost) -> Option<Deadline> {
     let Timetable { term, kill, .. } = table;
     match on_lost {
@@ -112,7 +112,8 @@ pub(crate) fn deadline(table: Timetable, on_lost: OnLost) -> Option<Deadline> {
 }
 
 impl Watch<'_> {
-    /// Returns once the command has ended, and what it left behind if that is to be waited for.
+    /// Supervises until the command has exited, and its leftover processes too if `--descendants` requires
+    /// that.
     pub(crate) async fn until_it_ends(mut self, mut child: Child, signals: &mut Signals) -> Ended {
         let alarm = Alarm::new();
         let mut state = State::default();
@@ -150,7 +151,10 @@ impl Watch<'_> {
                 }
                 Next::Child(News::Stopped) => self.stopped(&mut child, &mut state).await,
                 Next::Child(News::Replaced(new)) => self.guard_was_killed(new),
-                Next::Signal(number) => self.signalled(number, &mut child, &mut state),
+                // The terminal has sent it to the command as well.
+                Next::Signal(Arrived { typed: true, .. })
+                    if child.shares_our_group() && state.ended.is_none() => {}
+                Next::Signal(Arrived { number, .. }) => self.signalled(number, &mut child, &mut state),
                 Next::Lost(reason) => self.gone(reason, &mut child, &mut state),
                 Next::Look => {}
             }
@@ -159,7 +163,7 @@ impl Watch<'_> {
         Ended { status, stopped, killed }
     }
 
-    /// Whether to go on for what the command left behind.
+    /// Applies `--descendants` to the leftover processes. Returns whether to keep waiting for them.
     fn keeps(
         &self,
         status: ExitStatus,
@@ -172,15 +176,30 @@ impl Watch<'_> {
         let name = self.name;
         let code = exit::like(status);
         if state.stopped.is_some_and(|(why, _)| why.lost()) {
-            // What it left behind has no lease either.
+            // The leftover processes have lost the lease too.
             state.kill(child, self.clock.now());
             return true;
         }
         match (self.lease.now(), self.descendants) {
             (None, _) | (_, Descendants::Release) => {
-                self.talk.explain(format_args!("left {processes} to themselves: {names}"));
+                self.talk.explain(format_args!("leaving {processes} running: {names}"));
                 child.let_go();
                 false
+            }
+            (Some(_), Descendants::Kill) if self.leads => {
+                // After an earlier SIGTERM they are shutting down already, and keep the rest of the grace period.
+                if state.kill_at.is_none() {
+                    self.talk.notice(
+                        "",
+                        format_args!(
+                            "{name}: command ended ({code}) but left {processes}: {names}; stopping what is left. \
+                             --descendants wait|release to change"
+                        ),
+                    );
+                    state.kill_at = Some(self.clock.now().after(self.grace));
+                    child.signal(libc::SIGTERM);
+                }
+                true
             }
             (Some(_), Descendants::Kill) => {
                 self.talk.explain(format_args!("killing {processes} left by the command: {names}"));
@@ -202,16 +221,16 @@ impl Watch<'_> {
 
     fn guard_was_killed(&self, new: Result<Reach, String>) {
         let name = self.name;
-        let was = format_args!("{name}: the guard of the command was killed");
+        let was = format_args!("{name}: the guard process was killed");
         match new {
-            Ok(Reach::Tree) => self.talk.warn(format_args!("{was}; another one watches now")),
+            Ok(Reach::Tree) => self.talk.warn(format_args!("{was}; started a new one")),
             Ok(Reach::Group) => self.talk.warn(format_args!(
-                "{was}; another one watches now. Should this process be killed too, that one does not reach what \
-                 has left the command's process group"
+                "{was}; started a new one. If this process is killed too, the new guard cannot stop \
+                 processes that have left the command's process group"
             )),
             Err(error) => self.talk.warn(format_args!(
-                "{was}, and no other could be started ({error}). Should this process be killed too, nothing stops \
-                 the command"
+                "{was} and cannot be restarted ({error}). If this process is killed too, nothing will \
+                 stop the command"
             )),
         }
     }
@@ -230,7 +249,8 @@ impl Watch<'_> {
         }
     }
 
-    /// Does what is due. The lease is asked first: a renewal may have come since the alarm was set.
+    /// Acts on the deadlines that have passed. Checks the lease first, because it may have been renewed since
+    /// the timer was set.
     fn look(&mut self, state: &mut State, child: &mut Child) {
         let now = self.clock.now();
         if let (Some(table), Some(lease)) = (self.table.as_mut(), self.lease.now())
@@ -243,7 +263,10 @@ impl Watch<'_> {
             }
             if state.warned {
                 state.warned = false;
-                self.talk.tell(format_args!("{}: the store answers again, the lease is renewed", self.name));
+                self.talk.tell(format_args!(
+                    "{}: the store is responding again; the lease was renewed",
+                    self.name
+                ));
             }
         }
         if let Some(table) = self.table
@@ -253,19 +276,32 @@ impl Watch<'_> {
         }
         if self.at_most.is_some_and(|at| now >= at) && state.stopped.is_none() {
             let name = self.name;
-            self.talk.notice("", format_args!("{name}: stopping the command, its time is over (--at-most)"));
+            self.talk.notice(
+                "",
+                format_args!("{name}: stopping the command, it reached its time limit (--at-most)"),
+            );
             state.ask_to_end(Why::AtMost, now, now.after(self.grace), child);
         }
-        if state.kill_at.is_some_and(|at| now >= at) {
+        if state.kill_at.is_some_and(|at| now >= at) && !state.killed {
             state.kill(child, now);
+            // After a lost lease the deadline comes from the lease, and the final error reports the kill.
+            if state.stopped.is_none_or(|(why, _)| !why.lost()) {
+                let what =
+                    if state.ended.is_some() { "a process left by the command" } else { "the command" };
+                self.talk.warn(format_args!(
+                    "{}: {what} was still running {} after SIGTERM and was killed; a longer --grace (at most a \
+                     third of --ttl) gives it more time",
+                    self.name,
+                    exact(self.grace)
+                ));
+            }
         }
         let lost = state.stopped.is_some_and(|(why, _)| why.lost());
         if lost && !state.given_up && state.killed_at.is_some_and(|at| now >= at.after(UNKILLABLE)) {
             state.given_up = true;
             if state.ended.is_some() {
                 let name = self.name;
-                self.talk
-                    .warn(format_args!("{name}: something that the command left behind cannot be killed"));
+                self.talk.warn(format_args!("{name}: cannot kill a process left by the command"));
             }
         }
     }
@@ -283,12 +319,13 @@ impl Watch<'_> {
                 rough(kill.since(now))
             );
             self.talk.notice("", text);
-            // The guard need not ask it, too.
+            // Tell the guard not to send a second SIGTERM.
             child.beat(Deadline { term: None, kill });
             state.ask_to_end(Why::NotRenewed, now, kill, child);
         }
         if now >= kill {
-            // Also while it cleans up after somebody's TERM: the lease does not wait for that.
+            // This applies even during cleanup after an external SIGTERM, because the lease expires
+            // regardless.
             match &mut state.stopped {
                 Some((why, _)) => *why = Why::NotRenewed,
                 stopped @ None => *stopped = Some((Why::NotRenewed, now)),
@@ -315,11 +352,11 @@ impl Watch<'_> {
     fn warn_of_silence(&self) {
         let (Some(lease), store, name) = (self.lease.now(), self.store, self.name) else { return };
         let left = lease.remaining();
-        // Since a renewal was due.
+        // The time since a renewal was due.
         let silent = rough((lease.first().ttl() * 2 / 3).saturating_sub(left));
-        let reason = self.listener.heard().renewal_error.unwrap_or_else(|| format!("{store}: no answer"));
+        let reason = self.listener.heard().renewal_error.unwrap_or_else(|| format!("{store}: no response"));
         self.talk.warn(format_args!(
-            "{name}: store not answering for {silent}, {} of lease left, retrying ({reason})",
+            "{name}: store not responding for {silent}, {} of lease left, retrying ({reason})",
             rough(left)
         ));
     }
@@ -333,13 +370,13 @@ impl Watch<'_> {
         let name = self.name;
         if self.on_lost == OnLost::Ignore {
             self.talk.warn(format_args!(
-                "{name}: the lease is lost, the command goes on (--on-lost ignore): {reason}"
+                "{name}: the lease is lost, the command keeps running (--on-lost ignore): {reason}"
             ));
             return;
         }
         self.talk.notice("", format_args!("{name}: stopping the command, the lease is lost: {reason}"));
         let why = if reason == LostReason::Expired { Why::NotRenewed } else { Why::Gone(reason) };
-        // When its time is over already, there is none left to clean up in.
+        // An expired lease leaves no time for cleanup.
         let at_once = reason == LostReason::Expired || self.on_lost == OnLost::Kill;
         let kill = if at_once { now } else { now.after(grace_when_gone(self.grace)) };
         child.beat(Deadline { term: None, kill });
@@ -362,7 +399,7 @@ impl Watch<'_> {
         }
         let ends = matches!(number, libc::SIGTERM | libc::SIGINT);
         if ends && state.asked_before {
-            self.talk.explain("a second signal: killing the command");
+            self.talk.notice("", format_args!("{}: a second signal, killing the command", self.name));
             state.kill_at = Some(now);
             state.stopped.get_or_insert((Why::Asked, now));
             state.kill(child, now);
@@ -373,7 +410,7 @@ impl Watch<'_> {
             state.stopped = Some((Why::Asked, now));
             state.kill_at = Some(now.after(self.grace));
         }
-        // After a loss there is nothing that may make it go on.
+        // Do not forward SIGCONT once the lease is lost.
         if !(number == libc::SIGCONT && state.stopped.is_some_and(|(why, _)| why.lost())) {
             child.signal(number);
         }

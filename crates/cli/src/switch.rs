@@ -1,8 +1,8 @@
-//! `--on-elected` and `--on-demoted`: a process in the place of the command, which turns something on, has the command run
-//! or waits, and turns it off again.
+//! The hook wrapper for `--on-elected` and `--on-demoted`. It runs the first hook, then the command (or
+//! waits), then the second hook.
 //!
-//! It is guarded and stopped as any command is: by TERM to its whole group, with `--grace` to turn off in, inside of the
-//! lease. So whatever it turned on is off before anybody else can lead.
+//! The wrapper is guarded and stopped like any command: its group gets SIGTERM, and then has `--grace` to
+//! finish within the lease. `--on-demoted` therefore runs before another host can lead.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Read as _};
@@ -14,16 +14,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::log::Log;
 use crate::{exit, settings, sys};
 
-/// The first argument of a switch. It is no flag of ours, and stands in no help.
+/// The first argument of a wrapper process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--switch";
 
-/// What reads the lines.
+/// The shell for the hooks.
 const SHELL: &str = "/bin/sh";
-/// What asks it to end where there is no command that could; the others it survives, since they are for the command.
+/// Signals that end the wait if there is no command. The wrapper survives those in `SURVIVED`, which are
+/// meant for the command.
 const ENDING: [i32; 4] = [libc::SIGTERM, libc::SIGINT, libc::SIGHUP, libc::SIGQUIT];
 const SURVIVED: [i32; 3] = [libc::SIGUSR1, libc::SIGUSR2, libc::SIGALRM];
 
-/// What is done at each end of a term.
+/// The hooks for the start and end of a term.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lines {
     pub(crate) on: Option<OsString>,
@@ -31,7 +32,7 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    /// The command with these lines before and after it; as it is without them.
+    /// Wraps the command in these hooks. Returns it unchanged if there are none.
     pub(crate) fn around(&self, command: Vec<OsString>) -> Vec<OsString> {
         let Self { on, off } = self;
         if on.is_none() && off.is_none() {
@@ -44,23 +45,25 @@ impl Lines {
     }
 }
 
-/// Starts a line, if there is one.
+/// Starts a hook, unless it is empty.
 pub(crate) fn start(line: &OsStr) -> io::Result<Option<Child>> {
     if line.is_empty() {
         return Ok(None);
     }
-    Command::new(SHELL).arg("-c").arg(line).spawn().map(Some)
+    sys::inherit_sigpipe(&mut Command::new(SHELL)).arg("-c").arg(line).spawn().map(Some)
 }
 
-/// The switch itself; its exit code is that of the first of all that went wrong.
+/// Entry point of the wrapper. Returns the exit code of the first step that failed.
 pub(crate) fn main(words: &[OsString]) -> u8 {
     let [_, _, log, on, off, _, command @ ..] = words else {
-        crate::talk::complain("this is for leasehold itself: `leasehold lead --on-elected` starts it");
+        crate::talk::complain(
+            "this flag is internal: `leasehold lead --on-elected` uses it to run its hooks",
+        );
         return exit::USAGE;
     };
-    // What it has to say belongs where `lead` says the rest; if that cannot be, stderr is there.
+    // Log to the same destination as `lead`, or else to stderr.
     drop(settings::log(log.to_str().and_then(|log| log.parse().ok())));
-    // What `ps` shows; without it, it would be called `exe`.
+    // Otherwise `ps` would show the process as `exe`.
     let _ = rustix::thread::set_name(c"leasehold-switch");
     let mut asked = match Asked::listen() {
         Ok(asked) => asked,
@@ -73,21 +76,21 @@ pub(crate) fn main(words: &[OsString]) -> u8 {
     let worked = match (turned_on, command.split_first()) {
         (exit::OK, _) if asked.already() => exit::OK,
         (exit::OK, Some((program, arguments))) => {
-            ended(Command::new(program).args(arguments).spawn().map(Some), program)
+            ended(sys::inherit_sigpipe(&mut Command::new(program)).args(arguments).spawn().map(Some), program)
         }
         (exit::OK, None) => asked.wait(),
         (failed, _) => failed,
     };
-    // Also what was turned on by half.
+    // Run `--on-demoted` even if `--on-elected` failed partway.
     let mut turned_off = ended(start(off), off);
     if turned_off == exit::signalled(libc::SIGTERM) {
-        // What asks all of the command to end may have met it on its way.
+        // The SIGTERM sent to the whole group may have hit the hook, so run it again.
         turned_off = ended(start(off), off);
     }
     if worked == exit::OK { turned_off } else { worked }
 }
 
-/// How something ended, or what kept it from starting.
+/// Waits for a process and returns its exit code, or the code for its failure to start.
 fn ended(started: io::Result<Option<Child>>, what: &OsStr) -> u8 {
     let status = started.and_then(|child| child.map(|mut child| child.wait()).transpose());
     match status {
@@ -99,7 +102,7 @@ fn ended(started: io::Result<Option<Child>>, what: &OsStr) -> u8 {
     }
 }
 
-/// Whether somebody asked for the end.
+/// Tracks termination signals.
 struct Asked {
     by: Arc<AtomicUsize>,
     arrived: UnixStream,
@@ -124,10 +127,10 @@ impl Asked {
         self.by.load(Ordering::SeqCst) != 0
     }
 
-    /// Waits for it. To be asked by TERM is a good end; what a person typed is told as ever.
+    /// Waits for a termination signal. Returns 0 for SIGTERM, and 128 plus the signal number otherwise.
     fn wait(&mut self) -> u8 {
         while !self.already() {
-            // A signal that interrupts it is what it waits for.
+            // An interrupted read is expected here.
             let _ = self.arrived.read(&mut [0; 16]);
         }
         match i32::try_from(self.by.load(Ordering::SeqCst)) {

@@ -1,4 +1,4 @@
-//! The command's only file with `unsafe`: what neither std, rustix nor tokio offers safely.
+//! The CLI's only `unsafe` code: system calls that std, rustix and tokio do not wrap safely.
 #![expect(
     unsafe_code,
     reason = "sigaction, sigprocmask, pre_exec and AsyncFd have no safe form; each block says why it is sound"
@@ -8,15 +8,16 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
 use rustix::process::Pid;
 
-/// Has all threads take memory from one place, in few and larger steps. A place for each thread is for programs whose
-/// threads allocate all the time; here it costs a few dozen system calls and pages, in the milliseconds before a command
+/// Configures glibc's allocator to use one arena and to grow in larger steps. Per-thread arenas suit programs
+/// whose threads allocate heavily. Here they only add a few dozen system calls and pages before the command
 /// starts.
 pub(crate) fn allocate_modestly() {
     #[cfg(target_env = "gnu")]
-    // SAFETY: it is called first of all, while there is one thread, and only sets numbers of the allocator.
+    // SAFETY: this runs first, while there is only one thread, and only sets allocator parameters.
     unsafe {
         libc::mallopt(libc::M_ARENA_MAX, 1);
         libc::mallopt(libc::M_TOP_PAD, 256 << 10);
@@ -24,8 +25,8 @@ pub(crate) fn allocate_modestly() {
     }
 }
 
-/// Has a static program look up hosts in files and by DNS alone, which are built into it. For whatever else
-/// `/etc/nsswitch.conf` names, the C library would load parts of the system's one, and crash.
+/// Restricts host lookups in a static build to files and DNS, which are built in. For any other service in
+/// `/etc/nsswitch.conf`, glibc would load the system's NSS modules and crash.
 pub(crate) fn look_up_hosts_alone() {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     {
@@ -35,19 +36,35 @@ pub(crate) fn look_up_hosts_alone() {
                 services: *const libc::c_char,
             ) -> libc::c_int;
         }
-        // SAFETY: it is called while there is one thread and nothing was looked up; it copies what it reads of both texts,
-        // which live as long as the program.
+        // SAFETY: this runs while there is only one thread and before any lookup. Both strings are static,
+        // and glibc copies what it needs from them.
         unsafe {
             __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr());
         }
     }
 }
 
-/// Whether a signal was set to be ignored when this process started: by nohup, or by `&` in a script.
+/// Returns the time since a TCP socket last received data. `None` for any other descriptor, and before the first byte.
+pub(crate) fn tcp_idle_time(descriptor: i32) -> Option<std::time::Duration> {
+    let mut info = MaybeUninit::<libc::tcp_info>::zeroed();
+    let mut size = libc::socklen_t::try_from(size_of::<libc::tcp_info>()).ok()?;
+    // SAFETY: the kernel writes at most `size` bytes to `info`, and only reads the descriptor; one that is closed or
+    // not a TCP socket gives an error. `tcp_info` consists of integers, so zeroes are valid where nothing is written.
+    let (status, info) = unsafe {
+        let buffer = info.as_mut_ptr().cast();
+        let status = libc::getsockopt(descriptor, libc::IPPROTO_TCP, libc::TCP_INFO, buffer, &raw mut size);
+        (status, info.assume_init())
+    };
+    // The kernel sets the delayed-ACK timeout when the first data arrives.
+    (status == 0 && info.tcpi_ato != 0)
+        .then(|| std::time::Duration::from_millis(info.tcpi_last_data_recv.into()))
+}
+
+/// Returns whether a signal is ignored, for example because of nohup or `&` in a script.
 pub(crate) fn is_ignored(signal: i32) -> bool {
     let mut action = MaybeUninit::<libc::sigaction>::zeroed();
-    // SAFETY: with a null `act` the call only reads, into memory that is large enough and stays ours; all bits
-    // zero is a valid `sigaction`, so reading it is sound even if the call failed.
+    // SAFETY: with a null `act`, the call only writes the current action to our buffer, which is large
+    // enough. All bits zero is a valid `sigaction`, so reading it is sound even if the call failed.
     let action = unsafe {
         libc::sigaction(signal, std::ptr::null(), action.as_mut_ptr());
         action.assume_init()
@@ -55,18 +72,37 @@ pub(crate) fn is_ignored(signal: i32) -> bool {
     action.sa_sigaction == libc::SIG_IGN
 }
 
-/// Ignores SIGTTOU from here on, so that a process in the background may take its terminal back and write to it.
-/// Called after the child was started, which must not inherit it.
-pub(crate) fn ignore_background_writes() {
-    // SAFETY: SIG_IGN installs no handler, so no code of ours runs in a signal context.
-    unsafe {
-        libc::signal(libc::SIGTTOU, libc::SIG_IGN);
+/// Ignores a signal until dropped. A child started meanwhile inherits that.
+pub(crate) struct Ignored {
+    signal: i32,
+    before: libc::sigaction,
+}
+
+impl Ignored {
+    pub(crate) fn new(signal: i32) -> Self {
+        // SAFETY: all bits zero is a valid `sigaction`, and SIG_IGN installs no handler.
+        unsafe {
+            let mut ignore: libc::sigaction = std::mem::zeroed();
+            let mut before: libc::sigaction = std::mem::zeroed();
+            ignore.sa_sigaction = libc::SIG_IGN;
+            libc::sigaction(signal, &raw const ignore, &raw mut before);
+            Self { signal, before }
+        }
     }
 }
 
-/// Has the child look once more right before it becomes the command, and not become it on an error. If asked, it
-/// puts its own group into the foreground of the terminal on stdin first: had the parent to do that, the command
-/// could read before, and would be stopped for it.
+impl Drop for Ignored {
+    fn drop(&mut self) {
+        // SAFETY: this restores the action that the kernel reported for the same signal.
+        unsafe {
+            libc::sigaction(self.signal, &raw const self.before, std::ptr::null_mut());
+        }
+    }
+}
+
+/// Runs `look` in the child just before exec, and aborts the start if it fails. With `to_foreground`, the
+/// child first makes its group the foreground group of the terminal on stdin. If the parent did that, the
+/// command could read too early and be stopped by SIGTTIN.
 pub(crate) fn before_exec(
     command: &mut Command,
     to_foreground: bool,
@@ -86,38 +122,159 @@ pub(crate) fn before_exec(
 }
 
 fn take_foreground() -> io::Result<()> {
-    let mut blocked = MaybeUninit::<libc::sigset_t>::zeroed();
-    let mut before = MaybeUninit::<libc::sigset_t>::zeroed();
-    // SAFETY: the sets are initialised by the calls before they are read. The child has one thread.
-    unsafe {
-        libc::sigemptyset(blocked.as_mut_ptr());
-        libc::sigaddset(blocked.as_mut_ptr(), libc::SIGTTOU);
-        libc::sigprocmask(libc::SIG_BLOCK, blocked.as_ptr(), before.as_mut_ptr());
-    }
+    let was_blocked = set_blocked(libc::SIGTTOU, true);
     let taken = rustix::termios::tcsetpgrp(rustix::stdio::stdin(), rustix::process::getpgrp());
-    // SAFETY: `before` was filled by the first call.
-    unsafe {
-        libc::sigprocmask(libc::SIG_SETMASK, before.as_ptr(), std::ptr::null_mut());
-    }
+    set_blocked(libc::SIGTTOU, was_blocked);
     Ok(taken?)
 }
 
-/// A file that tells when it can be read.
+/// Blocks or unblocks a signal in this thread, and returns whether it was blocked. Async-signal-safe.
+pub(crate) fn set_blocked(signal: i32, blocked: bool) -> bool {
+    let mut set = MaybeUninit::<libc::sigset_t>::zeroed();
+    let mut before = MaybeUninit::<libc::sigset_t>::zeroed();
+    let how = if blocked { libc::SIG_BLOCK } else { libc::SIG_UNBLOCK };
+    // SAFETY: both sets are large enough, and all bits zero is a valid set.
+    unsafe {
+        libc::sigemptyset(set.as_mut_ptr());
+        libc::sigaddset(set.as_mut_ptr(), signal);
+        libc::pthread_sigmask(how, set.as_ptr(), before.as_mut_ptr());
+        libc::sigismember(before.as_ptr(), signal) == 1
+    }
+}
+
+static SIGPIPE_WAS_IGNORED: AtomicBool = AtomicBool::new(false);
+
+// SAFETY: the C runtime calls each entry of this section once before `main`; this one needs nothing of Rust's runtime.
+#[used]
+#[unsafe(link_section = ".init_array")]
+static RECORD_SIGPIPE: extern "C" fn() = {
+    extern "C" fn record() {
+        SIGPIPE_WAS_IGNORED.store(is_ignored(libc::SIGPIPE), Ordering::Relaxed);
+    }
+    record
+};
+
+/// Lets the child inherit an ignored SIGPIPE, as systemd sets it for a service. Rust's runtime ignores the signal in
+/// every program and resets it in every child, whatever the caller chose.
+pub(crate) fn inherit_sigpipe(command: &mut Command) -> &mut Command {
+    if SIGPIPE_WAS_IGNORED.load(Ordering::Relaxed) {
+        // SAFETY: `signal` is async-signal-safe, and SIG_IGN installs no handler.
+        unsafe {
+            command.pre_exec(|| {
+                libc::signal(libc::SIGPIPE, libc::SIG_IGN);
+                Ok(())
+            });
+        }
+    }
+    command
+}
+
+/// The signals of Ctrl-C and Ctrl-\.
+pub(crate) const KEYBOARD: [i32; 2] = [libc::SIGINT, libc::SIGQUIT];
+
+/// The sender of a signal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sender {
+    Unknown,
+    Terminal,
+    Process(Pid),
+}
+
+/// For each of [`KEYBOARD`]: the sender's pid, [`BY_TERMINAL`], or 0.
+static SENDERS: [AtomicI32; KEYBOARD.len()] = [const { AtomicI32::new(0) }; KEYBOARD.len()];
+const BY_TERMINAL: i32 = -1;
+
+fn sender_of(signal: i32) -> Option<&'static AtomicI32> {
+    SENDERS.get(KEYBOARD.iter().position(|known| *known == signal)?)
+}
+
+/// Catches the [`KEYBOARD`] signals that are not ignored, and records who sends them. Call it before signal-hook or
+/// tokio registers them: their handler calls the one that it replaces first.
+pub(crate) fn record_senders() {
+    extern "C" fn record(signal: i32, info: *mut libc::siginfo_t, _: *mut libc::c_void) {
+        // SAFETY: with SA_SIGINFO the kernel passes a valid `siginfo_t`, whose pid is set under SI_USER.
+        let sender = unsafe {
+            match (*info).si_code {
+                libc::SI_KERNEL => BY_TERMINAL,
+                libc::SI_USER => (*info).si_pid(),
+                _ => 0,
+            }
+        };
+        if let Some(slot) = sender_of(signal) {
+            slot.store(sender, Ordering::SeqCst);
+        }
+    }
+    static ONCE: std::sync::Once = std::sync::Once::new();
+    ONCE.call_once(|| {
+        for signal in KEYBOARD.into_iter().filter(|signal| !is_ignored(*signal)) {
+            // SAFETY: all bits zero is a valid `sigaction`. The handler only stores an atomic.
+            unsafe {
+                let mut action: libc::sigaction = std::mem::zeroed();
+                action.sa_sigaction = record as *const () as libc::sighandler_t;
+                action.sa_flags = libc::SA_SIGINFO | libc::SA_RESTART;
+                libc::sigaction(signal, &raw const action, std::ptr::null_mut());
+            }
+        }
+    });
+}
+
+/// Returns who last sent this signal since the previous call.
+pub(crate) fn take_sender(signal: i32) -> Sender {
+    match sender_of(signal).map_or(0, |slot| slot.swap(0, Ordering::SeqCst)) {
+        BY_TERMINAL => Sender::Terminal,
+        pid => Pid::from_raw(pid.max(0)).map_or(Sender::Unknown, Sender::Process),
+    }
+}
+
+/// This process's session; `None` if its leader is outside our pid namespace, which rustix cannot express.
+pub(crate) fn session() -> Option<Pid> {
+    // SAFETY: the call takes and returns integers only.
+    Pid::from_raw(unsafe { libc::getsid(0) }.max(0))
+}
+
+/// The target of [`kill_on_event`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Victim {
+    Process(Pid),
+    Group(Pid),
+}
+
+/// Has the kernel send SIGKILL on the next I/O event of a file.
+pub(crate) fn kill_on_event(file: std::os::fd::BorrowedFd<'_>, victim: Victim) -> io::Result<()> {
+    use std::os::fd::AsRawFd as _;
+    /// From Linux's `asm-generic/fcntl.h`; the libc crate lacks it.
+    const F_SETSIG: libc::c_int = 10;
+    let owner = match victim {
+        Victim::Process(pid) => pid.as_raw_nonzero().get(),
+        Victim::Group(group) => -group.as_raw_nonzero().get(),
+    };
+    for (operation, value) in
+        [(libc::F_SETOWN, owner), (F_SETSIG, libc::SIGKILL), (libc::F_SETFL, libc::O_ASYNC)]
+    {
+        // SAFETY: the descriptor is open, and each of these operations takes one integer.
+        if unsafe { libc::fcntl(file.as_raw_fd(), operation, value) } == -1 {
+            return Err(io::Error::last_os_error());
+        }
+    }
+    Ok(())
+}
+
+/// Registers a descriptor with tokio for readiness notifications.
 #[cfg(target_os = "linux")]
 pub(crate) fn readable(
     file: std::os::fd::OwnedFd,
 ) -> io::Result<tokio::io::unix::AsyncFd<std::os::fd::OwnedFd>> {
-    // SAFETY: tokio asks that the number stay open and the same while it is registered; an `OwnedFd` is, and is
-    // closed only when the `AsyncFd` that owns it has taken it out of the reactor.
+    // SAFETY: tokio requires the descriptor to stay open and unchanged while it is registered. The `AsyncFd`
+    // owns the `OwnedFd`, and closes it only after deregistering it.
     Ok(unsafe { tokio::io::unix::AsyncFd::register(file) }?)
 }
 
-/// A copy of an open file that whoever started us left open for us.
+/// Duplicates a descriptor that was inherited from the parent process.
 pub(crate) fn inherited(number: i32) -> io::Result<std::os::fd::OwnedFd> {
     use std::os::fd::FromRawFd;
-    // SAFETY: both calls take any number, and say so if it is not open. Everything that this process has opened
-    // itself is closed on exec, so what is not was inherited: nobody can have a report written into the database.
-    // The copy is a new number that nobody else knows of, so it is ours alone.
+    // SAFETY: both calls accept any number and fail if it is not open. This process opens everything with
+    // close-on-exec, so a descriptor without that flag was inherited and cannot be, for example, the
+    // database. The duplicate is a new descriptor that nothing else owns.
     unsafe {
         match libc::fcntl(number, libc::F_GETFD) {
             -1 => return Err(io::Error::last_os_error()),
@@ -131,15 +288,16 @@ pub(crate) fn inherited(number: i32) -> io::Result<std::os::fd::OwnedFd> {
     }
 }
 
-/// The socket with this number, which whoever started this process left open for it.
+/// Takes ownership of a Unix socket that was inherited from the parent process.
 pub(crate) fn inherited_socket(number: i32) -> io::Result<std::os::unix::net::UnixStream> {
     use std::os::fd::{FromRawFd as _, OwnedFd};
-    // SAFETY: it is looked at, and not kept, before it is known to be open.
+    // SAFETY: this only queries the descriptor, and fails if it is not open.
     let there = unsafe { libc::fcntl(number, libc::F_GETFD) };
     if number <= 2 || there < 0 {
         return Err(io::ErrorKind::NotFound.into());
     }
-    // SAFETY: it is open, and nothing in this process knows of it: this is called once, before anything is opened.
+    // SAFETY: the descriptor is open and has no other owner, because this is called once, before anything is
+    // opened.
     let socket = unsafe { OwnedFd::from_raw_fd(number) };
     rustix::io::fcntl_setfd(&socket, rustix::io::FdFlags::CLOEXEC)?;
     if rustix::net::sockopt::socket_domain(&socket)? != rustix::net::AddressFamily::UNIX {
@@ -148,18 +306,18 @@ pub(crate) fn inherited_socket(number: i32) -> io::Result<std::os::unix::net::Un
     Ok(socket.into())
 }
 
-/// Lets all that this process starts inherit a file, under a number of at least `least`.
+/// Makes a descriptor inheritable by child processes, moving it to a number of at least `least`.
 pub(crate) fn pass_on(file: std::os::fd::OwnedFd, least: i32) -> io::Result<std::os::fd::OwnedFd> {
-    // Few files may be allowed: then any number must do.
+    // If the descriptor limit is too low, keep the current number.
     let high = rustix::io::fcntl_dupfd_cloexec(&file, least).unwrap_or(file);
     rustix::io::fcntl_setfd(&high, rustix::io::FdFlags::empty())?;
     Ok(high)
 }
 
-/// Keeps nobody's pipes and terminals open from here on.
+/// Redirects stdin, stdout and stderr to `/dev/null`, so that this process keeps no pipe or terminal open.
 pub(crate) fn let_go_of_stdio() {
     let nothing = std::fs::File::options().read(true).write(true).open("/dev/null");
-    // Without it they stay as they are, which is no more than late.
+    // Without `/dev/null` they stay open, which only delays EOF for readers.
     if let Ok(nothing) = nothing {
         let _ = rustix::stdio::dup2_stdin(&nothing);
         let _ = rustix::stdio::dup2_stdout(&nothing);
@@ -167,7 +325,7 @@ pub(crate) fn let_go_of_stdio() {
     }
 }
 
-/// The number of a child as rustix takes it.
+/// Returns a child's pid as a rustix `Pid`.
 pub(crate) fn pid_of(child: &std::process::Child) -> Option<Pid> {
     i32::try_from(child.id()).ok().and_then(Pid::from_raw)
 }
@@ -176,7 +334,7 @@ pub(crate) fn pid_of(child: &std::process::Child) -> Option<Pid> {
 mod tests {
     #[test]
     fn an_ignored_signal_is_told_from_others() {
-        // Rust ignores SIGPIPE in every program, and nobody sets SIGUSR2 in this one.
+        // Rust ignores SIGPIPE in every program, and nothing sets SIGUSR2 in this one.
         assert!(super::is_ignored(libc::SIGPIPE));
         assert!(!super::is_ignored(libc::SIGUSR2));
     }

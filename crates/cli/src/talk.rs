@@ -1,5 +1,8 @@
-//! What Leasehold itself says, and when: one write for each message, and without a terminal only if a person has to act.
-//! Where it goes is `log`'s; but a terminal is told whatever is said, and reads alone what is redrawn or asked.
+//! Leasehold's own messages and their verbosity levels.
+//!
+//! Each message is a single write. Without a terminal, only messages that need attention are printed by
+//! default. `log` chooses the destination, but a terminal also gets every message except debug output.
+//! Progress lines and prompts bypass the log.
 
 use std::fmt::Display;
 use std::io::Write as _;
@@ -10,50 +13,50 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::log::{Log, Message, Weight};
 
-/// How much is said, and how. Cheap to copy.
+/// Output settings. Cheap to copy.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Talk {
-    /// Below zero: quiet; above: verbose.
+    /// The verbosity: negative is quiet, positive is verbose.
     pub(crate) level: i8,
-    /// Whether a person reads stderr now.
+    /// Whether stderr is a terminal.
     pub(crate) tty: bool,
     pub(crate) json: bool,
     pub(crate) paint: bool,
 }
 
 impl Talk {
-    /// What a person at the terminal likes to know.
+    /// Prints an informational message, on a terminal or under `-v`.
     pub(crate) fn tell(self, text: impl Display) {
         if self.told() {
             self.say(Weight::Info, &text.to_string());
         }
     }
 
-    /// Whether [`tell`](Self::tell) says anything: what is only told need not be found out.
+    /// Returns whether [`tell`](Self::tell) prints anything, so that callers can skip gathering details.
     pub(crate) fn told(self) -> bool {
         (self.tty && self.level == 0 && !self.json) || self.level > 0
     }
 
-    /// What is done and why: for `-v`.
+    /// Prints a message under `-v`.
     pub(crate) fn explain(self, text: impl Display) {
         if self.level > 0 {
             self.say(Weight::Debug, &text.to_string());
         }
     }
 
-    /// Every request to the store: for `-vv`.
+    /// Prints a message under `-vv`, such as each store request.
     pub(crate) fn trace(self, text: impl Display) {
         if self.level > 1 {
             self.say(Weight::Debug, &text.to_string());
         }
     }
 
-    /// What somebody should read even if it comes by mail.
+    /// Prints a warning, even without a terminal.
     pub(crate) fn warn(self, text: impl Display) {
         self.notice("warning: ", text);
     }
 
-    /// The same, where nothing is wrong.
+    /// Prints a message with the prefix `kind`, even without a terminal. An empty prefix makes it a notice.
     pub(crate) fn notice(self, kind: &str, text: impl Display) {
         let weight = if kind.is_empty() { Weight::Notice } else { Weight::Warning };
         if self.level < 0 {
@@ -65,7 +68,7 @@ impl Talk {
         }
     }
 
-    /// Why it ends.
+    /// Prints an error.
     pub(crate) fn fail(self, failure: &Failure) {
         if self.level < -1 {
             return;
@@ -77,7 +80,7 @@ impl Talk {
         };
         let message =
             Message { weight: Weight::Error, code: Some(failure.code), text: &text, json: self.json };
-        // Who has written the command line wrongly looks at what it prints, not into a log.
+        // Usage errors also go to stderr, because that is where the user looks.
         self.leave(message, &shown, failure.exit == exit::USAGE);
     }
 
@@ -85,34 +88,35 @@ impl Talk {
         self.leave(Message { weight, code: None, text, json: false }, &format!("leasehold: {text}"), false);
     }
 
-    /// Leaves a message in the log, and shows it where that is stderr, or a person reads there.
+    /// Logs a message. Also writes it to stderr if logging failed, stderr is a terminal, or `here_too` is
+    /// set.
     fn leave(self, message: Message<'_>, shown: &str, here_too: bool) {
         let kept = Log::ours().keep(message, |why| self.raw(&format!("leasehold: warning: {why}\n")));
-        // Details were asked for where they are kept.
+        // Debug messages go only to the log.
         let at_terminal = self.tty && message.weight != Weight::Debug;
         if !kept || ((at_terminal || here_too) && !Log::ours().hears_stderr()) {
             self.raw(&format!("{shown}\n"));
         }
     }
 
-    /// Writes as it is. A stderr that is closed or full changes nothing of what is done.
+    /// Writes text to stderr unchanged, ignoring errors.
     pub(crate) fn raw(self, text: &str) {
         let mut stderr = std::io::stderr().lock();
         drop(stderr.write_all(text.as_bytes()).and_then(|()| stderr.flush()));
     }
 }
 
-/// Says what is wrong where there are no flags that tell how to.
+/// Prints an error from a helper process, which has no output flags.
 pub(crate) fn complain(text: &str) {
     Talk { level: 0, tty: false, json: false, paint: false }.say(Weight::Error, text);
 }
 
-/// Prints data. A reader that has gone away (`| head`) is no failure.
+/// Prints data to stdout. A closed pipe (`| head`) is not an error.
 pub(crate) fn print(text: &str) {
     print_on(text);
 }
 
-/// The same where more is to come: says whether anybody still reads.
+/// Prints data to stdout, and returns whether the write succeeded.
 pub(crate) fn print_on(text: &str) -> bool {
     let mut stdout = std::io::stdout().lock();
     stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).is_ok()

@@ -1,20 +1,20 @@
-//! How long a command may take to end, unless asked otherwise. When it must is told by [`Timetable`].
+//! Default grace periods for stopping a command. [`Timetable`] computes the deadlines.
 
 use std::time::Duration;
 
 pub(crate) use leasehold::Timetable;
 
-/// The longest grace unless asked for more.
+/// Upper limit of the default grace period.
 const GRACE: Duration = Duration::from_secs(10);
-/// How long a command may clean up when its lease is gone already, at most.
+/// Maximum cleanup time for a command whose lease is already lost.
 pub(crate) const WHEN_GONE: Duration = Duration::from_secs(2);
 
-/// The grace unless another is asked for.
+/// Returns the default grace period for a TTL.
 pub(crate) fn default_grace(ttl: Duration) -> Duration {
     GRACE.min(Timetable::most_grace(ttl))
 }
 
-/// The time between TERM and KILL when somebody else may hold the lock already.
+/// Returns the time between SIGTERM and SIGKILL when another client may already hold the lock.
 pub(crate) fn grace_when_gone(grace: Duration) -> Duration {
     grace.min(WHEN_GONE)
 }

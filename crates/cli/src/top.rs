@@ -1,4 +1,4 @@
-//! `leasehold top`: who holds what, and what happens, on a whole screen. It looks, and changes nothing.
+//! `leasehold top`: a read-only, full-screen view of holders and events.
 
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
@@ -7,54 +7,58 @@ use leasehold::config::{Config, Pattern};
 use leasehold::{Clock, Code, Leasehold};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyModifiers};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::args::Global;
 use crate::events::What;
 use crate::failure::Failure;
 use crate::list::{self, Shown};
-use crate::look::open;
+use crate::look::open_matching;
 use crate::look_args::TopArgs;
 use crate::screen::{Row, Screen};
 use crate::talk::Talk;
 use crate::view::State;
 use crate::watch::{Told, Watch};
-use crate::{exit, hold, human, settings};
+use crate::{exit, hold, human, settings, signals};
 
-/// How long between two looks at least, ..
+/// Minimum interval between polls.
 const PAUSE: Duration = Duration::from_secs(1);
-/// .. and so many times as long as a look takes.
+/// The interval is also at least this multiple of the last poll's duration.
 const TIMES_A_LOOK: u32 = 9;
 
-/// Shows the screen until somebody ends it.
+/// Shows the screen until the user quits.
 pub(crate) async fn top(args: TopArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     if !(io::stdin().is_terminal() && io::stdout().is_terminal()) {
         let failure = Failure::usage(Code::VALUE, "top needs a terminal");
-        return Err(
-            failure.hint("leasehold list    prints the same once\nleasehold watch   prints what happens")
-        );
+        return Err(failure.hint(
+            "leasehold list    prints the same table once\nleasehold watch   prints events as they \
+                 happen",
+        ));
     }
     let patterns = if args.patterns.is_empty() { vec!["*".to_owned()] } else { args.patterns };
     let patterns: Result<Vec<_>, _> = patterns.iter().map(|text| Pattern::parse(text)).collect();
     let patterns = patterns?;
     let config = settings::config(global)?;
-    let (client, silence) = open(&config, None, talk).await?;
+    let (client, silence) = open_matching(&config, &patterns, talk).await?;
     let ascii = !speaks_unicode(|name| std::env::var(name).ok());
     let mut screen = Screen::new(human::store(client.store()), talk.paint, ascii);
-    // A warning would be written across the screen.
+    // Suppress warnings, which would corrupt the screen.
     let live =
         Live { client: &client, config: &config, patterns: &patterns, talk: Talk { level: -2, ..talk } };
+    // Catch signals before entering raw mode, or a signal would leave the terminal in it.
+    let interrupted = signals::interruption();
     let shown = match ratatui::try_init() {
-        Ok(mut terminal) => live.show(&mut terminal, &mut screen).await.and(ratatui::try_restore()),
+        Ok(mut terminal) => {
+            live.show(&mut terminal, &mut screen, interrupted).await.and(ratatui::try_restore())
+        }
         Err(error) => Err(error),
     };
     hold::close(client, silence, talk).await;
-    shown.map_err(|error| Failure::usage(Code::VALUE, format!("this terminal cannot be used: {error}")))?;
+    shown.map_err(|error| Failure::usage(Code::VALUE, format!("cannot use this terminal: {error}")))?;
     Ok(exit::OK)
 }
 
-/// Whether the terminal shows more than ASCII, by the first of these that says anything.
+/// Returns whether the locale is UTF-8, according to the first non-empty locale variable.
 fn speaks_unicode(variable: impl Fn(&str) -> Option<String>) -> bool {
     let says = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().filter_map(variable).find(|says| !says.is_empty());
     says.is_some_and(|says| says.to_ascii_lowercase().replace('-', "").contains("utf8"))
@@ -68,10 +72,15 @@ struct Live<'a> {
 }
 
 impl Live<'_> {
-    async fn show(&self, terminal: &mut DefaultTerminal, screen: &mut Screen) -> io::Result<()> {
+    async fn show(
+        &self,
+        terminal: &mut DefaultTerminal,
+        screen: &mut Screen,
+        interrupted: impl Future<Output = i32>,
+    ) -> io::Result<()> {
         let clock = Clock::system();
         let mut typed = typed();
-        let (mut ends, mut hangs_up) = (signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
+        tokio::pin!(interrupted);
         let watch = Watch::of(self.client, self.config, self.patterns, self.talk);
         let mut told = Told::default();
         let mut pause = Duration::ZERO;
@@ -94,12 +103,11 @@ impl Live<'_> {
                         None => return Ok(()),
                         Some(Event::Key(key)) if ends_it(key) => return Ok(()),
                         Some(Event::Key(key)) if key.is_press() => screen.press(key.code),
-                        // The size may be another.
+                        // Redraw, because the terminal may have been resized.
                         Some(_) => {}
                     },
-                    _ = ends.recv() => return Ok(()),
-                    _ = hangs_up.recv() => return Ok(()),
-                    // The clock on the screen goes on, whatever the store does.
+                    _ = &mut interrupted => return Ok(()),
+                    // Keep the on-screen clock running even if the store is slow.
                     () = tokio::time::sleep(PAUSE) => {}
                 }
             };
@@ -112,7 +120,7 @@ impl Live<'_> {
                 }
                 Err(failure) => screen.trouble = Some(failure.message),
             }
-            // What is held already stands above.
+            // Existing holders are already in the table.
             let events = events.unwrap_or_default().into_iter().filter(|event| event.what != What::Held);
             screen.hear(events.collect());
         }
@@ -120,7 +128,7 @@ impl Live<'_> {
 }
 
 fn row(client: &Leasehold, lock: &Shown) -> Row {
-    // Tokens are for programs, and long.
+    // Omit the token, which is long and mainly useful to programs.
     let [name, state, holder, held, left, wait, _token, ok, note] = list::row(client, lock);
     let cells = [name, state, holder, held, left, wait, ok, note];
     Row { state: State::with(&lock.snapshot, &lock.beside), cells }
@@ -131,7 +139,7 @@ fn ends_it(key: KeyEvent) -> bool {
     interrupts || matches!(key.code, KeyCode::Char('q') | KeyCode::Esc)
 }
 
-/// What is typed. The thread that reads it ends with the process.
+/// Returns a channel of terminal events. The reader thread ends with the process.
 fn typed() -> UnboundedReceiver<Event> {
     let (tell, typed) = unbounded_channel();
     std::thread::spawn(move || {

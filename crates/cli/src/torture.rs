@@ -1,4 +1,5 @@
-//! `leasehold torture`: processes fight for one lock of a store, and are killed and frozen meanwhile. Did two ever hold it?
+//! `leasehold torture`: processes contend for one lock while being killed and frozen, to test mutual
+//! exclusion.
 
 mod contender;
 mod verdict;
@@ -18,17 +19,18 @@ use crate::args::Global;
 use crate::care_args::TortureArgs;
 use crate::failure::Failure;
 use crate::talk::{Talk, print};
-use crate::{bench, exit, hold, human, settings};
+use crate::{exit, hold, human, settings, signals};
 pub(crate) use contender::main;
 use verdict::Verdict;
 
-/// The first argument of one who fights. It is no flag of ours, and stands in no help.
+/// The first argument of a contender process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--contender";
-/// How long each holds the lock at the most, but for the few who need their lease renewed.
+/// Maximum hold time, except for the few holds that exercise renewal.
 const HOLD: Duration = Duration::from_millis(5);
-const NOTHING_TRIED: &str = "nothing was tried out; what was taken ends by itself within seconds";
+const NOTHING_TRIED: &str = "the test did not complete; any lease that it acquired expires within seconds";
 
-/// Fights, and prints what came of it. Exit 0: all that is promised held; 1: it did not, or too little happened to say so.
+/// Runs the test and prints the verdict. Exits with 0 if all guarantees held, or 1 if one failed or the test
+/// was inconclusive.
 pub(crate) async fn torture(args: TortureArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let config = settings::config(global)?;
     let (client, choice) = hold::connect(&config, None, NOTHING_TRIED, talk).await?;
@@ -36,7 +38,7 @@ pub(crate) async fn torture(args: TortureArgs, global: &Global, talk: Talk) -> R
     if can.reach == Reach::Process {
         return Err(Failure::usage(
             Code::SCOPE,
-            "no other process sees the locks of memory:, so none can fight",
+            "cannot test the in-memory store: other processes cannot see its locks",
         )
         .hint("leasehold torture --store sqlite:/tmp/locks.db"));
     }
@@ -54,11 +56,13 @@ pub(crate) async fn torture(args: TortureArgs, global: &Global, talk: Talk) -> R
         calm: ttl * 2,
         seed: args.seed.unwrap_or(std::process::id().into()),
     };
+    // Catch signals before any worker starts, or a signal would leave the workers running.
+    let interrupted = signals::interruption();
     talk.notice(
         "",
         format_args!(
-            "for {}, {} processes fight for the lock {} of {}, and are killed and frozen; do to its servers meanwhile \
-             what you fear most",
+            "for {}, {} processes contend for the lock {} in {} while being killed and frozen; you can \
+             inject server faults meanwhile",
             exact(plan.lasting),
             plan.processes,
             plan.name,
@@ -68,7 +72,7 @@ pub(crate) async fn torture(args: TortureArgs, global: &Global, talk: Talk) -> R
     let code = tokio::select! {
         done = fought(&client, &plan, global) => {
             let verdict = done.map_err(|trouble| {
-                Failure::new(Code::UNREACHABLE, exit::UNAVAILABLE, format!("the fight ended early: {trouble}"))
+                Failure::new(Code::UNREACHABLE, exit::UNAVAILABLE, format!("the test ended early: {trouble}"))
                     .row("effect", NOTHING_TRIED)
             })?;
             if talk.level >= 0 {
@@ -77,21 +81,21 @@ pub(crate) async fn torture(args: TortureArgs, global: &Global, talk: Talk) -> R
             }
             if verdict.is_good() { exit::OK } else { exit::SICK }
         }
-        // All who fight are killed, and nothing was found out.
-        signal = bench::signalled() => exit::signalled(signal),
+        // All contenders are killed, and there is no verdict.
+        signal = interrupted => exit::signalled(signal),
     };
     hold::close(client, choice.timeout.value, talk).await;
     Ok(code)
 }
 
-/// Has copies of this program fight, and judges what they wrote down.
+/// Runs copies of this program as contenders and checks their records.
 async fn fought(client: &Leasehold, plan: &Fight, global: &Global) -> Result<Verdict, Trouble> {
     let folder = tempfile::tempdir()?;
     let command = |part: &Part| {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("leasehold").arg(FLAG).args(part.words());
         command.stdout(Stdio::null()).stderr(Stdio::null());
-        // The URL may have a password, which no argument shall show.
+        // Use the environment, because the URL may contain a password and arguments are public.
         let Global { store, namespace, timeout, config, .. } = global;
         let told = [
             ("LEASEHOLD_STORE", store.clone().map(OsString::from)),

@@ -1,7 +1,8 @@
-//! The span around each run: above it whoever started it, below it what the library did, and what the command tells itself.
+//! The tracing span of each run. Its parent is the caller's span, and its children are the library's and the
+//! command's.
 //!
-//! Spans are made whether or not anybody wants them, which costs next to nothing; with the feature `otel` they are sent to
-//! whom the environment names.
+//! Spans are always created, which costs almost nothing. With the `otel` feature they are exported to the
+//! collector that the environment names.
 
 #[cfg(feature = "otel")]
 mod otlp;
@@ -13,17 +14,17 @@ use crate::failure::Failure;
 use crate::plan::Plan;
 use crate::talk::Talk;
 
-/// Has spans sent until it is dropped, if somebody wants them.
+/// Starts exporting spans if a collector is configured. Export stops when the result is dropped.
 #[cfg(feature = "otel")]
 pub(crate) fn send(talk: Talk) -> Option<otlp::Sending> {
     otlp::Sending::start(talk)
 }
 
-/// This program was made without the means to send any.
+/// Does nothing, because the `otel` feature is disabled.
 #[cfg(not(feature = "otel"))]
 pub(crate) fn send(_: Talk) {}
 
-/// Around a run, or a term of a leader.
+/// Creates the span for a run or a leader's term.
 pub(crate) fn span(plan: &Plan) -> Span {
     let span = tracing::info_span!(
         "run under a lock",
@@ -38,7 +39,7 @@ pub(crate) fn span(plan: &Plan) -> Span {
     span
 }
 
-/// Writes down how it ended.
+/// Records the outcome on the span.
 pub(crate) fn ended(span: &Span, account: &Account, result: &Result<u8, Failure>) {
     let (exit, failed) = match result {
         Ok(code) => (*code, account.status.is_some() && *code != crate::exit::OK),
@@ -51,7 +52,8 @@ pub(crate) fn ended(span: &Span, account: &Account, result: &Result<u8, Failure>
     }
 }
 
-/// The variables by which the command puts its own spans below ours. Without any of ours, those that there are stay.
+/// Returns the variables that make the command's spans children of ours. Without a span, the inherited ones
+/// stay.
 pub(crate) fn for_command() -> Vec<(&'static str, Option<String>)> {
     #[cfg(feature = "otel")]
     return otlp::for_command();

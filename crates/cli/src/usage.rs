@@ -1,4 +1,6 @@
-//! From the words of the command line to arguments, or to an error that says what to type instead.
+//! Parses the command line, and turns clap's errors into messages that suggest a fix.
+
+mod flock;
 
 use std::ffi::{OsStr, OsString};
 
@@ -16,14 +18,14 @@ use crate::failure::Failure;
 use crate::human::without_password;
 use crate::script_args::CheckArgs;
 
-/// What the command line asks for.
+/// The result of parsing.
 pub(crate) enum Asked {
     Work(Box<Cli>),
     /// Help or the version, to be printed.
     Text(String),
 }
 
-/// Reads the command line.
+/// Parses the command line.
 pub(crate) fn parse(words: &[OsString]) -> Result<Asked, Failure> {
     if let Some(cli) = quick(words) {
         return Ok(Asked::Work(Box::new(cli)));
@@ -49,15 +51,19 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Asked, Failure> {
         }
         _ => {
             let mut failure = failure(&error);
-            // What was typed in the wrong place, and is quoted, may be a URL.
+            if let Some(line) = flock_hint(&error, words) {
+                failure = failure.also(line);
+            }
+            // The message may quote a misplaced URL.
             failure.message = without_password(&failure.message);
             Err(failure)
         }
     }
 }
 
-/// The same for the two that cron and loops start, by a grammar that knows nothing else: the whole one has hundreds of
-/// flags, and takes longer to make than a lock. Whatever is not plainly right is left to that one, and to its answers.
+/// Fast path for `run` and `check`, which cron and loops call often. The full parser has hundreds of flags
+/// and takes longer to build than a lock takes to acquire. Returns `None` on any error, so that the full
+/// parser reports it.
 pub(crate) fn quick(words: &[OsString]) -> Option<Cli> {
     let name = words.get(1)?.to_str()?;
     let grammar = match name {
@@ -78,11 +84,39 @@ pub(crate) fn quick(words: &[OsString]) -> Option<Cli> {
     Some(Cli { global: Global::from_arg_matches(&matches).ok()?, command: Some(command) })
 }
 
+/// Returns the Leasehold equivalent if a flag of flock(1) caused the error.
+fn flock_hint(error: &clap::Error, words: &[OsString]) -> Option<&'static str> {
+    let grammar = Cli::command();
+    let mut own = words.iter().take_while(|word| *word != "--");
+    let command = own.clone().skip(1).find_map(|word| grammar.find_subcommand(word))?.get_name();
+    let argument = context(error, ContextKind::InvalidArg)?;
+    let flag = match error.kind() {
+        ErrorKind::UnknownArgument => argument.as_str(),
+        // `-s` has taken the lock's name as its value, or has none.
+        ErrorKind::MissingRequiredArgument if argument == "<NAME>" => {
+            own.find(|word| *word == "-s")?.to_str()?
+        }
+        ErrorKind::InvalidValue if argument.starts_with("--store ") => {
+            own.find(|word| *word == "-s")?.to_str()?
+        }
+        _ => return None,
+    };
+    flock::equivalent(flag, command)
+}
+
 fn context(error: &clap::Error, kind: ContextKind) -> Option<String> {
     match error.get(kind)? {
         ContextValue::String(text) => Some(text.clone()),
         ContextValue::Strings(texts) => texts.first().cloned(),
         other => Some(other.to_string()),
+    }
+}
+
+/// Returns all values of an error context.
+fn all(error: &clap::Error, kind: ContextKind) -> Vec<String> {
+    match error.get(kind) {
+        Some(ContextValue::Strings(texts)) => texts.clone(),
+        _ => context(error, kind).into_iter().collect(),
     }
 }
 
@@ -100,33 +134,49 @@ fn failure(error: &clap::Error) -> Failure {
             let what = if argument.starts_with('-') { "flag" } else { "argument" };
             let message = match context(error, ContextKind::SuggestedArg) {
                 Some(near) if argument.starts_with('-') => {
-                    format!("no {what} {argument}; did you mean {near}?")
+                    format!("unknown {what} {argument}; did you mean {near}?")
                 }
-                _ => format!("no {what} {argument}"),
+                _ => format!("unknown {what} {argument}"),
             };
             let failure = Failure::usage(Code::FLAG, message).hint(help_line(error));
             if what == "flag" {
                 failure
             } else {
-                failure.also("a name has no blanks; a command stands after --")
+                failure.also("a lock name cannot contain spaces; put the command after --")
             }
         }
         ErrorKind::InvalidSubcommand => {
             let word = context(error, ContextKind::InvalidSubcommand).unwrap_or_default();
             of_command(&word, context(error, ContextKind::SuggestedSubcommand))
         }
-        ErrorKind::MissingRequiredArgument if argument.contains("NAME") => {
-            Failure::usage(Code::NAME, "which lock? its name is missing").hint("report:daily   noun first")
+        ErrorKind::MissingRequiredArgument if argument == "<NAME>" => {
+            Failure::usage(Code::NAME, "missing lock name").hint("report:daily   noun first")
         }
         ErrorKind::MissingRequiredArgument if argument.contains("SHELL") => {
-            Failure::usage(Code::VALUE, "for which shell?").hint(SHELLS)
+            Failure::usage(Code::VALUE, "missing shell name").hint(SHELLS)
+        }
+        ErrorKind::MissingRequiredArgument => {
+            let missing = all(error, ContextKind::InvalidArg).join(", ");
+            Failure::usage(Code::FLAG, format!("required but missing: {missing}")).hint(help_line(error))
         }
         ErrorKind::InvalidValue | ErrorKind::NoEquals => {
             let flag = argument.split_whitespace().next().unwrap_or_default();
-            Failure::usage(Code::VALUE, format!("{flag}: its value is missing")).hint(help_line(error))
+            let message = match context(error, ContextKind::InvalidValue).filter(|value| !value.is_empty()) {
+                Some(value) => {
+                    format!("{flag} {value}: write one of {}", all(error, ContextKind::ValidValue).join(", "))
+                }
+                None => format!("{flag}: its value is missing"),
+            };
+            Failure::usage(Code::VALUE, message).hint(help_line(error))
         }
         ErrorKind::ArgumentConflict => {
-            Failure::usage(Code::FLAG, format!("{argument} cannot be given twice")).hint(help_line(error))
+            let others = all(error, ContextKind::PriorArg);
+            let message = if others.iter().all(|other| *other == argument) {
+                format!("{argument} cannot be given twice")
+            } else {
+                format!("{argument} cannot be used with {}", others.join(", "))
+            };
+            Failure::usage(Code::FLAG, message).hint(help_line(error))
         }
         ErrorKind::InvalidUtf8 => Failure::usage(Code::VALUE, "an argument is not UTF-8 text"),
         _ => {
@@ -142,7 +192,7 @@ fn starts_with_digit(text: &str) -> bool {
 }
 
 fn of_value(argument: &str, value: &str, error: &clap::Error) -> Failure {
-    // `--ttl <DUR>`: the name alone is what was typed.
+    // Strip the value placeholder from `--ttl <DUR>`.
     let name = argument.split_whitespace().next().unwrap_or(argument);
     let source = std::error::Error::source(error).and_then(|source| source.downcast_ref::<ConfigError>());
     match source {
@@ -151,41 +201,44 @@ fn of_value(argument: &str, value: &str, error: &clap::Error) -> Failure {
             failure.hint.clone_from(&wrong.help);
             failure
         }
-        None => Failure::usage(Code::VALUE, format!("{name} {value}: not a value that it takes")),
+        None => Failure::usage(Code::VALUE, format!("{name} {value}: invalid value")),
     }
 }
 
 fn of_command(word: &str, near: Option<String>) -> Failure {
-    let failure = |text: &str| Failure::usage(Code::FLAG, format!("no command {word}; {text}"));
+    let failure = |text: &str| Failure::usage(Code::FLAG, format!("unknown command {word}; {text}"));
     match (word, near) {
-        // No word ends both our own lease and somebody else's: that must never be a typing slip.
-        ("unlock", _) => failure("did you mean release (yours) or break (somebody else's)?")
+        // There is deliberately no `unlock`, so that a slip cannot end another holder's lease.
+        ("unlock", _) => failure("did you mean release (your lease) or break (another holder's)?")
             .hint("leasehold status NAME   shows who holds it"),
         ("lock", _) => failure("did you mean run or acquire?").hint("leasehold run NAME -- COMMAND"),
-        (_, Some(near)) => failure(&format!("did you mean {near}?")).hint("leasehold --help   lists all"),
-        _ => Failure::usage(Code::FLAG, format!("no command {word}")).hint("leasehold --help   lists all"),
+        (_, Some(near)) => {
+            failure(&format!("did you mean {near}?")).hint("leasehold --help   lists all commands")
+        }
+        _ => Failure::usage(Code::FLAG, format!("unknown command {word}"))
+            .hint("leasehold --help   lists all commands"),
     }
 }
 
-/// Where to read on: the help of the command that was used.
+/// Returns a hint that points to the subcommand's help.
 fn help_line(error: &clap::Error) -> String {
     let usage = context(error, ContextKind::Usage).unwrap_or_default();
     let grammar = Cli::command();
     let mut commands = grammar.get_subcommands().map(clap::Command::get_name);
     let command = commands.find(|command| usage.contains(&format!("leasehold {command} ")));
     command.map_or_else(
-        || "leasehold --help   lists all".to_owned(),
-        |command| format!("leasehold {command} --help   lists all"),
+        || "leasehold --help   lists all commands".to_owned(),
+        |command| format!("leasehold {command} --help   lists all options"),
     )
 }
 
-/// Whether machine output is wanted, also where the command line cannot be read.
+/// Returns whether JSON output is requested, even if the command line is invalid.
 pub(crate) fn wants_json(words: &[OsString]) -> bool {
     let before_command = words.iter().take_while(|word| *word != OsStr::new("--"));
     before_command.into_iter().any(|word| word == OsStr::new("--json")) || json_variable()
 }
 
-/// What was said of a flag that takes a value, also where the command line cannot be read.
+/// Returns the value of a flag, even if the command line is invalid.
 fn said(words: &[OsString], flag: &str) -> Option<String> {
     let mut words = words.iter().take_while(|word| *word != "--").map(|word| word.to_string_lossy());
     let word = words.find_map(|word| match word.strip_prefix(flag)? {
@@ -195,7 +248,7 @@ fn said(words: &[OsString], flag: &str) -> Option<String> {
     word?.or_else(|| words.next().map(|word| word.into_owned()))
 }
 
-/// Whether a stream gets colour, also there.
+/// Returns whether to use color on a stream, even if the command line is invalid.
 pub(crate) fn wants_colour(words: &[OsString], stream: &impl RawStream) -> bool {
     match said(words, "--color").as_deref() {
         Some("always") => true,
@@ -204,12 +257,12 @@ pub(crate) fn wants_colour(words: &[OsString], stream: &impl RawStream) -> bool 
     }
 }
 
-/// Where messages are wanted, also there.
+/// Returns the `--log` destination, even if the command line is invalid.
 pub(crate) fn wanted_log(words: &[OsString]) -> Option<LogTo> {
     said(words, "--log")?.parse().ok()
 }
 
-/// What `LEASEHOLD_JSON` says.
+/// Returns whether `LEASEHOLD_JSON` is enabled.
 pub(crate) fn json_variable() -> bool {
     std::env::var_os("LEASEHOLD_JSON")
         .is_some_and(|value| !value.is_empty() && value != "0" && value != "false")

@@ -1,25 +1,28 @@
-//! A lock as the read commands show it: its state in one word, and the JSON that is stable within its version.
+//! A lock as the read-only commands show it: its state and its versioned JSON format.
 
-use leasehold::{Clock, Entry, Holder, Leasehold, Mark, Period, Reach, Share, Snapshot, Zone};
+pub(crate) mod reserved;
+
+use leasehold::marks::PeriodSlot;
+use leasehold::{Clock, Entry, Holder, Leasehold, Mark, Reach, Share, Snapshot};
 use serde_json::{Value, json};
 
 use crate::books::Look;
 use crate::human::{millis, utc};
 use crate::options::Once;
 
-/// The word for the state of a lock.
+/// The displayed state of a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
     Free,
-    /// Nobody holds it, and nobody may.
+    /// Not held, and paused.
     Paused,
     Held,
     Shared,
-    /// Kept shut after a release, for a while.
+    /// In cooldown after a release.
     Cooling,
     /// Held, but its renewal is late.
     Suspect,
-    /// Its lease has run out, and nobody has taken it yet.
+    /// The lease has expired, and no other client has acquired the lock yet.
     Expired,
 }
 
@@ -30,14 +33,14 @@ impl State {
             None if snapshot.closed.is_some() => Self::Cooling,
             None => Self::Free,
             Some(_) if holders.iter().all(|holder| holder.left.is_zero()) => Self::Expired,
-            // A lease is renewed at a third of its ttl.
+            // A lease is renewed after a third of its TTL.
             Some(_) if holders.iter().any(|holder| holder.renewed > holder.ttl / 2) => Self::Suspect,
             Some(holder) if holder.share == Share::EXCLUSIVE => Self::Held,
             Some(_) => Self::Shared,
         }
     }
 
-    /// The same, with what stands beside the lock: who holds a paused one may finish, and is shown.
+    /// Returns the state including pauses. A paused lock that is still held shows as held.
     pub(crate) fn with(snapshot: &Snapshot, look: &Look) -> Self {
         match Self::of(snapshot) {
             Self::Free | Self::Cooling if look.paused.is_some() => Self::Paused,
@@ -57,7 +60,8 @@ impl State {
         }
     }
 
-    /// The same for people: what they should look at stands out, with or without colour.
+    /// Returns the state for display. States that need attention are uppercase, so that they stand out
+    /// without color.
     pub(crate) fn shown(self) -> String {
         match self {
             Self::Paused | Self::Suspect | Self::Expired => self.word().to_uppercase(),
@@ -66,7 +70,7 @@ impl State {
     }
 }
 
-/// What is locked, by how its holders share it.
+/// Returns the kind of primitive, inferred from the mode of the first holder or waiter.
 fn kind(snapshot: &Snapshot) -> Option<&'static str> {
     let share = snapshot.holders.first().or(snapshot.waiters.first())?.share;
     Some(match share {
@@ -76,7 +80,7 @@ fn kind(snapshot: &Snapshot) -> Option<&'static str> {
     })
 }
 
-/// How widely a store locks, in one word.
+/// Returns the `scope` value for a store's reach.
 pub(crate) const fn scope(reach: Reach) -> &'static str {
     match reach {
         Reach::Process => "process",
@@ -85,7 +89,15 @@ pub(crate) const fn scope(reach: Reach) -> &'static str {
     }
 }
 
-/// The name without the namespace, as it is typed.
+/// Why a lease on ZooKeeper can be shorter than `--ttl`.
+pub(crate) const TTL_CAP: &str = "ZooKeeper limits a TTL to the server's maxSessionTimeout";
+
+/// Whether the store may grant a shorter TTL than was requested: see [`TTL_CAP`].
+pub(crate) fn caps_ttl(client: &Leasehold) -> bool {
+    client.store().starts_with("zookeeper")
+}
+
+/// Strips the namespace from a name.
 pub(crate) fn typed<'a>(client: &Leasehold, name: &'a str) -> &'a str {
     let space = client.namespace();
     if space.is_empty() {
@@ -95,15 +107,22 @@ pub(crate) fn typed<'a>(client: &Leasehold, name: &'a str) -> &'a str {
     }
 }
 
-/// The same of a name that may be of another namespace, or not of people's making: `None` for these.
+/// Strips the namespace from a name. Returns `None` for other namespaces and for internal locks.
 pub(crate) fn within<'a>(client: &Leasehold, name: &'a str) -> Option<&'a str> {
     let typed = typed(client, name);
     let is_here = client.namespace().is_empty() || typed.len() < name.len();
-    (is_here && !typed.starts_with("lh:")).then_some(typed)
+    (is_here && !typed.starts_with("lh:") && !reserved::is_hidden(typed)).then_some(typed)
 }
 
-/// The object of `--json`: every key always there, what is not known is null, and no claim id.
-pub(crate) fn object(client: &Leasehold, snapshot: &Snapshot, look: &Look, once: Option<&Once>) -> Value {
+/// Builds the `--json` object. Every key is always present, unknown values are null, and claim ids are
+/// omitted.
+pub(crate) fn object(
+    client: &Leasehold,
+    snapshot: &Snapshot,
+    look: &Look,
+    once: Option<&Once>,
+    reserved: bool,
+) -> Value {
     let now = snapshot.server_time.map_or_else(|| Clock::system().wall_micros(), |time| time.as_micros());
     let at = Moments { now };
     let token = snapshot.holders.first().and_then(|holder| holder.token);
@@ -113,6 +132,7 @@ pub(crate) fn object(client: &Leasehold, snapshot: &Snapshot, look: &Look, once:
         "name": typed(client, snapshot.name.as_str()),
         "kind": kind(snapshot),
         "state": State::with(snapshot, look).word(),
+        "reserved": reserved,
         "token": token.map(leasehold::Token::get),
         "holders": snapshot.holders.iter().map(|entry| at.holder(entry)).collect::<Vec<_>>(),
         "waiters": waiters.map(|(index, entry)| at.waiter(index, entry)).collect::<Vec<_>>(),
@@ -126,30 +146,25 @@ pub(crate) fn object(client: &Leasehold, snapshot: &Snapshot, look: &Look, once:
     })
 }
 
-/// The slot of a name's period that is now, and its mark.
+/// The current slot of a lock's period, and its marker.
 pub(crate) struct Slot {
     pub(crate) period: String,
     pub(crate) slot: String,
     pub(crate) done: Option<Mark>,
 }
 
-/// What a name does once: as a rule of the files says, else as its newest mark does.
+/// Returns the current slot, using the configured period or else that of the newest marker.
 pub(crate) fn slot(look: &Look, once: Option<&Once>) -> Option<Slot> {
     let wall = Clock::system().wall_micros();
-    let (period, slot) = match once {
-        Some(once) => (once.period.to_string(), once.slot(wall)),
-        None => {
-            let text: Value = serde_json::from_str(&look.marks.first()?.text).ok()?;
-            let period: Period = text["period"].as_str()?.parse().ok()?;
-            let zone: Zone = text["tz"].as_str()?.parse().ok()?;
-            (period.to_string(), period.slot(wall, &zone))
-        }
+    let slot = match once {
+        Some(once) => once.slot(wall),
+        None => PeriodSlot::like(look.marks.first()?, wall)?,
     };
-    let done = look.marks.iter().find(|mark| mark.key == slot).cloned();
-    Some(Slot { period, slot, done })
+    let done = slot.find(&look.marks, wall).cloned();
+    Some(Slot { period: slot.period().to_string(), slot: slot.key().to_owned(), done })
 }
 
-/// Ages to moments, by the clock that the store answered with.
+/// Converts ages to timestamps, using the store's clock if the snapshot has it.
 struct Moments {
     now: u64,
 }
@@ -184,12 +199,12 @@ impl Moments {
     }
 }
 
-/// Whether a holder is not of Leasehold: it has no token, and of itself told nothing.
+/// Returns whether a holder is a third-party client, which has no token or owner details.
 pub(crate) fn is_foreign(holder: &Entry) -> bool {
     holder.token.is_none()
 }
 
-/// The holder of an entry, if it is one.
+/// Converts an entry to a `Holder`, if it is one.
 pub(crate) fn holder(client: &Leasehold, entry: &Entry) -> Option<Holder> {
     Holder::of(entry, client.owner())
 }

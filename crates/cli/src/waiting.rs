@@ -1,43 +1,46 @@
-//! The wait for a lease: what is shown meanwhile, and the signals that end it.
+//! Waits for a lease, showing progress and handling the signals that end the wait.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::config::{Wait, exact};
+use leasehold::config::{OnBusy, Wait, exact};
 use leasehold::{BootTime, Busy, Clock, Code, Entry, Error, Holder, Leasehold, Snapshot};
 
 use crate::account::Seen;
 use crate::exit;
 use crate::failure::Failure;
-use crate::human::{clock as on_a_clock, harmless, ordinal, quoted, rough};
+use crate::hold::silence;
+use crate::human::{clock as on_a_clock, harmless, ordinal, rough};
 use crate::leases::Leases;
 use crate::listener::Listener;
 use crate::plan::Plan;
+use crate::replace;
 use crate::signals::Signals;
 use crate::talk::Talk;
 
-/// When a line is written where there is no terminal to rewrite one on: after these, then again and again.
+/// When to print progress without a terminal: at these times, then every `PLAIN_AGAIN`.
 const PLAIN: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(10), Duration::from_secs(60)];
 const PLAIN_AGAIN: Duration = Duration::from_secs(300);
-/// How often the line on a terminal is drawn anew.
+/// How often the progress line on a terminal is redrawn.
 const FRAME: Duration = Duration::from_millis(250);
-/// How often the holder is looked at for that line, in frames.
+/// How often to poll the holder for that line, in frames.
 const LOOK_EVERY: u32 = 8;
 const SPINNER: [char; 8] = ['⠼', '⠴', '⠦', '⠧', '⠇', '⠏', '⠋', '⠙'];
-/// How wide a terminal is taken to be that does not say.
+/// The terminal width to assume if it is unknown.
 const WIDTH: usize = 80;
-/// Who has waited in vain is told who is in the way, if that is found out in this time.
+/// Time allowed for looking up the holder after the wait times out. It is extended while the store keeps
+/// responding.
 const LAST_LOOK: Duration = Duration::from_millis(500);
 
 /// How a wait ended.
 pub(crate) enum Ended {
-    /// With whoever was seen to hold it before.
+    /// Includes the previous holder, if one was seen.
     Held(Leases, Option<Seen>),
     Refused(Error),
     Signalled(i32),
 }
 
-/// Waits for the lease of a plan, and shows it meanwhile.
+/// Waits for the lease of a plan while showing progress.
 pub(crate) async fn acquire(
     client: &Leasehold,
     plan: &Plan,
@@ -77,15 +80,15 @@ struct Show<'a> {
     start: BootTime,
     busy: Option<Busy>,
     seen: Option<Seen>,
-    /// Which of those who wait we are, and how many there are.
+    /// This waiter's position in the queue, and the queue's length.
     place: Option<(u32, usize)>,
     frame: u32,
 }
 
 impl Show<'_> {
-    /// Shows the wait until it is dropped.
+    /// Shows progress until the future is dropped.
     async fn for_ever(&mut self) {
-        // Who leads or stands by is no news for a log.
+        // Standing by is normal for `lead`, so do not log it.
         let unseen = self.plan.leads && !self.talk.tty;
         if self.plan.wait.is_none() || unseen || self.talk.level < 0 || self.talk.json {
             return std::future::pending().await;
@@ -94,7 +97,7 @@ impl Show<'_> {
     }
 
     async fn rewritten_line(&mut self) {
-        // A wait that ends at once flashes nothing.
+        // Delay the first frame, so that a short wait does not flicker.
         tokio::time::sleep(FRAME).await;
         loop {
             if self.frame.is_multiple_of(LOOK_EVERY) {
@@ -114,13 +117,18 @@ impl Show<'_> {
             let waited = self.clock.now().since(self.start);
             tokio::time::sleep(after.saturating_sub(waited)).await;
             self.look().await;
+            // Waiting for the replaced command to stop is expected, and should not trigger cron mail.
+            let cooldown = self.busy.as_ref().and_then(|busy| busy.closed.as_ref());
+            if self.plan.busy == OnBusy::Replace && cooldown.is_some_and(replace::is_replacement) {
+                continue;
+            }
             let text = self.text();
             self.talk.notice("", text);
             self.frame += 1;
         }
     }
 
-    /// Takes the line away again, if one was drawn.
+    /// Erases the progress line, if one was drawn.
     fn wipe(&self) {
         if self.frame > 0 && self.talk.tty {
             self.talk.raw("\r\u{1b}[K");
@@ -128,7 +136,7 @@ impl Show<'_> {
     }
 
     async fn look(&mut self) {
-        // What cannot be looked at is not shown; the acquire itself will tell if the store is gone.
+        // Ignore errors here. The acquire call reports an outage.
         for name in self.plan.names() {
             let Ok(snapshot) = self.client.inspect(name).await else { continue };
             let us = self.client.owner();
@@ -140,7 +148,7 @@ impl Show<'_> {
                 self.seen = Seen::of(&busy, &self.clock).or(self.seen.take());
             }
             self.busy = Some(busy);
-            // Of several, those that we have already are no news.
+            // Show the first lock that another client holds.
             if self.busy.as_ref().and_then(|busy| busy.holder.as_ref()).is_some_and(|holder| !holder.is_you) {
                 return;
             }
@@ -154,22 +162,30 @@ impl Show<'_> {
         if let Some(Wait::For(longest)) = self.plan.wait {
             text.push_str(&format!(" / {}", on_a_clock(longest)));
         }
+        if silence::is_failing() {
+            // The position and the holder were seen before the outage.
+            return harmless(&format!("{text} · the store is unreachable, retrying"));
+        }
         if let Some((place, all)) = self.place {
             text.push_str(&format!(" · {} of {all}", ordinal(place)));
         } else if let Some(ahead) = self.listener.heard().ahead {
-            // The holder itself is one of those ahead.
-            text.push_str(&format!(" · {} in line", ordinal(ahead.max(1))));
+            // `ahead` includes the holder.
+            text.push_str(&format!(" · {} in the queue", ordinal(ahead.max(1))));
         }
         if let Some(holder) = self.busy.as_ref().and_then(|busy| busy.holder.as_ref()) {
             let note = holder.note.text().unwrap_or(&holder.program);
             let (held, left) = (rough(holder.held), on_a_clock(holder.left));
             text.push_str(&format!(" · held by {} ({note}) for {held}, {left} left on lease", holder.host));
         }
+        if let Some(closed) = self.busy.as_ref().and_then(|busy| busy.closed.as_ref()) {
+            let why = closed.note.text().map_or_else(String::new, |note| format!(" ({note})"));
+            text.push_str(&format!(" · in cooldown for another {}{why}", on_a_clock(closed.left)));
+        }
         harmless(&text)
     }
 }
 
-/// How wide the terminal is. One that does not know says 0.
+/// Returns the terminal's width. A terminal of unknown size reports 0.
 fn columns() -> usize {
     match rustix::termios::tcgetwinsize(std::io::stderr()) {
         Ok(size) if size.ws_col > 1 => size.ws_col.into(),
@@ -177,12 +193,12 @@ fn columns() -> usize {
     }
 }
 
-/// The start of a line that is no longer than this: a line that wraps cannot be rewritten.
+/// Truncates a line, because a wrapped line cannot be redrawn.
 fn cut(line: &str, columns: usize) -> String {
     line.chars().take(columns).collect()
 }
 
-/// The rows that say who has it, for who did not wait.
+/// Returns the error rows that describe the holder and the queue.
 pub(crate) fn holder_rows(busy: &Busy) -> Vec<(&'static str, String)> {
     let mut rows = Vec::new();
     if let Some(holder) = &busy.holder {
@@ -199,7 +215,7 @@ pub(crate) fn holder_rows(busy: &Busy) -> Vec<(&'static str, String)> {
     rows
 }
 
-/// That the wait ran out: who has it, who else was before us, and what can be done about it.
+/// Builds the error for a wait that timed out, with the holder, the waiters ahead and a hint.
 pub(crate) async fn ran_out(client: &Leasehold, plan: &Plan, waited: Duration, busy: &Busy) -> Failure {
     let after = match plan.wait {
         Some(Wait::For(longest)) => exact(longest),
@@ -208,20 +224,24 @@ pub(crate) async fn ran_out(client: &Leasehold, plan: &Plan, waited: Duration, b
     let name = plan.typed(&busy.name);
     let message = format!("still busy after {after}: {name}");
     let mut failure = Failure { retryable: true, ..Failure::new(Code::TIMED_OUT, exit::TEMPFAIL, message) };
-    let seen = tokio::time::timeout(LAST_LOOK, client.inspect(name)).await.ok().and_then(Result::ok);
+    let deadline = client.clock().now().after(LAST_LOOK);
+    let seen =
+        silence::bounded(deadline, silence::SILENT_AFTER, client.inspect(name)).await.and_then(Result::ok);
     let us = client.owner();
     let holder = seen.as_ref().and_then(|snapshot| {
         snapshot.holders.iter().find_map(|entry| Some((snapshot, entry, Holder::of(entry, us)?)))
     });
     let Some((snapshot, entry, holder)) = holder else {
-        // It is told as it was heard.
+        // Fall back to the details in the original error.
         failure.rows = holder_rows(busy);
-        return failure.hint(format!("{}   shows who has it and who waits", plan.status_line(Some(busy))));
+        return failure.hint(plan.busy_hint(busy));
     };
     let Holder { host, user, pid, program, note, token, held, .. } = &holder;
     let what = note.text().map_or_else(|| program.clone(), |note| format!("{note:?}"));
     let (renewed, left) = (rough(entry.renewed), rough(entry.left));
-    let life = if entry.renewed < entry.age {
+    let life = if entry.never_ends() {
+        "no expiry".to_owned()
+    } else if entry.renewed < entry.age {
         format!("renewed {renewed} ago")
     } else {
         format!("{left} left on its lease")
@@ -229,17 +249,21 @@ pub(crate) async fn ran_out(client: &Leasehold, plan: &Plan, waited: Duration, b
     let text = format!("{host} · {user} · pid {pid} · {what} · held {}, {life}", rough(*held));
     failure.rows.push(("holder", harmless(&text)));
     failure.rows.extend(still_ahead(snapshot, &us.id(), waited).map(|text| ("queue", text)));
-    let name = quoted(name.as_str().as_ref());
-    failure.hint(if entry.renewed > entry.ttl / 2 {
+    let stop = format!(
+        "ask its owner, or stop it with `{} --token {token}`",
+        plan.command_line("break", Some(busy))
+    );
+    // The store knows of renewals, not whether the process is alive.
+    failure.hint(if entry.never_ends() {
+        format!("the lease never expires; {stop}")
+    } else if entry.renewed > entry.ttl / 2 {
         format!("the holder has not renewed for {renewed}; unless it does, its lease ends in {left}")
     } else {
-        format!(
-            "the holder is alive; ask its owner, or stop it with `leasehold break {name} --token {token}`"
-        )
+        format!("the lease ends in {left} unless the holder renews it; {stop}")
     })
 }
 
-/// Who has waited for longer than we have, if anybody.
+/// Describes the waiters that have waited longer than this one, if any.
 fn still_ahead(snapshot: &Snapshot, us: &str, waited: Duration) -> Option<String> {
     let before = |entry: &&Entry| entry.owner.id() != us && entry.age > waited;
     let hosts: Vec<_> =

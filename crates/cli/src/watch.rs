@@ -1,4 +1,4 @@
-//! `leasehold watch`: what happens to locks, line by line; or a wait until something is true of them.
+//! `leasehold watch`: prints lock events as they happen, or waits for a condition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,24 +11,24 @@ use crate::args::Global;
 use crate::books::{self, Records, Standing};
 use crate::events::{Event, Events, What};
 use crate::failure::Failure;
-use crate::human::{self, millis};
-use crate::look::{NOTHING_SHOWN, open};
+use crate::human::millis;
+use crate::look::{NOTHING_SHOWN, in_one_store, open_matching};
 use crate::look_args::{Until, WatchArgs};
 use crate::options::Once;
 use crate::talk::{Talk, print, print_on};
-use crate::view::{self, State};
+use crate::view::{self, State, reserved};
 use crate::{exit, hold, list, pause, settings};
 
-/// How long between two looks at least, ..
+/// Minimum interval between polls.
 const PAUSE: Duration = Duration::from_millis(100);
-/// .. and so many times as long as a look takes: whoever watches costs the store little, however much there is to see.
+/// The interval is this multiple of the last poll's duration, which limits the load on the store.
 const TIMES_A_LOOK: u32 = 9;
-/// But nobody wants to hear of it later than this.
+/// Maximum interval between polls.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// So many records of one name come between two looks at most; some stores read them all to find the new ones.
+/// Maximum number of new records to read per lock and poll. Some stores read them all to find the new ones.
 const OF_A_NAME: usize = 100;
 
-/// Prints what happens, or waits.
+/// Prints events, or waits for the `--until` condition.
 pub(crate) async fn watch(args: WatchArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let WatchArgs { patterns, until, timeout } = args;
     let patterns: Result<Vec<_>, _> = patterns.iter().map(|text| Pattern::parse(text)).collect();
@@ -37,22 +37,29 @@ pub(crate) async fn watch(args: WatchArgs, global: &Global, talk: Talk) -> Resul
         && let Some(pattern) = patterns.iter().find(|pattern| !is_name(pattern))
     {
         let message = format!("--until done= takes names; {:?} is a pattern", pattern.as_str());
-        return Err(Failure::usage(Code::VALUE, message).hint("write each name"));
+        return Err(Failure::usage(Code::VALUE, message).hint("list each lock by name"));
     }
-    // Here it is the time that somebody waits, and says nothing of the store.
+    // Here `--timeout` limits the watch, so do not use it as the store's timeout.
     let config = settings::config(&Global { timeout: None, ..global.clone() })?;
-    let (client, silence) = open(&config, None, talk).await?;
+    if until.is_some() && !in_one_store(&config, &patterns)? {
+        let failure = Failure::usage(
+            Code::VALUE,
+            "--until watches one store, but the configuration puts these locks in several",
+        );
+        return Err(failure.hint("run one watch for each store"));
+    }
+    let (client, silence) = open_matching(&config, &patterns, talk).await?;
     let mut watch = Watch::of(&client, &config, &patterns, talk);
     watch.end = timeout.map(|timeout| watch.clock.now().after(timeout));
     let done = match &until {
-        Some(until) => watch.wait(until, timeout.unwrap_or_default()).await,
+        Some(until) => watch.wait(until, timeout.unwrap_or_default(), global).await,
         None => watch.tell().await,
     };
     hold::close(client, silence, talk).await;
     done.map(|()| exit::OK)
 }
 
-fn is_name(pattern: &Pattern) -> bool {
+pub(crate) fn is_name(pattern: &Pattern) -> bool {
     pattern.prefix() == pattern.as_str()
 }
 
@@ -60,7 +67,43 @@ fn failed(error: &Error) -> Failure {
     hold::failure(error, NOTHING_SHOWN, false)
 }
 
-/// What is watched, and how.
+/// Keeps a watch running through outages of a store that has responded before.
+#[derive(Default)]
+struct Outage {
+    has_answered: bool,
+    /// Why the latest request failed, if it did.
+    current: Option<Failure>,
+}
+
+impl Outage {
+    /// Returns the result, or `None` during an outage. Reports when an outage begins and ends.
+    fn check<T>(&mut self, answer: Result<T, Failure>, talk: Talk) -> Result<Option<T>, Failure> {
+        match answer {
+            Ok(answer) => {
+                self.has_answered = true;
+                if self.current.take().is_some() {
+                    talk.notice("", "the store is responding again");
+                }
+                Ok(Some(answer))
+            }
+            Err(failure) if self.has_answered && failure.exit == exit::UNAVAILABLE => {
+                if self.current.is_none() {
+                    talk.warn(format_args!("{}; still trying, and events may be missed", failure.message));
+                }
+                self.current = Some(failure);
+                Ok(None)
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Fails if the watch ends during an outage.
+    fn finish(self) -> Result<(), Failure> {
+        self.current.map_or(Ok(()), Err)
+    }
+}
+
+/// The settings of a watch.
 pub(crate) struct Watch<'a> {
     client: &'a Leasehold,
     config: &'a Config,
@@ -75,14 +118,15 @@ impl<'a> Watch<'a> {
         Self { client, config, patterns, clock: Clock::system(), end: None, talk }
     }
 
-    /// Returns once it is true.
-    async fn wait(&self, until: &Until, timeout: Duration) -> Result<(), Failure> {
+    /// Waits until the condition holds.
+    async fn wait(&self, until: &Until, timeout: Duration, global: &Global) -> Result<(), Failure> {
         let started = self.clock.now();
         let shown: Vec<_> = self.patterns.iter().map(Pattern::as_str).collect();
         let shown = shown.join(" ");
+        let mut outage = Outage::default();
         loop {
             let asked = self.clock.now();
-            if self.is_true(until).await? {
+            if outage.check(self.is_true(until).await, self.talk)? == Some(true) {
                 if self.talk.json {
                     let waited = millis(self.clock.now().since(started));
                     let value =
@@ -93,12 +137,15 @@ impl<'a> Watch<'a> {
                 return Ok(());
             }
             if !self.pause(asked).await {
+                outage.finish()?;
                 let message = format!("still not {until} after {}: {shown}", exact(timeout));
                 let mut failure = Failure::new(Code::TIMED_OUT, exit::TEMPFAIL, message);
                 failure.retryable = true;
-                let words = self.patterns.iter().map(|pattern| human::quoted(pattern.as_str().as_ref()));
-                let words = words.collect::<Vec<_>>().join(" ");
-                return Err(failure.hint(format!("leasehold list {words}   shows who has what")));
+                let words: Vec<_> =
+                    ["list"].into_iter().chain(self.patterns.iter().map(Pattern::as_str)).collect();
+                return Err(
+                    failure.hint(format!("{}   shows the holders", settings::command(global, &words)))
+                );
             }
         }
     }
@@ -122,7 +169,7 @@ impl<'a> Watch<'a> {
         let locks = self.look(&BTreeSet::new()).await.map_err(|error| failed(&error))?;
         let of_host = |lock: &Snapshot, host: &str| lock.holders.iter().any(|entry| entry.owner.host == host);
         Ok(match until {
-            // Paused or not: who pauses a lock waits for those who are still in.
+            // Ignore pauses here: after pausing a lock, a script uses this to wait for its holders to finish.
             Until::Free => locks.values().all(|lock| matches!(State::of(lock), State::Free | State::Expired)),
             Until::Held => locks.values().any(|lock| !lock.holders.is_empty()),
             Until::HeldBy(host) => locks.values().any(|lock| of_host(lock, host)),
@@ -130,7 +177,7 @@ impl<'a> Watch<'a> {
         })
     }
 
-    /// All that matches and is in use, what was asked for by name, and what is known besides.
+    /// Inspects the matching locks in use, the locks requested by name, and those in `known`.
     async fn look(&self, known: &BTreeSet<String>) -> leasehold::Result<BTreeMap<String, Snapshot>> {
         let (names, patterns): (Vec<_>, Vec<_>) = self.patterns.iter().cloned().partition(is_name);
         let mut names: BTreeSet<String> = names.iter().map(|name| name.as_str().to_owned()).collect();
@@ -143,7 +190,7 @@ impl<'a> Watch<'a> {
         for name in names {
             match self.client.inspect(&name).await {
                 Ok(snapshot) => drop(locks.insert(name, snapshot)),
-                // What another program keeps under one name does not hide the others.
+                // Foreign data under one name must not hide the other locks.
                 Err(error) if error.code() == Code::FOREIGN => {}
                 Err(error) => return Err(error),
             }
@@ -151,7 +198,7 @@ impl<'a> Watch<'a> {
         Ok(locks)
     }
 
-    /// Waits until the next look is due; says whether there is one.
+    /// Sleeps until the next poll. Returns `false` if the watch has timed out.
     async fn pause(&self, asked: BootTime) -> bool {
         let now = self.clock.now();
         let pause = (now.since(asked) * TIMES_A_LOOK).clamp(PAUSE, LONGEST_PAUSE);
@@ -163,37 +210,39 @@ impl<'a> Watch<'a> {
         true
     }
 
-    /// Prints what happens until the time is over, or nobody reads it any more.
+    /// Prints events until the timeout or until stdout is closed.
     async fn tell(&self) -> Result<(), Failure> {
         let mut told = Told::default();
         let mut width = self.patterns.iter().map(|pattern| pattern.as_str().len()).max().unwrap_or(0);
+        let mut outage = Outage::default();
         loop {
             let asked = self.clock.now();
             let mut text = String::new();
-            for event in told.since(self).await.map_err(|error| failed(&error))? {
+            let events = told.since(self).await.map_err(|error| failed(&error));
+            for event in outage.check(events, self.talk)?.unwrap_or_default() {
                 width = width.max(event.name.len());
                 text.push_str(&if self.talk.json { event.json() } else { event.text(width) });
             }
             if (!text.is_empty() && !print_on(&text)) || !self.pause(asked).await {
-                return Ok(());
+                return outage.finish();
             }
         }
     }
 }
 
-/// What was told so far.
+/// What has been reported so far.
 #[derive(Debug, Default)]
 pub(crate) struct Told {
     events: Events,
     records: Written,
-    /// Pauses that stand, and by whom.
+    /// The active pauses and their creators.
     paused: BTreeMap<String, String>,
 }
 
 impl Told {
-    /// What has happened since it was asked last; the first time, what is held and paused.
+    /// Returns the events since the last call. The first call reports the current holders and pauses.
     pub(crate) async fn since(&mut self, watch: &Watch<'_>) -> leasehold::Result<Vec<Event>> {
-        // Before the first look: who ends after it is told.
+        // Set the record cursor before the first snapshot, so that every run that ends after it is reported.
         if !self.records.began {
             self.records.read(watch).await?;
         }
@@ -201,7 +250,13 @@ impl Told {
         let locks = watch.look(&known).await?;
         let now = watch.clock.wall_micros();
         for (name, lock) in &locks {
+            let token = lock.holders.first().and_then(|holder| holder.token).map(leasehold::Token::get);
+            let token = token.filter(|token| self.events.may_be_reserved(name, *token));
             self.events.look(name, &lock.holders, now);
+            if let Some(token) = token {
+                let waiting_for = reserved::waiting_for(watch.client, lock).await;
+                self.events.reservation(name, token, waiting_for.as_deref(), now);
+            }
         }
         for (id, record) in self.records.read(watch).await? {
             let name = view::within(watch.client, record.name.as_str());
@@ -214,7 +269,7 @@ impl Told {
         Ok(self.events.tell(watch.clock.wall_micros()))
     }
 
-    /// Tells of pauses that came or went.
+    /// Queues events for pauses that began or ended.
     async fn pauses(&mut self, watch: &Watch<'_>) -> leasehold::Result<()> {
         let standing = Standing { kind: MarkKind::Pause, name: books::pauses(watch.client)? };
         let marks = match watch.client.read_ledger(standing).await {
@@ -244,8 +299,8 @@ impl Told {
     }
 }
 
-/// Whether some name may match both.
-fn meet(one: &Pattern, other: &Pattern) -> bool {
+/// Returns whether some name may match both patterns.
+pub(crate) fn meet(one: &Pattern, other: &Pattern) -> bool {
     match (is_name(one), is_name(other)) {
         (_, true) => one.matches(other.as_str()),
         (true, _) => other.matches(one.as_str()),
@@ -253,21 +308,21 @@ fn meet(one: &Pattern, other: &Pattern) -> bool {
     }
 }
 
-/// The records that were read.
+/// A cursor over the history records.
 #[derive(Debug, Default)]
 struct Written {
     began: bool,
-    /// All up to here were read, in this round and in the one before. A database may show a record after one with a higher
-    /// number, but not for as long as a round.
+    /// The highest ids read in the last two polls. A database may commit records out of id order, but is
+    /// assumed to do so within one poll.
     upto: [RecordId; 2],
     seen: BTreeSet<RecordId>,
 }
 
 impl Written {
-    /// What was written since the last time, oldest first; the first time it is of no interest.
+    /// Returns the records written since the last call, oldest first. The first call only sets the cursor.
     async fn read(&mut self, watch: &Watch<'_>) -> leasehold::Result<Vec<(RecordId, Record)>> {
         let [before, last] = self.upto;
-        // Where each name is known, the others are not asked for.
+        // If all patterns are plain names, read only their records.
         let names = watch.patterns.iter().map(|pattern| {
             let name = LockName::parse(pattern.as_str()).ok().filter(|_| is_name(pattern))?;
             name.within(watch.client.namespace()).ok()

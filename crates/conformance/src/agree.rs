@@ -1,4 +1,4 @@
-//! Whether a store and the model say the same, tokens by their order and times by the millisecond.
+//! Compares a store's responses with the model's: tokens by order, and times to within rounding.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use leasehold_core::{Entry, Grant, LockName, Renewal, Result, Snapshot, State, T
 
 use crate::{Check, Failure, ensure};
 
-/// Stores keep whole milliseconds; the model keeps nanoseconds.
+/// The tolerance for times. Stores keep whole milliseconds and the model keeps nanoseconds.
 const APART: Duration = Duration::from_millis(2);
 
 fn same_time(what: &str, one: Duration, model: Duration) -> Check {
@@ -15,12 +15,12 @@ fn same_time(what: &str, one: Duration, model: Duration) -> Check {
     Ok(())
 }
 
-/// The last tokens that were granted of each name, by the store and by the model.
+/// The last token granted for each lock, by the store and by the model.
 #[derive(Debug, Default)]
 pub(crate) struct Agreed(HashMap<LockName, (Token, Token)>);
 
 impl Agreed {
-    /// A new grant: both have a token above all before, wherever their scales are.
+    /// Checks that a new grant's token increased in both. The two tokens need not be equal.
     pub(crate) fn granted(&mut self, name: &LockName, one: &Grant, model: &Grant) -> Check {
         if let Some((last, last_model)) = self.0.get(name) {
             ensure!(one.token > *last, "{:?} does not rise above {last:?}", one.token);
@@ -36,7 +36,7 @@ impl Agreed {
     }
 }
 
-/// Compares two states, and names what they are.
+/// Compares two claim states, and returns a label for the state.
 pub(crate) fn standings(one: &State, model: &State) -> Check<&'static str> {
     match (one, model) {
         (State::Granted(one), State::Granted(model)) => {
@@ -59,7 +59,7 @@ pub(crate) fn standings(one: &State, model: &State) -> Check<&'static str> {
     }
 }
 
-/// Compares the answers to a batch of renewals, and names what they are.
+/// Compares the responses to a batch of renewals, and returns a label for each.
 pub(crate) fn renewals(one: Vec<Result<Renewal>>, model: Vec<Result<Renewal>>) -> Check<Vec<&'static str>> {
     ensure!(one.len() == model.len(), "{} answers to {} renewals", one.len(), model.len());
     let both = one.into_iter().zip(model);
@@ -74,13 +74,13 @@ pub(crate) fn renewals(one: Vec<Result<Renewal>>, model: Vec<Result<Renewal>>) -
     .collect()
 }
 
-/// Compares two looks at one name.
+/// Compares two snapshots of one lock.
 pub(crate) fn snapshots(one: &Snapshot, model: &Snapshot) -> Check {
-    // No `..`: what is added must be compared too, or be named here as what cannot be.
+    // No `..`: a new field must be compared or explicitly ignored.
     let Snapshot { name, holders, waiters, closed, cursor: _, server_time: _ } = one;
     ensure!(*name == model.name, "{name}, by the model {}", model.name);
     entries("holders", holders, &model.holders)?;
-    // Where both are wrong they agree, so the rule itself is asked as well.
+    // The store and the model could share a bug, so also check the admission rule directly.
     let taken: u64 = holders.iter().map(|entry| u64::from(entry.share.take())).sum();
     let fits = holders.iter().all(|entry| taken <= u64::from(entry.share.of()));
     ensure!(fits, "{name} is held against the rule: {holders:?}");
@@ -109,7 +109,7 @@ fn entry(one: &Entry, model: &Entry) -> Check {
     ensure!(same, "{one:?}, by the model {model:?}");
     ensure!((wanted, reshape) == (&model.wanted, &model.reshape), "{one:?}, by the model {model:?}");
     ensure!(token.is_some() == model.token.is_some(), "{one:?}, by the model {model:?}");
-    // A store that prolongs a lease without writing cannot count all.
+    // A store that renews without writing cannot count every renewal.
     let counted = *renewals <= model.renewals;
     ensure!(*tenure == model.tenure && counted, "{one:?}, by the model {model:?}");
     same_time("the age", *age, model.age)?;

@@ -1,15 +1,15 @@
-//! Somebody who asks for a name again and again until it is granted, as the engine does.
+//! Repeats a claim until it is granted, as the engine does.
 
 use std::cell::RefCell;
 
 use leasehold_core::{Claim, Grant, State};
 
 use crate::Check;
-use crate::bench::Bench;
 use crate::client::Client;
+use crate::fixture::Bench;
 
-/// One claim that is asked for until it is granted. Where the store is made of several, some of which had taken it
-/// before the others and were told to let go, its id is spent: then it goes on under another.
+/// A claim that is repeated until it is granted. In a quorum store, a partial grant that is rolled back
+/// spends the id, so the claim then continues under a new one.
 pub(crate) struct Asking<'a> {
     bench: &'a Bench,
     client: &'a Client,
@@ -21,12 +21,12 @@ impl<'a> Asking<'a> {
         Self { bench, client, claim: RefCell::new(claim) }
     }
 
-    /// The claim as it was asked for last.
+    /// Returns the claim as it was last sent.
     pub(crate) fn claim(&self) -> Claim {
         self.claim.borrow().clone()
     }
 
-    /// Asks once.
+    /// Makes one attempt.
     pub(crate) async fn ask(&self) -> Check<State> {
         let claim = self.claim();
         let state = self.client.claim(&claim).await?.state;
@@ -38,12 +38,12 @@ impl<'a> Asking<'a> {
         Ok(self.client.claim(&next).await?.state)
     }
 
-    /// Asks once, for what may be granted now.
+    /// Makes one attempt, and returns the grant if there is one.
     pub(crate) async fn granted(&self) -> Check<Option<Grant>> {
         Ok(if let State::Granted(grant) = self.ask().await? { Some(grant) } else { None })
     }
 
-    /// Asks once, for what must be granted now.
+    /// Makes one attempt, which must be granted.
     pub(crate) async fn gets(&self) -> Check<Grant> {
         match self.ask().await? {
             State::Granted(grant) => Ok(grant),

@@ -1,6 +1,6 @@
-//! Claims stated by hand: what a store's own tests of trouble beside the contract say to it.
+//! Helpers that call a store directly, for store-specific tests beyond the contract.
 //!
-//! Each of these panics where the store answers otherwise, so a test reads as what should happen.
+//! Each panics on an unexpected response, so a test reads as a list of expectations.
 #![expect(clippy::unwrap_used, reason = "only tests come here, and one that cannot go on has failed")]
 
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use leasehold_core::{
     Share, State, Store, Token, Turn,
 };
 
-/// What should happen has happened by then, however busy the machine is.
+/// A timeout that is long enough even on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// An exclusive claim of its own for this name, that may wait, and is held for half a minute.
+/// Returns a new exclusive claim for `name` that may wait and has a 30 s TTL.
 ///
 /// # Panics
 ///
-/// When this is no name.
+/// Panics if `name` is not a valid lock name.
 #[must_use]
 pub fn claim(name: &str) -> Claim {
     Claim {
@@ -42,11 +42,11 @@ pub fn claim(name: &str) -> Claim {
     }
 }
 
-/// The token of a claim that is granted at once.
+/// Sends a claim that must be granted immediately, and returns its token.
 ///
 /// # Panics
 ///
-/// When it is not.
+/// Panics if it is not granted.
 pub async fn granted(store: &dyn Store, claim: &Claim) -> Token {
     match store.claim(claim).await.unwrap().state {
         State::Granted(grant) => grant.token,
@@ -54,18 +54,18 @@ pub async fn granted(store: &dyn Store, claim: &Claim) -> Token {
     }
 }
 
-/// The cursor of a claim that has to wait.
+/// Sends a claim that must wait, and returns its cursor.
 ///
 /// # Panics
 ///
-/// When it has not.
+/// Panics on any other response.
 pub async fn waits(store: &dyn Store, claim: &Claim) -> Cursor {
     let standing = store.claim(claim).await.unwrap();
     assert!(matches!(standing.state, State::Waiting { .. }), "{standing:?}");
     standing.cursor
 }
 
-/// What comes of a renewal.
+/// Renews a claim and returns the result.
 ///
 /// # Errors
 ///
@@ -73,45 +73,44 @@ pub async fn waits(store: &dyn Store, claim: &Claim) -> Cursor {
 ///
 /// # Panics
 ///
-/// When it has no answer.
+/// Panics if the store returns no result.
 pub async fn renewed(store: &dyn Store, claim: &Claim, token: Token) -> Result<Renewal> {
     store.renew(&[Renew::first(claim, token)]).await.pop().unwrap()
 }
 
-/// Gives a claim back, whatever it has.
+/// Releases a claim, whether it holds, waits or has ended.
 ///
 /// # Panics
 ///
-/// When the store fails.
+/// Panics on a store error.
 pub async fn end(store: &dyn Store, claim: &Claim) -> Release {
     store.release(&claim.name, claim.id, Leave::Open).await.unwrap()
 }
 
-/// Waits for what should happen.
+/// Awaits a future with a timeout.
 ///
 /// # Panics
 ///
-/// When it does not, [in time](PATIENCE).
+/// Panics if it does not finish within [`PATIENCE`].
 pub async fn soon<T>(what: &str, happens: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, happens).await.unwrap_or_else(|_| panic!("in vain: {what}"))
 }
 
-/// How often claims were stated.
+/// Counts of claim requests.
 #[derive(Debug, Default)]
 pub struct Asked {
-    /// Each to take its place, and to take its turn.
+    /// Requests made to join the queue or after a wake-up.
     pub turns: AtomicUsize,
-    /// Only to refresh a place: the more often, the busier the machine.
+    /// Requests made only to refresh a queue entry. A busier machine makes more.
     pub refreshes: AtomicUsize,
 }
 
-/// Lets so many claims stand in line at two clients of one store, each for this share, and counts how often any of them
-/// was stated until all have had their turn. `begins` is called when all of
-/// them stand there and nobody has moved.
+/// Queues `waiters` claims in mode `share` across two clients of one store, and counts their requests until
+/// all have been granted. Calls `begins` once all are queued, before the lock is first released.
 ///
 /// # Panics
 ///
-/// When the store fails, or one of them is neither granted nor left to wait.
+/// Panics on a store error, or if a claim is neither granted nor queued.
 pub async fn asked_by_a_line(
     stores: [&dyn Store; 2],
     waiters: usize,
@@ -144,7 +143,7 @@ async fn has_its_turn(store: &dyn Store, share: Share, asked: &Asked) {
             State::Granted(_) => break,
             State::Waiting { .. } => {
                 let waits = store.changed(&claim.name, &standing.cursor);
-                // As the engine does: on a busy machine the line is longer than the life of a place.
+                // Refresh as the engine does, because on a busy machine the wait outlasts the waiter TTL.
                 let heard = tokio::time::timeout(PLACE_LIFE / 3, waits).await;
                 refreshes = heard.map(Result::unwrap).is_err();
             }

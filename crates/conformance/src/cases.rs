@@ -1,9 +1,9 @@
-//! The cases, by the line of the contract that each holds a store to.
+//! The test cases, grouped by the clause of the store contract that they check.
 
 use std::pin::Pin;
 
 use crate::Check;
-use crate::bench::Bench;
+use crate::fixture::Bench;
 use crate::need::Need;
 
 mod aftermath;
@@ -24,23 +24,28 @@ mod tokens;
 mod trying;
 mod waits;
 
-/// One case.
+/// One test case.
 #[derive(Debug)]
 pub(crate) struct Case {
-    /// `cNN_` and what must be so, NN being the line of the contract.
+    /// `cNN_` followed by the expected behaviour, where NN is the contract clause.
     pub(crate) name: &'static str,
     pub(crate) needs: &'static [Need],
     pub(crate) run: for<'a> fn(&'a Bench) -> Pin<Box<dyn Future<Output = Check> + 'a>>,
 }
 
 impl Case {
-    /// The line of the contract that it holds a store to; `None` for what the contract numbers not.
+    /// Returns the contract clause that this case checks, or `None` if it has no number.
     pub(crate) fn line(&self) -> Option<u8> {
         self.name.strip_prefix('c')?.get(..2)?.parse().ok()
     }
+
+    /// Returns whether the case is likely to spend most of its time waiting for something to expire.
+    pub(crate) fn waits(&self) -> bool {
+        self.needs.iter().any(|need| matches!(need, Need::Expiry | Need::PerClaim | Need::Closing))
+    }
 }
 
-/// A list of cases: the name of each function, and what it needs.
+/// Declares a list of cases from each function's name and requirements.
 macro_rules! cases {
     ($($case:ident [$($need:ident),*],)+) => {
         pub(crate) const CASES: &[$crate::cases::Case] = &[$($crate::cases::Case {
@@ -52,7 +57,7 @@ macro_rules! cases {
 }
 pub(crate) use cases;
 
-/// All of them.
+/// Returns all cases.
 pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
     let all: [&[Case]; _] = [
         idempotence::CASES,
@@ -84,7 +89,7 @@ mod tests {
 
     use super::*;
 
-    /// The numbered lines of the contract, as its documentation has them.
+    /// Returns the clause numbers in the `Store` trait's documentation.
     fn lines() -> Vec<u8> {
         let contract = include_str!("../../core/src/store.rs");
         let numbered = contract.lines().filter_map(|line| {

@@ -1,4 +1,4 @@
-//! A store whose replies get lost: a wrapper that executes a request and says that nobody knows, on purpose.
+//! A store wrapper that injects faults: lost requests, lost responses, refusals and delays.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -9,37 +9,37 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::{
     Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Leave, Ledger, LockName, Mark, MarkKind,
-    MarkOutcome, Op, Record, RecordId, Release, Renew, Renewal, Result, Snapshot, Standing, Store,
+    MarkOutcome, Op, Owner, Record, RecordId, Release, Renew, Renewal, Result, Snapshot, Standing, Store,
     StoreError, StoreErrorKind, Together, Unsupported,
 };
 
-/// What befalls one call.
+/// A fault injected into one call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mishap {
-    /// It is executed; the answer is lost, so the outcome is unknown.
+    /// The call is executed but its response is lost, so the outcome is unknown.
     LosesReply,
-    /// It is not executed; nobody knows that.
+    /// The call is not executed, but the caller sees an unknown outcome.
     LosesRequest,
-    /// It is not executed, and says so.
+    /// The call is not executed, and the caller knows that.
     Refused,
-    /// It is executed late.
+    /// The call is executed after a delay.
     Late(Duration),
 }
 
-/// How often, of a hundred calls, each mishap befalls one.
+/// The probability of each fault, in percent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Odds {
-    /// Replies lost.
+    /// The percentage of responses lost.
     pub loses_reply: u8,
-    /// Requests lost.
+    /// The percentage of requests lost.
     pub loses_request: u8,
-    /// Requests refused.
+    /// The percentage of requests refused.
     pub refused: u8,
-    /// Requests late, and by how much at most.
+    /// The percentage of requests delayed, and the maximum delay.
     pub late: (u8, Duration),
 }
 
-/// A store to which mishaps befall: by chance from a seed, or those that a test orders for its next calls.
+/// A store that injects faults, either at random from a seed or as a test schedules them.
 pub struct Chaos {
     inner: Arc<dyn Store>,
     clock: Clock,
@@ -55,13 +55,13 @@ struct Plan {
 }
 
 impl Chaos {
-    /// The store as it is, until mishaps are [ordered](Self::order).
+    /// Creates a wrapper that injects no faults until they are [scheduled](Self::order).
     #[must_use]
     pub fn calm(inner: Arc<dyn Store>, clock: Clock) -> Self {
         Self::new(inner, clock, Odds::default(), 0)
     }
 
-    /// Mishaps by chance: the same ones for the same seed and the same calls.
+    /// Creates a wrapper that injects random faults. The same seed and calls give the same faults.
     #[must_use]
     pub fn new(inner: Arc<dyn Store>, clock: Clock, odds: Odds, seed: u64) -> Self {
         let dice = fastrand::Rng::with_seed(seed);
@@ -69,22 +69,22 @@ impl Chaos {
         Self { inner, clock, plan: Mutex::new(plan) }
     }
 
-    /// Cuts the client off, or lets it through again: meanwhile nothing is executed, and nobody knows that.
+    /// Starts or ends a network partition. During it, no call is executed and every outcome is unknown.
     pub fn cut_off(&self, cut_off: bool) {
         self.plan().cut_off = cut_off;
     }
 
-    /// From now on with these odds.
+    /// Changes the fault probabilities.
     pub fn with_odds(&self, odds: Odds) {
         self.plan().odds = odds;
     }
 
-    /// Orders a mishap for the next call of this kind that has none yet.
+    /// Schedules a fault for the next call of type `op` that does not have one yet.
     pub fn order(&self, op: Op, mishap: Mishap) {
         self.plan().ordered.entry(op).or_default().push(mishap);
     }
 
-    /// How many mishaps befell so far.
+    /// Returns the number of faults injected so far.
     #[must_use]
     pub fn befell(&self) -> u64 {
         self.plan().befell
@@ -107,7 +107,7 @@ impl Chaos {
         mishap
     }
 
-    /// The ledger of the store; it is asked for only where there is one.
+    /// Returns the inner store's ledger. Called only if it has one.
     fn kept(&self) -> Result<&dyn Ledger> {
         self.inner.ledger().ok_or_else(|| Unsupported::new("marks and records").into())
     }
@@ -120,7 +120,7 @@ impl Chaos {
         StoreError::new(StoreErrorKind::Unavailable, op, &self.inner).saying(what)
     }
 
-    /// One call under whatever befalls it.
+    /// Runs one call with its injected fault, if any.
     async fn call<T>(&self, op: Op, call: impl Future<Output = Result<T>> + Send) -> Result<T> {
         match self.next(op) {
             None => call.await,
@@ -170,6 +170,10 @@ impl Store for Chaos {
         self.call(Op::Claim, self.inner.claim(claim)).await
     }
 
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+        self.call(Op::Claim, self.inner.claim_with_allowance(claim, allowance)).await
+    }
+
     async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
         self.call(Op::Claim, self.inner.claim_all(claims)).await
     }
@@ -185,6 +189,14 @@ impl Store for Chaos {
 
     async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
         self.call(Op::Release, self.inner.release(name, id, leave)).await
+    }
+
+    async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
+        self.call(Op::Release, self.inner.end_cooldown(name, by)).await
+    }
+
+    fn extra_time(&self) -> Duration {
+        self.inner.extra_time()
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
@@ -242,6 +254,10 @@ impl Ledger for Chaos {
         most: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
         self.call(Op::Ledger, async { self.kept()?.records(name, after, most).await }).await
+    }
+
+    async fn eviction_policy(&self) -> Option<String> {
+        self.inner.ledger()?.eviction_policy().await
     }
 }
 

@@ -1,4 +1,4 @@
-//! One client of the store under test, with steps that say what they expected when it does not happen.
+//! A client of the store under test, with assertion helpers that describe what they expected.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use leasehold_core::{
 
 use crate::{Check, Failure, ensure};
 
-/// One client of the store under test. It is the store, and more.
+/// A client of the store under test. It dereferences to the store.
 #[derive(Debug, Clone)]
 pub(crate) struct Client(pub(crate) Arc<dyn Store>);
 
@@ -24,7 +24,7 @@ impl Deref for Client {
 }
 
 impl Client {
-    /// The store itself, for what wraps or shares it.
+    /// Returns the underlying store, for wrapping or sharing.
     pub(crate) fn store(&self) -> Arc<dyn Store> {
         Arc::clone(&self.0)
     }
@@ -38,12 +38,12 @@ impl Client {
         }
     }
 
-    /// A claim that must wait, and the cursor to wait on.
+    /// Sends a claim that must wait, and returns its cursor.
     pub(crate) async fn waits(&self, claim: &Claim) -> Check<Cursor> {
         Ok(self.stands_behind(claim).await?.0)
     }
 
-    /// A claim that must wait, the cursor to wait on, and how many are before it, if the store can tell.
+    /// Like `waits`, and also returns the number of claims ahead, if the store reports it.
     pub(crate) async fn stands_behind(&self, claim: &Claim) -> Check<(Cursor, Option<u32>)> {
         let standing = self.claim(claim).await?;
         match standing.state {
@@ -52,7 +52,7 @@ impl Client {
         }
     }
 
-    /// Several claims that must be granted as one.
+    /// Sends a batch of claims that must all be granted.
     pub(crate) async fn all(&self, claims: &[Claim]) -> Check<Vec<Grant>> {
         let standings = match self.claim_all(claims).await? {
             Together::All(standings) => standings,
@@ -68,7 +68,7 @@ impl Client {
         standings.into_iter().map(grant).collect()
     }
 
-    /// Several claims none of which must be granted: which is in the way, and where it stands.
+    /// Sends a batch that must not be granted. Returns the index and status of the blocked claim.
     pub(crate) async fn none(&self, claims: &[Claim]) -> Check<(usize, Standing)> {
         match self.claim_all(claims).await? {
             Together::None { index, standing } => Ok((index, standing)),
@@ -76,7 +76,7 @@ impl Client {
         }
     }
 
-    /// A claim that must be refused with an error that says so: a known outcome, and asking again does not help.
+    /// Sends a claim that must fail with a non-retryable error that has a known outcome and help text.
     pub(crate) async fn refused(&self, claim: &Claim) -> Check<Error> {
         let Err(error) = self.claim(claim).await else {
             return Err(Failure::new(format!("{} should be refused as {}", who(claim), claim.share)));
@@ -104,7 +104,7 @@ impl Client {
         Ok(self.release(&claim.name, claim.id, Leave::Open).await?)
     }
 
-    /// Gives back what must be held.
+    /// Releases a claim that must be held.
     pub(crate) async fn give_back(&self, claim: &Claim) -> Check {
         let ended = self.end(claim).await?;
         ensure!(
@@ -115,7 +115,7 @@ impl Client {
         Ok(())
     }
 
-    /// Gives back what must be held, and leaves the name shut.
+    /// Releases a claim that must be held, with a cooldown.
     pub(crate) async fn give_back_shut(&self, claim: &Claim, lasting: Duration, note: &str) -> Check {
         let leave = Leave::Closed { lasting, note: Note::parse(note)? };
         let ended = self.release(&claim.name, claim.id, leave).await?;
@@ -136,7 +136,7 @@ impl Client {
         }
     }
 
-    /// Renews what must be held, and says for how long it then is.
+    /// Renews a claim that must be held, and returns its new TTL.
     pub(crate) async fn kept(&self, claim: &Claim, token: Token) -> Check<Duration> {
         match self.prolong(claim, token).await? {
             Renewal::Kept { ttl, .. } => Ok(ttl),
@@ -146,7 +146,7 @@ impl Client {
         }
     }
 
-    /// Nobody holds the name or waits for it.
+    /// Checks that the lock has no holders or waiters.
     pub(crate) async fn is_deserted(&self, name: &LockName) -> Check<Snapshot> {
         let snapshot = self.inspect(name).await?;
         let (holders, waiters) = (&snapshot.holders, &snapshot.waiters);
@@ -155,7 +155,7 @@ impl Client {
     }
 }
 
-/// A claim, as failures call it: the how-manieth of its case.
+/// Returns a claim's label for failure messages: its number within the case.
 fn who(claim: &Claim) -> &str {
     &claim.owner.tag
 }

@@ -1,5 +1,4 @@
-//! Properties of whatever reads texts and bytes of others, held over the seeds that fuzzing starts from and over thousands
-//! of inputs that come of changing them: as much of it as a unit test has time for.
+//! Runs a parser's fuzz property as a unit test, on the fuzz corpus and a few thousand mutations of it.
 
 use std::path::Path;
 
@@ -7,11 +6,11 @@ use fastrand::Rng;
 
 use crate::seed;
 
-/// So many inputs beside the seeds.
+/// The number of mutated inputs per round.
 const ROUNDS: u64 = 4000;
-/// More than this no input grows to.
+/// The maximum size of a mutated input.
 const MOST_BYTES: usize = 4096;
-/// What readers stumble over: signs that mean something to one of them, and numbers at the edge of their kind.
+/// Fragments that tend to break parsers: special characters and boundary numbers.
 const PIECES: &[&str] = &[
     "",
     " ",
@@ -53,18 +52,19 @@ const PIECES: &[&str] = &[
     "99999999999999999999",
 ];
 
-/// Holds a property, which panics where it is broken, over the seeds in `fuzz/corpus/<target>` and what comes of them.
+/// Checks `property`, which panics on a violation, on the seeds in `fuzz/corpus/<target>` and on mutations of
+/// them.
 ///
-/// The same inputs each time; `LEASEHOLD_SEED` and `LEASEHOLD_ROUNDS` make it others, and more.
+/// The inputs are deterministic. Set `LEASEHOLD_SEED` for different ones and `LEASEHOLD_ROUNDS` for more.
 ///
 /// # Panics
 ///
-/// Where the property does, after saying for which input.
+/// Panics if the property does, after printing the input.
 pub fn hold(target: &str, property: fn(&[u8])) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus").join(target);
     let seeds = seeds(&folder);
     if seeds.is_empty() {
-        // A crate that was published comes without them.
+        // A published crate does not include the corpus.
         println!("skipped: there are no seeds in {}", folder.display());
         return;
     }
@@ -77,7 +77,7 @@ pub fn hold(target: &str, property: fn(&[u8])) {
     }
 }
 
-/// All seeds, in the order of their names.
+/// Reads all seeds, sorted by file name.
 fn seeds(folder: &Path) -> Vec<Vec<u8>> {
     let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let mut paths: Vec<_> = files.map(|file| file.path()).collect();
@@ -91,7 +91,7 @@ fn check(input: &[u8], property: fn(&[u8])) {
     std::mem::forget(told);
 }
 
-/// Says which input it was, if a property does not come back.
+/// Prints the input if the property panics.
 struct Told<'a>(&'a [u8]);
 
 impl Drop for Told<'_> {
@@ -100,7 +100,7 @@ impl Drop for Told<'_> {
     }
 }
 
-/// One of the seeds, changed in a few places.
+/// Returns a random seed with a few mutations.
 fn changed(seeds: &[Vec<u8>], random: &mut Rng) -> Vec<u8> {
     let one_of = |random: &mut Rng| seeds[random.usize(..seeds.len())].clone();
     let mut input = one_of(random);
@@ -118,7 +118,7 @@ fn changed(seeds: &[Vec<u8>], random: &mut Rng) -> Vec<u8> {
             }
             _ => PIECES[random.usize(..PIECES.len())].into(),
         };
-        // A whole number is replaced as often as a part of it.
+        // Half of the time, replace a whole run of digits.
         let digits = |byte: &u8| byte.is_ascii_digit();
         let to = if random.bool() {
             from + input[from..].iter().take_while(|byte| digits(byte)).count()

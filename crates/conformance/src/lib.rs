@@ -1,6 +1,6 @@
-//! The one suite that every store must pass, and the checker of histories.
+//! The conformance suite that every store must pass, and the history checker.
 //!
-//! A store joins with a test target that has `harness = false`:
+//! A store runs the suite from a test target with `harness = false`:
 //!
 //! ```no_run
 //! use std::process::ExitCode;
@@ -17,30 +17,27 @@
 //! }
 //! ```
 //!
-//! Each case carries the number of the line of the contract ([`Store`](leasehold_core::Store)) that it holds the
-//! store to. What the store says it can do chooses the cases; what is skipped is printed with the reason, and
-//! `--skipped` prints nothing else.
+//! Each case is named after the clause of the [`Store`](leasehold_core::Store) contract that it checks. The
+//! store's capabilities select the cases. Skipped cases are printed with the reason, and `--skipped` prints
+//! only those. `LEASEHOLD_TEST_FULL=1` makes the random and repetitive cases run longer.
 //!
 //! # What this crate does not do
 //!
-//! It starts no servers and breaks no networks, and it measures nothing: no case asserts a speed.
+//! It starts no servers, injects no real network faults and asserts nothing about speed.
 #![forbid(unsafe_code)]
 
 mod agree;
 mod asking;
-mod bench;
 pub mod by_hand;
 mod cases;
 mod chaos;
 mod client;
 pub mod corpus;
-mod failure;
 pub mod faults;
-mod history;
+mod fixture;
 mod need;
 mod polls;
 mod random;
-mod recorder;
 mod runner;
 mod seed;
 mod steps;
@@ -51,19 +48,18 @@ mod workload;
 use std::process::ExitCode;
 
 pub use chaos::{Chaos, Mishap, Odds};
-pub use failure::{Check, Failure};
-pub use history::{
-    ClaimKey, FaultKind, FileError, Happened, HistoryWriter, Least, Record, RecordError, Report, Violation,
-    check_history, read_history,
+pub use leasehold_history::{
+    Check, ClaimKey, Failure, FaultKind, FileError, Happened, HistoryWriter, Least, Record, RecordError,
+    Report, Violation, check_history, ensure, read_history,
 };
 pub use polls::drop_after;
 pub use runner::Suite;
 pub use subject::{Fixture, Subject};
 
-/// How many lines the contract has.
+/// The number of clauses in the store contract.
 pub const LINES: u8 = 19;
 
-/// Runs the suite for a store as the arguments of the program ask for.
+/// Runs the suite for a store, according to the program's arguments.
 #[must_use]
 pub fn main(name: &str, subject: impl Subject) -> ExitCode {
     Suite::new(name, subject).main()

@@ -1,31 +1,33 @@
-//! What a case needs of a store, and what is said when it is not there.
+//! The requirements of test cases, and the reasons printed when a case is skipped.
 
 use leasehold_core::{Capabilities, Clock, Expiry, Minting, Queueing, Shares, Wake};
 
-/// What a case needs of a store or of its subject.
+/// A feature that a case requires of the store or its fixture.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// A line of waiters.
+    /// A wait queue.
     Line,
     /// Shared claims and permits.
     Shares,
-    /// Closures.
+    /// Cooldowns after a release.
     Closing,
-    /// Several names in one step.
+    /// Atomic claims of several locks.
     Together,
-    /// Leases that change their share.
+    /// Upgrades and downgrades of a held lease.
     Reshaping,
-    /// Leases that go to another owner.
+    /// Transfer of a lease to a successor.
     Succession,
-    /// Names that stay shut after an unclean end.
+    /// Cooldowns after a lease ends without a release.
     Aftermath,
     /// Tokens from a counter.
     Counter,
-    /// Leases that end one by one.
+    /// Leases and queue entries that end when they are not renewed, even if their client lives on.
+    Expiry,
+    /// A deadline for each claim in the store itself, which short grants and the remaining time depend on.
     PerClaim,
-    /// Waiters that are told.
+    /// Notifications for waiters.
     Push,
-    /// Marks and records.
+    /// Markers and records.
     Ledger,
     /// A second client.
     Second,
@@ -33,11 +35,11 @@ pub(crate) enum Need {
     Movable,
     /// A clock that stands still unless it is moved.
     Frozen,
-    /// A clock that dates tokens and can step while the one that judges leases does not.
+    /// A wall clock for tokens that can step independently of the clock for expiry.
     Stepping,
 }
 
-/// What a store and its subject have to offer.
+/// What a store and its fixture support.
 #[derive(Debug, Clone)]
 pub(crate) struct Offer {
     pub(crate) capabilities: Capabilities,
@@ -47,12 +49,13 @@ pub(crate) struct Offer {
     pub(crate) one_clock: bool,
     pub(crate) of_several: bool,
     pub(crate) passes_on: bool,
+    pub(crate) client_expiry: bool,
 }
 
 impl Need {
-    /// Why a case with this need is skipped; `None` when it is met.
+    /// Returns the reason to skip a case with this requirement, or `None` if it is met.
     pub(crate) fn unmet(self, offer: &Offer) -> Option<&'static str> {
-        // No `..`: a new capability must be given its place here.
+        // No `..`: a new capability must be handled here.
         let Capabilities {
             fencing: _,
             minting,
@@ -77,7 +80,11 @@ impl Need {
             Self::Succession => (*succession, "its leases cannot go to another owner"),
             Self::Aftermath => (*aftermath, "it cannot keep a name shut after an unclean end"),
             Self::Counter => (*minting == Minting::Counter, "its tokens are revisions of its own"),
-            Self::PerClaim => (*expiry == Expiry::PerClaim, "its leases end with a session, not one by one"),
+            Self::Expiry => (
+                *expiry == Expiry::PerClaim || offer.client_expiry,
+                "its leases end with a session, not one by one",
+            ),
+            Self::PerClaim => (*expiry == Expiry::PerClaim, "it keeps a deadline per session, not per claim"),
             Self::Push => (*wake == Wake::Push, "its waiters ask, they are not told"),
             Self::Ledger => (offer.ledger, "it keeps no marks and records"),
             Self::Second => (offer.second, "its subject gives no second client"),

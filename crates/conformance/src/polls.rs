@@ -1,15 +1,15 @@
-//! Drops a future after so many polls: what happens to every future of a program sooner or later.
+//! Tests cancellation by dropping a future after a given number of polls.
 
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-/// How long a future that is not woken waits for its next poll. Any future may be polled for nothing; without
-/// that, one that waits for ever could not be dropped after its second poll.
+/// The delay between polls. The future is polled even if it was not woken, which is always allowed. Otherwise
+/// one that waits forever would never get a second poll.
 const UNASKED: Duration = Duration::from_millis(1);
 
-/// Polls a future up to `polls` times, then drops it; its output if it came that far.
+/// Polls a future up to `polls` times, then drops it. Returns its output if it completed.
 pub async fn drop_after<T>(polls: usize, future: impl Future<Output = T>) -> Option<T> {
     let mut future = pin!(future);
     for left in (0..polls).rev() {
@@ -18,7 +18,7 @@ pub async fn drop_after<T>(polls: usize, future: impl Future<Output = T>) -> Opt
             return Some(output);
         }
         if left > 0 {
-            // Between two polls everybody else goes on, as in a program.
+            // Let other tasks run between polls, as they would in a real program.
             tokio::time::sleep(UNASKED).await;
         }
     }

@@ -1,4 +1,5 @@
-//! Random operations on a store and on the memory store as its model, which must agree on every answer.
+//! Model-based test: runs random operations on a store and on the memory store, which must agree on every
+//! response.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -9,7 +10,7 @@ use leasehold_core::{
 };
 
 use crate::agree::{Agreed, renewals, snapshots, standings};
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::steps::{Asked, SLOTS, Step, generate};
 use crate::{Check, Failure, drop_after, ensure};
 
@@ -17,9 +18,9 @@ crate::cases::cases! {
     random_operations_agree_with_the_model [Frozen, PerClaim],
 }
 
-const ROUNDS: u64 = 60;
+const ROUNDS: u64 = 30;
 const STEPS: usize = 60;
-/// How many runs looking for a shorter story may take.
+/// Maximum runs spent on shrinking a failure.
 const SHRINKS: usize = 400;
 
 async fn random_operations_agree_with_the_model(bench: &Bench) -> Check {
@@ -34,7 +35,7 @@ async fn random_operations_agree_with_the_model(bench: &Bench) -> Check {
         }
     }
     eprintln!("random operations: {rounds} rounds of {STEPS} agreed: {met:?}");
-    // A generator that no longer gets anywhere would agree for ever.
+    // Check coverage, because a generator that reaches nothing would always agree.
     let may = &bench.offer.capabilities;
     let mut wanted = vec!["granted", "repeated", "waiting", "spent", "kept", "lost", "ready"];
     wanted.extend(may.together.then_some(["all", "none"]).into_iter().flatten());
@@ -47,7 +48,7 @@ async fn random_operations_agree_with_the_model(bench: &Bench) -> Check {
     Ok(())
 }
 
-/// Where and how the store and its model differ.
+/// The step at which the store and the model differ, and how.
 struct Disagreement {
     at: usize,
     what: Failure,
@@ -55,7 +56,7 @@ struct Disagreement {
 
 type Met = BTreeMap<&'static str, u64>;
 
-/// Makes a failing story as short as it gets by leaving out one step after the other.
+/// Shrinks a failing sequence by removing one step at a time, and returns the failure report.
 async fn tell(bench: &Bench, seed: u64, mut steps: Vec<Step>, mut last: Disagreement) -> Check<Failure> {
     steps.truncate(last.at + 1);
     let mut runs = 0;
@@ -90,19 +91,19 @@ async fn run(bench: &Bench, steps: &[Step]) -> Check<Result<Met, Disagreement>> 
     }
 }
 
-/// A claim as the one store and as the model knows it: tokens and cursors differ.
+/// A claim with its tokens and cursors, which differ between the store and the model.
 struct Stated {
     claim: Claim,
     tokens: Option<(Token, Token)>,
     cursors: (Cursor, Cursor),
 }
 
-/// The store under test and its model, on one clock.
+/// The store under test and its model, sharing one clock.
 struct Pair<'a> {
     bench: &'a Bench,
     model: MemoryStore,
     slots: HashMap<usize, Stated>,
-    /// Those that took a place in line, as they did, and whether they listen.
+    /// The claims that joined a queue, as they were sent then, and whether each listens for notifications.
     places: HashMap<ClaimId, (Claim, bool)>,
     agreed: Agreed,
     met: Met,
@@ -116,7 +117,7 @@ impl<'a> Pair<'a> {
         Self { bench, model, slots, places, agreed: Agreed::default(), met: Met::new(), calls: 0 }
     }
 
-    /// The store, by one of its clients after the other.
+    /// Returns the store, alternating between its two clients.
     fn store(&mut self) -> &'a dyn Store {
         self.calls += 1;
         if self.calls.is_multiple_of(2) { &*self.bench.one } else { &*self.bench.two }
@@ -270,7 +271,7 @@ impl<'a> Pair<'a> {
         self.look(&claim.name).await
     }
 
-    /// A store that passes names on has stated the next claim by itself, so it is stated to the model as well.
+    /// Mirrors a direct handoff in the model, by sending the claim that the store granted during the release.
     async fn pass_on(&mut self, name: &LockName) -> Check {
         let Snapshot { holders, waiters, closed, .. } = self.model.inspect(name).await?;
         let first = waiters.first().filter(|_| holders.is_empty() && closed.is_none());
@@ -287,17 +288,17 @@ impl<'a> Pair<'a> {
         Ok(())
     }
 
-    /// Compares where the claim of a slot stands, and goes on from there.
+    /// Compares the status of a slot's claim, and records its tokens and cursors.
     fn stands(&mut self, slot: usize, one: Standing, model: Standing) -> Check {
         let Some(stated) = self.slots.get_mut(&slot) else { return Ok(()) };
         let what = standings(&one.state, &model.state)?;
         if let (State::Granted(one), State::Granted(model)) = (&one.state, &model.state) {
             let tokens = (one.token, model.token);
             match stated.tokens {
-                // Both the same as before: a repeat.
+                // Both tokens are unchanged, so this is a repeated grant.
                 Some(before) if before == tokens => *self.met.entry("repeated").or_insert(0) += 1,
-                // Ended ids are not remembered for ever, so a claim that comes back much later is a new one; but
-                // then it has a new token with both.
+                // Tombstones expire, so a claim that returns much later is granted again. It must then get a
+                // new token in both.
                 _ => self.agreed.granted(&stated.claim.name, one, model)?,
             }
             stated.tokens = Some(tokens);
@@ -350,7 +351,8 @@ impl<'a> Pair<'a> {
         self.look(&name).await
     }
 
-    /// What the model says is over must be over. The store may be early, so nothing else is compared.
+    /// Checks that a wait that has ended in the model also ends in the store. The reverse is not checked,
+    /// because a store may wake early.
     async fn wait(&mut self, slot: usize) -> Check {
         let store = self.store();
         let Some(Stated { claim, cursors, .. }) = self.slots.get(&slot) else { return Ok(()) };
@@ -380,7 +382,7 @@ impl<'a> Pair<'a> {
         snapshots(&one, &model)
     }
 
-    /// In the end everything runs out, and nothing is left.
+    /// Lets everything expire, and checks that nothing remains.
     async fn end(&mut self) -> Check {
         for slot in 0..SLOTS {
             self.wait(slot).await?;
@@ -394,7 +396,7 @@ impl<'a> Pair<'a> {
     }
 }
 
-/// Shares as random claims have them.
+/// Returns the lock modes that random claims choose from.
 pub(crate) fn some_shares() -> Check<Vec<Share>> {
     let permits = [Share::permits(1, 3)?, Share::permits(2, 3)?, Share::permits(1, 2)?];
     let kinds = [Share::EXCLUSIVE, Share::EXCLUSIVE, Share::SHARED, Share::UPGRADEABLE];

@@ -1,44 +1,49 @@
-//! Runs the cases as tests of their own, and lists what was skipped and why.
+//! Runs each case as a test, and lists the skipped cases with their reasons.
 
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use leasehold_core::Capabilities;
 use libtest_mimic::{Arguments, Failed, Trial};
 
-use crate::bench::{Bench, Factory};
 use crate::cases::{self, Case};
+use crate::fixture::{Bench, Factory};
 use crate::need::Offer;
 use crate::watched::OpenCalls;
 use crate::{Check, Failure, LINES, Subject};
 
-/// After this a case counts as hung, unless it was told to go on for many rounds, each of which may take the
-/// second. It bounds what a broken store costs, and measures nothing.
+/// A case counts as hung after this long, or after `DEADLINE_OF_ROUND` per round if that is longer. It only
+/// bounds the time lost to a broken store.
 const DEADLINE: Duration = Duration::from_secs(120);
 const DEADLINE_OF_ROUND: Duration = Duration::from_secs(20);
 
-/// The suite for one store.
+/// How many cases that mostly wait for real time run at once in a suite that is one test.
+const WAITING_AT_ONCE: usize = 12;
+/// How many of the other cases run at once.
+const BUSY_AT_ONCE: usize = 2;
+
+/// The conformance suite for one store.
 pub struct Suite {
     name: String,
-    /// What stands before the names of its cases, where a program has several suites.
+    /// The prefix of its case names, for a program with several suites.
     prefix: String,
     factory: Factory,
     broken: Vec<(&'static str, &'static str)>,
-    /// The only case, and where the others are.
+    /// The only case to run, and the reason.
     only: Option<(&'static str, &'static str)>,
-    /// Why there is nothing to test.
+    /// The reason that the store cannot be tested.
     missing: Option<String>,
-    /// Whether it is one test where each test is a program of its own.
+    /// Whether to run as a single test when each test gets its own process.
     as_one: bool,
 }
 
-/// What a suite is called that is one test.
+/// The test name of a suite that runs as a single test.
 const WHOLE: &str = "the_whole_suite";
 
 impl Suite {
-    /// The suite for the store of this name.
+    /// Creates the suite for the named store.
     #[must_use]
     pub fn new(name: &str, subject: impl Subject) -> Self {
         let (name, factory) = (name.to_owned(), Factory::new(subject));
@@ -46,60 +51,60 @@ impl Suite {
         Self { name, prefix, factory, broken, only: None, missing: None, as_one: false }
     }
 
-    /// Puts this and `::` before the names of its cases: a program that has several suites tells them apart so.
+    /// Prefixes the case names with `prefix` and `::`, to distinguish several suites in one program.
     #[must_use]
     pub fn called(mut self, prefix: &str) -> Self {
         self.prefix = format!("{prefix}::");
         self
     }
 
-    /// A tenth of the random operations, unless told how many: for one more way to a store that another suite of the
-    /// same tests looks at in full.
+    /// Runs a tenth of the random operations, unless `LEASEHOLD_ROUNDS` is set. Use it for an extra
+    /// configuration of a store that another suite tests in full.
     #[must_use]
     pub fn a_tenth(mut self) -> Self {
         self.factory.share = 10;
         self
     }
 
-    /// Under nextest, where each test is a program of its own, all its cases are one test: for a store that takes longer
-    /// to start than most cases do to run.
+    /// Runs all cases as one test where each test is a process of its own (`NEXTEST` is set), so that a server starts
+    /// only once. Cases that wait for real time run concurrently. A filter that names cases still selects them.
     #[must_use]
     pub fn as_one(mut self) -> Self {
         self.as_one = true;
         self
     }
 
-    /// There is nothing to test, if there is a reason: it is printed instead.
+    /// Skips the whole suite and prints the reason, if `missing` gives one.
     #[must_use]
     pub fn unless(mut self, missing: Option<String>) -> Self {
         self.missing = missing;
         self
     }
 
-    /// Corrects what the store says it can do, for a server that is known to be broken. It chooses the cases, and
-    /// what they ask for.
+    /// Overrides the store's reported capabilities, for a server with known bugs. The result selects the
+    /// cases and the features that they use.
     #[must_use]
     pub fn really(mut self, really: impl Fn(Capabilities) -> Capabilities + Send + Sync + 'static) -> Self {
         self.factory.really = Arc::new(really);
         self
     }
 
-    /// Skips a case, for a reason that is printed with it.
+    /// Skips a case and prints the reason.
     #[must_use]
     pub fn known_broken(mut self, case: &'static str, why: &'static str) -> Self {
         self.broken.push((case, why));
         self
     }
 
-    /// Only this case, for a reason that is printed: another suite of the same store has all of them.
+    /// Runs only this case and prints the reason. Use it when another suite runs all cases on the same store.
     #[must_use]
     pub fn only(mut self, case: &'static str, why: &'static str) -> Self {
         self.only = Some((case, why));
         self
     }
 
-    /// Runs what the arguments of the program ask for: what `cargo test` and nextest pass, or `--skipped` to
-    /// print what is skipped and why.
+    /// Runs the suite according to the program's arguments: those that `cargo test` and nextest pass, or
+    /// `--skipped` to print the skipped cases and their reasons.
     #[must_use]
     pub fn main(self) -> ExitCode {
         Self::all([self])
@@ -113,14 +118,14 @@ impl Suite {
         let (mut trials, mut tables) = (Vec::new(), String::new());
         let (mut waits, mut of_several) = (false, false);
         let apart = std::env::var_os("NEXTEST").is_some();
-        // A store that no case was asked of is not even probed: under nextest each case is a program of its own.
+        // Do not even probe a store that has no selected case, because nextest starts a process per case.
         for suite in suites.into_iter().filter(|suite| suite.is_asked(&arguments)) {
             if let Some(why) = suite.missing.clone() {
                 tables.extend([format!("{}: is not tested, {why}\n", suite.name)]);
                 trials.push(skipped(&suite.trial_name("every_case"), why));
                 continue;
             }
-            if suite.as_one && apart {
+            if suite.as_one && apart && is_selected(&arguments, &suite.trial_name(WHOLE)) {
                 trials.push(suite.whole());
                 continue;
             }
@@ -131,12 +136,13 @@ impl Suite {
                         Some((case, why)) => format!("{}: {case} alone, {why}\n", suite.name),
                         None => table(&suite.name, &skips),
                     });
-                    // Cases that wait for real time do so together.
+                    // Cases that wait in real time run concurrently.
                     waits |= offer.clock.is_none();
                     of_several |= offer.of_several;
-                    trials.extend(skips.into_iter().map(|(case, why)| suite.trial(case, why)));
+                    let listed = skips.into_iter().filter(|(_, why)| !apart || why.is_none());
+                    trials.extend(listed.map(|(case, why)| suite.trial(case, why)));
                 }
-                // Every case would fail for this reason, and says so itself.
+                // Report the probe failure on every case, since each would hit it.
                 Err(failure) => trials.extend(suite.fail_all(&failure)),
             }
         }
@@ -145,10 +151,10 @@ impl Suite {
             return ExitCode::SUCCESS;
         }
         if waits {
-            // .. but where each has several servers, so that all of these get to answer in time.
+            // Use fewer threads if each case has several servers, so that all of them respond in time.
             arguments.test_threads.get_or_insert(if of_several { 4 } else { 16 });
         }
-        // One case of many under nextest: the table would be printed for each.
+        // Nextest runs one case per process, and would print the table for each.
         let quiet = arguments.list || arguments.exact;
         let conclusion = libtest_mimic::run(&arguments, trials);
         if !quiet {
@@ -161,36 +167,39 @@ impl Suite {
         format!("{}{case}", self.prefix)
     }
 
-    /// Whether any of its cases may be among those that the arguments ask for.
+    /// Returns whether the arguments may select any of this suite's cases.
     fn is_asked(&self, arguments: &Arguments) -> bool {
-        let Some(filter) = &arguments.filter else { return true };
-        let names =
+        let mut names =
             self.cases().map(|case| case.name).chain(["every_case", WHOLE]).map(|case| self.trial_name(case));
-        names.into_iter().any(|name| if arguments.exact { name == *filter } else { name.contains(filter) })
+        names.any(|name| is_selected(arguments, &name))
     }
 
     fn trial(&self, case: &'static Case, why: Option<&'static str>) -> Trial {
         let name = self.trial_name(case.name);
         let factory = self.factory.clone();
         match why {
-            Some(why) => skipped(&name, why.to_owned()).with_ignored_flag(true),
+            Some(why) => Trial::test(name, move || {
+                eprintln!("does not apply: {why}");
+                Ok(())
+            })
+            .with_ignored_flag(true),
             None => Trial::test(name, move || run(case, factory).map_err(Failed::from)),
         }
     }
 
-    /// All its cases, one after the other, as one test.
+    /// Returns one test that runs all cases.
     fn whole(self) -> Trial {
         let name = self.trial_name(WHOLE);
         Trial::test(name, move || {
-            let skips = self.skips(&probe(&self.factory)?);
+            let offer = probe(&self.factory)?;
+            let skips = self.skips(&offer);
             eprint!("{}", table(&self.name, &skips));
-            let cases = skips.into_iter().filter(|(_, why)| why.is_none());
-            let failures: Vec<String> = cases
-                .filter_map(|(case, _)| {
-                    let failure = run(case, self.factory.clone()).err()?;
-                    Some(format!("{}: {failure}", case.name))
-                })
-                .collect();
+            let cases = skips.into_iter().filter(|(_, why)| why.is_none()).map(|(case, _)| case);
+            let real_time = offer.clock.is_none();
+            // Busy cases would delay the server's answers beyond a short TTL, so they run first. They also warm it up.
+            let (waiting, busy): (Vec<_>, Vec<_>) = cases.partition(|case| real_time && case.waits());
+            let mut failures = run_group(&self.factory, busy, BUSY_AT_ONCE);
+            failures.extend(run_group(&self.factory, waiting, WAITING_AT_ONCE));
             if failures.is_empty() { Ok(()) } else { Err(failures.join("\n\n").into()) }
         })
     }
@@ -230,15 +239,40 @@ impl std::fmt::Debug for Suite {
     }
 }
 
-/// A test that only says why it is none.
+fn is_selected(arguments: &Arguments, name: &str) -> bool {
+    let filter = arguments.filter.as_deref();
+    filter.is_none_or(|filter| if arguments.exact { name == filter } else { name.contains(filter) })
+}
+
+/// Runs the cases on this many threads, and returns the failures.
+fn run_group(factory: &Factory, cases: Vec<&'static Case>, threads: usize) -> Vec<String> {
+    let queue = Mutex::new(cases);
+    let work = || {
+        // Pop from the end, where the longest cases are.
+        let cases = std::iter::from_fn(|| queue.lock().unwrap_or_else(PoisonError::into_inner).pop());
+        let failed =
+            |case: &'static Case| Some(format!("{}: {}", case.name, run(case, factory.clone()).err()?));
+        cases.filter_map(failed).collect::<Vec<_>>()
+    };
+    std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
+        let joined = workers.into_iter().map(|worker| worker.join());
+        joined
+            .flat_map(|failures| failures.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
+}
+
+/// Returns a placeholder test for a suite whose server is missing.
 fn skipped(name: &str, why: String) -> Trial {
     Trial::test(name, move || {
-        eprintln!("skipped: {why}");
+        // Start a new line, because the test harness may not have ended its own.
+        eprintln!("\nskipped: {why}");
         Ok(())
     })
 }
 
-/// What the store offers, asked of one that is thrown away.
+/// Finds out what the store supports, using a throwaway instance.
 fn probe(factory: &Factory) -> Check<Offer> {
     let factory = factory.clone();
     let probing =
@@ -261,11 +295,12 @@ fn block_on<T>(future: impl Future<Output = Check<T>>) -> Check<T> {
 
 fn deadline() -> Duration {
     let rounds = u32::try_from(crate::seed::rounds(1)).unwrap_or(u32::MAX);
-    DEADLINE.max(DEADLINE_OF_ROUND.saturating_mul(rounds))
+    let scale = u32::try_from(crate::seed::scale()).unwrap_or(1);
+    (DEADLINE * scale).max(DEADLINE_OF_ROUND.saturating_mul(rounds))
 }
 
-/// Runs on a thread of its own, which is left behind when it hangs: also a store that blocks its thread must
-/// not hang the suite.
+/// Runs `work` on its own thread, which is abandoned if it hangs. Even a store that blocks its thread cannot
+/// hang the suite.
 fn on_own_thread<T: Send + 'static>(
     name: &str,
     deadline: Duration,
@@ -276,7 +311,7 @@ fn on_own_thread<T: Send + 'static>(
     let at_work = {
         let calls = calls.clone();
         std::thread::Builder::new().name(name.to_owned()).spawn(move || {
-            // The other end is gone when the case has already counted as hung.
+            // The receiver is gone if the case has already timed out.
             drop(done.send(work(calls)));
         })?
     };
@@ -292,7 +327,7 @@ fn on_own_thread<T: Send + 'static>(
     }
 }
 
-/// What is skipped and why, and which lines of the contract are therefore not looked at.
+/// Formats the skipped cases with their reasons, and the contract clauses that are left untested.
 fn table(name: &str, skips: &[(&'static Case, Option<&'static str>)]) -> String {
     let mut table = String::new();
     let skipped: Vec<_> = skips.iter().filter_map(|(case, why)| Some((case.name, (*why)?))).collect();
@@ -355,6 +390,17 @@ mod tests {
         assert!(!asked("tls", "tlsx::", false) && asked("tls", "tls::", false));
         let whole = suite("tls").as_one().whole();
         assert!(asked("tls", whole.name(), true) && !asked("", whole.name(), true), "{}", whole.name());
+    }
+
+    #[test]
+    fn every_case_of_a_group_runs_once_and_reports_its_failure() {
+        let factory = Factory::new(|| async { Err(Failure::new("no server")) });
+        let mut failures = run_group(&factory, cases::all().collect(), 3);
+        let expected = cases::all().map(|case| format!("{}: setting up a fresh store: no server", case.name));
+        let mut expected: Vec<_> = expected.collect();
+        failures.sort();
+        expected.sort();
+        assert_eq!(failures, expected);
     }
 
     #[test]

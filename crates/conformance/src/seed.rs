@@ -1,17 +1,23 @@
-//! Where random cases start, and how long they go on: `LEASEHOLD_SEED` and `LEASEHOLD_ROUNDS` say otherwise.
+//! The seed and round count of random cases, which `LEASEHOLD_SEED` and `LEASEHOLD_ROUNDS` override.
 //!
-//! The seed is the same each time unless told: a suite that fails now and then teaches people to run it twice.
+//! The default seed is fixed, because a flaky suite teaches people to rerun it.
 
 fn told(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// The first seed.
+/// Returns the factor for the amount of random work: 1, or more with `LEASEHOLD_TEST_FULL=1`.
+pub(crate) fn scale() -> u64 {
+    if told("LEASEHOLD_TEST_FULL") == Some(1) { 4 } else { 1 }
+}
+
+/// Returns the first seed.
 pub(crate) fn first() -> u64 {
     told("LEASEHOLD_SEED").unwrap_or(1)
 }
 
-/// How many rounds to go, `usual` unless told. A told seed is a story to be played again, so it is one round.
+/// Returns the number of rounds, by default `usual`. An explicit seed replays one run, so it defaults to one
+/// round.
 pub(crate) fn rounds(usual: u64) -> u64 {
     let usual = if told("LEASEHOLD_SEED").is_some() { 1 } else { usual };
     told("LEASEHOLD_ROUNDS").unwrap_or(usual)

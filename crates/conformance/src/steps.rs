@@ -1,23 +1,23 @@
-//! The steps of a random run, and how they are made from a seed: each stands on its own, so that any of them can
-//! be left out.
+//! Generates the steps of a random run from a seed. Each step is self-contained, so shrinking can remove any
+//! of them.
 
 use std::time::Duration;
 
 use leasehold_core::{Aftermath, Capabilities, Queueing, Share, Shares, Turn};
 
-/// How many claims a run plays with at a time.
+/// The number of claims that a run tracks at a time.
 pub(crate) const SLOTS: usize = 7;
 
-/// Time passes in multiples of this. It is chosen so that no multiple comes within 3 ms of any life time of the
-/// law or of a claim here: stores keep whole milliseconds, and may differ from the model by one.
+/// Time advances in multiples of this. No multiple comes within 3 ms of a TTL or another lifetime used here,
+/// because stores keep whole milliseconds and may differ from the model by one.
 const TICK: Duration = Duration::from_millis(149);
 
 const NAMES: [&str; 3] = ["a", "a:b", "c"];
 
-/// Delays after the end of a lease, and times from its grant.
+/// The lock delays and the `at_least` times to choose from, in milliseconds.
 const AFTERMATHS: [[u64; 3]; 2] = [[0, 800, 4000], [0, 1200, 10_000]];
 
-/// What a new claim asks for.
+/// The parameters of a new claim.
 #[derive(Debug, Clone)]
 pub(crate) struct Asked {
     pub(crate) name: &'static str,
@@ -29,40 +29,40 @@ pub(crate) struct Asked {
     pub(crate) aftermath: Aftermath,
 }
 
-/// One step.
+/// One operation in a random run.
 #[derive(Debug, Clone)]
 pub(crate) enum Step {
-    /// A new claim takes the slot.
+    /// Sends a new claim, which takes the slot.
     State { slot: usize, asked: Asked },
-    /// A new claim takes the slot, and takes over from the claim that was there: with its share, or with another.
+    /// Sends a successor to the slot's claim, in the same mode or another. It takes the slot.
     Succeed { slot: usize, asked: Asked, as_it_is: bool },
-    /// The claim of the slot is stated again.
+    /// Repeats the slot's claim.
     Again(usize),
-    /// The claim of the slot is stated with another share: as a newer statement or, if not, as one that was under
-    /// way for long and so leaves no trace in what the claim says next.
+    /// Sends the slot's claim in another mode. Unless `newer` is set, this simulates a delayed old request,
+    /// and does not affect the claim's later requests.
     Reshape { slot: usize, share: Share, turn: Turn, newer: bool },
-    /// New claims take the slots from this one on, in one step.
+    /// Sends a batch of new claims, which take consecutive slots from this one.
     Together { slot: usize, asked: Vec<Asked> },
-    /// The claims of these slots are stated in one step.
+    /// Repeats the claims of these slots as one batch.
     AgainTogether(Vec<usize>),
-    /// These are renewed in one batch.
+    /// Renews the claims of these slots in one batch.
     Renew(Vec<usize>),
-    /// The claim of the slot is released, and the name perhaps shut.
+    /// Releases the slot's claim, optionally with a cooldown.
     Release { slot: usize, shut: Option<Duration> },
-    /// The claim of the slot waits, if the model says that the wait is over.
+    /// Waits on the slot's claim, if the wait has ended in the model.
     Wait(usize),
-    /// Time passes.
+    /// Advances time.
     Pass(Duration),
-    /// The wall clock steps.
+    /// Steps the wall clock.
     Wall(i64),
-    /// Names are listed.
+    /// Lists the names with a prefix.
     List(&'static str),
 }
 
-/// The steps of a seed, such as a store of these capabilities may be asked.
+/// Generates the steps for a seed, using only the given capabilities.
 pub(crate) fn generate(seed: u64, steps: usize, may: &Capabilities) -> Vec<Step> {
     let mut dice = fastrand::Rng::with_seed(seed);
-    // A run of long tenures and one of short ones meet different corners.
+    // Vary the pace per run, because long and short holds reach different edge cases.
     let hurry = dice.u32(1..30);
     (0..steps).map(|_| step(&mut dice, may, hurry)).collect()
 }
@@ -77,7 +77,7 @@ fn step(dice: &mut fastrand::Rng, may: &Capabilities, hurry: u32) -> Step {
         19..24 if may.together => {
             let names = dice.usize(1..=NAMES.len());
             let mut asked: Vec<Asked> = (0..names).map(|_| asked(dice, may)).collect();
-            // Now and then one name is there twice.
+            // Occasionally allow a duplicate name.
             if dice.u8(..8) > 0 {
                 asked.iter_mut().zip(NAMES).for_each(|(asked, name)| asked.name = name);
             }
@@ -90,7 +90,7 @@ fn step(dice: &mut fastrand::Rng, may: &Capabilities, hurry: u32) -> Step {
             let turn = if dice.u8(..4) == 0 { Turn::Now } else { Turn::Any };
             Step::Reshape { slot, share: some_share(dice, may), turn, newer: dice.u8(..5) > 0 }
         }
-        // Also what a store cannot do.
+        // Also replaces the operations that the store does not support.
         15..50 => Step::Again(slot),
         50..60 => Step::Renew((0..dice.usize(1..4)).map(|_| dice.usize(..SLOTS)).collect()),
         60..72 => {
@@ -141,13 +141,13 @@ mod tests {
     #[test]
     fn no_step_of_time_comes_near_an_end() {
         let ttls = [500, 1000, 5000, 30_000].map(Duration::from_millis);
-        // An id is remembered for so long after the end of its lease, which has a full ttl or a short one.
+        // A tombstone lasts this long after its lease, which has either the full TTL or a short one.
         let tombs = ttls.map(|ttl| ttl + TOMBSTONE_LIFE);
         let of_grants = ttls.iter().flat_map(|ttl| [2 * *ttl, *ttl + SHORT_GRANT.min(*ttl)]);
         let of_grants = of_grants.map(|life| life + TOMBSTONE_LIFE);
         let lives = [LONG_WAIT, PLACE_LIFE, SHORT_GRANT, TOMBSTONE_LIFE, Duration::from_secs(3)];
         let [delays, least] = AFTERMATHS.map(|times| times.map(Duration::from_millis));
-        // A delay begins at an end, which no step comes near; but the sum may.
+        // A lock delay starts at an expiry. No step comes near the expiry, but one could come near the sum.
         let ends = ttls.into_iter().chain([SHORT_GRANT]);
         let shut = ends.flat_map(|ttl| delays.map(|delay| ttl + delay));
         let shut: Vec<_> = shut.chain(least.into_iter().filter(|least| !least.is_zero())).collect();

@@ -1,4 +1,4 @@
-//! What joins the suite: a way to get a fresh, empty store for each case.
+//! How a store plugs into the suite: by providing a fresh, empty store for each case.
 
 use std::any::Any;
 use std::fmt;
@@ -8,7 +8,7 @@ use leasehold_core::{Clock, Store};
 
 use crate::Check;
 
-/// A fresh, empty store for one case, and what else there is to test it with.
+/// A fresh, empty store for one case, with options that describe how to test it.
 pub struct Fixture {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) second: Option<Arc<dyn Store>>,
@@ -16,11 +16,12 @@ pub struct Fixture {
     pub(crate) one_clock: bool,
     pub(crate) of_several: bool,
     pub(crate) passes_on: bool,
+    pub(crate) client_expiry: bool,
     pub(crate) guard: Box<dyn Any + Send + Sync>,
 }
 
 impl Fixture {
-    /// A store that nobody else uses, without any claims.
+    /// Creates a fixture from an empty store that nothing else uses.
     #[must_use]
     pub fn new(store: impl Store) -> Self {
         Self {
@@ -30,55 +31,64 @@ impl Fixture {
             one_clock: false,
             of_several: false,
             passes_on: false,
+            client_expiry: false,
             guard: Box::new(()),
         }
     }
 
-    /// Another client of the same store: another connection, as another process would have one. It may be
-    /// left out only where a store cannot have two.
+    /// Sets a second client of the same store, with its own connection as another process would have. Omit it
+    /// only if the store cannot have two clients.
     #[must_use]
     pub fn second(mut self, store: impl Store) -> Self {
         self.second = Some(Arc::new(store));
         self
     }
 
-    /// The clock that the store, and its second client, judge by. Without one the suite waits for real time.
+    /// Sets the clock that both clients use. Without one, the suite waits in real time.
     #[must_use]
     pub fn clock(mut self, clock: Clock) -> Self {
         self.clock = Some(clock);
         self
     }
 
-    /// The store has one clock for everything, so that the one that dates tokens cannot step alone.
+    /// Declares that the store has a single clock, so the wall clock for tokens cannot step independently.
     #[must_use]
     pub fn one_clock(mut self) -> Self {
         self.one_clock = true;
         self
     }
 
-    /// The store is made of several that know nothing of each other, and hear of everything one after the other:
+    /// Declares a quorum store: independent servers that each see a request at a different time. The suite
+    /// then allows for these differences:
     ///
-    /// - a claim that holds is repeated by the client that stated it first; another one that states it is granted it
-    ///   anew, under a higher token;
-    /// - a claim that some of them had taken, and were told to let go, is spent before it was ever granted: the next
-    ///   attempt is made under another id;
-    /// - what runs out or opens does so in each of them at a moment of its own, never earlier than in a single one, so
-    ///   that two looks may be told different times, and a name may be neither held nor shut for a moment.
+    /// - Only the client that first sent a claim gets the same grant on a repeat. Another client gets a new
+    ///   grant with a higher token.
+    /// - A partial grant that is rolled back spends the claim's id, so the next attempt uses a new one.
+    /// - Leases and cooldowns end at a different time on each server, never earlier than on a single server.
+    ///   Two reads may report different times, and a lock may briefly be neither held nor in cooldown.
     #[must_use]
     pub fn of_several(mut self) -> Self {
         self.of_several = true;
         self
     }
 
-    /// A release states the claim of the first in line for it, if that wants all of the name in strict order: the name is
-    /// free for nobody in between.
+    /// Declares direct handoff: a release grants the lock to the first waiter, if that is an exclusive FIFO
+    /// claim, so the lock is never free in between.
     #[must_use]
     pub fn passes_on(mut self) -> Self {
         self.passes_on = true;
         self
     }
 
-    /// Whatever must live as long as the case, such as a directory that is removed when it is dropped.
+    /// Declares that the client of a store with sessions removes its own leases and queue entries once they are no
+    /// longer renewed. The expiry cases then apply to it, except those that need a deadline per claim in the server.
+    #[must_use]
+    pub fn client_expiry(mut self) -> Self {
+        self.client_expiry = true;
+        self
+    }
+
+    /// Keeps a value alive for the duration of the case, such as a temporary directory.
     #[must_use]
     pub fn guard(mut self, guard: impl Any + Send + Sync) -> Self {
         self.guard = Box::new(guard);
@@ -88,7 +98,7 @@ impl Fixture {
 
 impl fmt::Debug for Fixture {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { store, second, clock, one_clock, of_several, passes_on, guard: _ } = self;
+        let Self { store, second, clock, one_clock, of_several, passes_on, client_expiry, guard: _ } = self;
         let second = second.is_some();
         f.debug_struct("Fixture")
             .field("store", store)
@@ -97,13 +107,14 @@ impl fmt::Debug for Fixture {
             .field("one_clock", one_clock)
             .field("of_several", of_several)
             .field("passes_on", passes_on)
+            .field("client_expiry", client_expiry)
             .finish()
     }
 }
 
-/// A store under test. Any `async || Ok(Fixture::new(..))` is one.
+/// A store under test. Any `async || Ok(Fixture::new(..))` closure implements it.
 pub trait Subject: Send + Sync + 'static {
-    /// A fresh, empty store.
+    /// Returns a fresh, empty store.
     fn fresh(&self) -> impl Future<Output = Check<Fixture>>;
 }
 

@@ -1,16 +1,17 @@
-//! A store that notes which of its calls are open, so that a case that hangs can say where.
+//! A store wrapper that tracks calls in flight, so that a hung case can report where it hangs.
 
 use std::fmt;
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Capabilities, Claim, ClaimId, Cursor, Doctor, Doubt, Leave, Ledger, LockName, Release, Renew, Renewal,
-    Result, Snapshot, Standing, Store, Together,
+    Capabilities, Claim, ClaimId, Cursor, Doctor, Doubt, Leave, Ledger, LockName, Owner, Release, Renew,
+    Renewal, Result, Snapshot, Standing, Store, Together,
 };
 
-/// The calls that are open now, in the order in which they began.
+/// The calls in flight, oldest first.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct OpenCalls(Arc<Mutex<Vec<(u64, String)>>>);
 
@@ -22,7 +23,7 @@ impl OpenCalls {
         Entered { calls: self.clone(), number }
     }
 
-    /// What a case that hangs hangs in.
+    /// Describes the calls in flight.
     pub(crate) fn tell(&self) -> String {
         let open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let calls: Vec<&str> = open.iter().map(|(_, what)| what.as_str()).collect();
@@ -46,7 +47,7 @@ impl Drop for Entered {
     }
 }
 
-/// The store of a case, watched.
+/// A store whose calls are tracked.
 #[derive(Debug)]
 pub(crate) struct Watched {
     pub(crate) inner: Arc<dyn Store>,
@@ -63,6 +64,11 @@ impl Store for Watched {
     async fn claim(&self, claim: &Claim) -> Result<Standing> {
         let _open = self.calls.enter(format!("claim({:?}, {:?})", claim.name, claim.turn));
         self.inner.claim(claim).await
+    }
+
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+        let _open = self.calls.enter(format!("claim_with_allowance({:?})", claim.name));
+        self.inner.claim_with_allowance(claim, allowance).await
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
@@ -83,6 +89,15 @@ impl Store for Watched {
     async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
         let _open = self.calls.enter(format!("release({name:?}, {leave:?})"));
         self.inner.release(name, id, leave).await
+    }
+
+    async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
+        let _open = self.calls.enter(format!("end_cooldown({name:?})"));
+        self.inner.end_cooldown(name, by).await
+    }
+
+    fn extra_time(&self) -> Duration {
+        self.inner.extra_time()
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {

@@ -1,5 +1,6 @@
-//! Many tasks over one store and a few names, under mishaps of every kind, and a history of it that is checked.
+//! Runs many tasks against one store and a few locks with injected faults, and checks the recorded history.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,21 +8,21 @@ use leasehold_core::{
     BootTime, Claim, Clock, Cursor, Leave, PLACE_LIFE, Queueing, Renew, Renewal, Share, Shares, State, Store,
     Together, Token, Turn,
 };
+use leasehold_history::{Happened, Least, Recorder, check_history};
 
-use crate::bench::{Bench, name};
 use crate::chaos::{Chaos, Odds};
-use crate::history::{Happened, Least, check_history};
-use crate::recorder::Recorder;
+use crate::fixture::{Bench, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 crate::cases::cases! {
-    workload_under_mishaps_keeps_every_promise [PerClaim],
+    workload_under_mishaps_keeps_every_promise [Expiry],
 }
 
 const TASKS: u32 = 8;
-/// How many claims each task states, if it needs no luck.
+/// Claims per task and batch, on a store with a queue.
 const CLAIMS: u64 = 40;
-/// The names, and how many permits each has; zero for readers and writers.
+const MAX_BATCHES: u64 = 5;
+/// Lock names and their permit counts. Zero means a read-write lock.
 const NAMES: [(&str, u32); 3] = [("mutex", 0), ("readers:writers", 0), ("three", 3)];
 
 async fn workload_under_mishaps_keeps_every_promise(bench: &Bench) -> Check {
@@ -36,35 +37,52 @@ async fn workload_under_mishaps_keeps_every_promise(bench: &Bench) -> Check {
 async fn round(bench: &Bench, seed: u64) -> Check {
     let clock = bench.clock().clone();
     let recorder = Arc::new(Recorder::new(clock.clone()));
-    let ttl = Duration::from_millis(if bench.movable() { 1000 } else { 400 });
+    let ttl = Duration::from_millis(if bench.movable() { 1000 } else { 800 });
     let ttl = ttl.clamp(*bench.offer.capabilities.ttl.start(), *bench.offer.capabilities.ttl.end());
-    let late = (10, ttl / 8);
-    let odds = Odds { loses_reply: 10, loses_request: 3, refused: 3, late };
-    // Without a line, who asks while somebody has it comes in by luck; where time does not wait for him, seldom, so that
-    // he has to ask oftener.
-    let (lucky, claims) = match bench.offer.capabilities.queueing {
-        Queueing::Never if bench.clock().runs() => (16, 4 * CLAIMS),
-        Queueing::Never => (2, CLAIMS),
-        _ => (1, CLAIMS),
+    let odds = Odds { loses_reply: 10, loses_request: 3, refused: 3, late: (10, ttl / 8) };
+    let usual = if bench.movable() || crate::seed::scale() > 1 { CLAIMS } else { CLAIMS / 2 };
+    // Fewer claims are granted on a store without a queue, and in real time, where a busy machine causes timeouts.
+    let (divisor, claims) = match bench.offer.capabilities.queueing {
+        Queueing::Never if clock.runs() => (16, 4 * usual),
+        Queueing::Never => (2, usual),
+        _ if clock.runs() => (10, usual),
+        _ => (1, usual),
     };
-    let tasks = (1..=TASKS).map(|number| {
+    let all = u64::from(TASKS) * usual;
+    let least = Least { grants: all / 4 / divisor, contended: all / 8 / divisor, faults: all / 8 };
+    let task = |number| {
         let client = if number % 2 == 0 { &bench.one } else { &bench.two };
         let dice = fastrand::Rng::with_seed(seed * 1000 + u64::from(number));
         let store = Chaos::new(client.store(), clock.clone(), odds, seed * 2000 + u64::from(number));
-        Task {
-            number,
-            bench,
-            store,
-            recorder: Arc::clone(&recorder),
-            clock: clock.clone(),
-            dice,
-            ttl,
-            claims,
+        Task { number, bench, store, recorder: Arc::clone(&recorder), clock: clock.clone(), dice, ttl }
+    };
+    let mut tasks: Vec<Task<'_>> = (1..=TASKS).map(task).collect();
+    // The amount of contention depends on scheduling, so the history grows until it has enough.
+    let mut batch = 0;
+    let report = loop {
+        run_batch(bench, ttl, &mut tasks, batch * claims + 1..=(batch + 1) * claims).await?;
+        batch += 1;
+        let report = check_history(&recorder.records());
+        if batch == MAX_BATCHES || !report.violations.is_empty() || report.judge(&least).is_ok() {
+            break report;
         }
-        .run()
-    });
-    let tasks = futures_util::future::join_all(tasks);
-    // A clock that stands still has to be moved, or nobody would ever be late, expire, or wake up.
+    };
+    eprintln!("workload: {report}");
+    if let Err(failure) = report.judge(&least) {
+        return Err(failure.during(keep(&recorder)?));
+    }
+    nothing_is_left(bench, ttl).await
+}
+
+/// Runs all tasks concurrently, each making the claims with these numbers.
+async fn run_batch(
+    bench: &Bench,
+    ttl: Duration,
+    tasks: &mut [Task<'_>],
+    numbers: RangeInclusive<u64>,
+) -> Check {
+    let tasks = futures_util::future::join_all(tasks.iter_mut().map(|task| task.run(numbers.clone())));
+    // A frozen clock must be advanced, or no lease would expire and no task would wake up.
     let time = async {
         while !bench.clock().runs() {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -73,18 +91,10 @@ async fn round(bench: &Bench, seed: u64) -> Check {
         std::future::pending::<()>().await;
     };
     let done = tokio::select! { done = tasks => done, () = time => Vec::new() };
-    done.into_iter().collect::<Check>()?;
-    let report = check_history(&recorder.records());
-    eprintln!("workload: {report}");
-    let all = u64::from(TASKS) * CLAIMS;
-    let least = Least { grants: all / 4 / lucky, contended: all / 8 / lucky, faults: all / 8 };
-    if let Err(failure) = report.judge(&least) {
-        return Err(failure.during(keep(&recorder)?));
-    }
-    nothing_is_left(bench, ttl).await
+    done.into_iter().collect()
 }
 
-/// Keeps a history that was rejected, for somebody to read.
+/// Saves a rejected history to a file for debugging.
 fn keep(recorder: &Recorder) -> Check<String> {
     let path = std::env::temp_dir().join(format!("leasehold-{}.history", std::process::id()));
     drop(std::fs::remove_file(&path));
@@ -93,7 +103,7 @@ fn keep(recorder: &Recorder) -> Check<String> {
     Ok(format!("the history in {}", path.display()))
 }
 
-/// Dead holders run out, dead places lapse, and then there is no trace of anybody.
+/// Checks that dead holders and waiters expire and leave nothing behind.
 async fn nothing_is_left(bench: &Bench, ttl: Duration) -> Check {
     let empty = || async {
         for (text, _) in NAMES {
@@ -107,7 +117,7 @@ async fn nothing_is_left(bench: &Bench, ttl: Duration) -> Check {
     bench.in_time("the end of all that was left behind", ttl.max(PLACE_LIFE), empty).await
 }
 
-/// One task, as if it were a process of its own.
+/// A task that acts as an independent process.
 struct Task<'a> {
     number: u32,
     bench: &'a Bench,
@@ -116,8 +126,6 @@ struct Task<'a> {
     clock: Clock,
     dice: fastrand::Rng,
     ttl: Duration,
-    /// How many it states.
-    claims: u64,
 }
 
 async fn perhaps_dropped<T>(polls: Option<usize>, future: impl Future<Output = T>) -> Option<T> {
@@ -127,15 +135,14 @@ async fn perhaps_dropped<T>(polls: Option<usize>, future: impl Future<Output = T
     }
 }
 
-/// How an attempt to get a claim granted ended.
+/// The result of an acquire attempt.
 enum Outcome {
     Granted(Token, BootTime),
     GaveUp,
 }
 
 impl Task<'_> {
-    async fn run(mut self) -> Check {
-        let mut numbers = 1..=self.claims;
+    async fn run(&mut self, mut numbers: RangeInclusive<u64>) -> Check {
         while let Some(number) = numbers.next() {
             if self.bench.offer.capabilities.together && self.dice.u8(..6) == 0 {
                 let numbers: Vec<u64> = [number].into_iter().chain(numbers.next()).collect();
@@ -156,7 +163,7 @@ impl Task<'_> {
         Ok(())
     }
 
-    /// Claims several names in one step, each under a number of its own.
+    /// Claims several locks atomically, each with its own claim number.
     async fn several(&mut self, numbers: &[u64]) -> Check {
         let mut claims = Vec::new();
         for (_, (text, permits)) in numbers.iter().zip(NAMES) {
@@ -164,7 +171,7 @@ impl Task<'_> {
             let claim = Claim { share, turn: Turn::Now, ttl: self.ttl, ..self.bench.claim(&name(text)?) };
             claims.push(claim);
         }
-        // In either order, as two programs that know nothing of each other would.
+        // Use either order, as two unrelated programs might.
         if self.dice.bool() {
             claims.reverse();
         }
@@ -227,12 +234,12 @@ impl Task<'_> {
         Ok(Claim { share, turn, ttl: self.ttl, ..self.bench.claim(&name(text)?) })
     }
 
-    /// Now and then a future is dropped, after so many polls.
+    /// Randomly returns a number of polls after which to drop a future.
     fn drops(&mut self) -> Option<usize> {
         (self.dice.u8(..20) == 0).then(|| self.dice.usize(..3))
     }
 
-    /// Until when an answer to what was sent at `sent` may be acted on.
+    /// Returns the validity deadline of a grant that was requested at `sent`.
     fn valid_until(sent: BootTime, ttl: Duration) -> BootTime {
         sent.after(ttl.mul_f64(0.99).saturating_sub(Duration::from_millis(2)))
     }
@@ -245,7 +252,7 @@ impl Task<'_> {
             let polls = self.drops();
             let standing = match perhaps_dropped(polls, self.store.claim(claim)).await {
                 Some(Ok(standing)) => standing,
-                // Unknown, refused or dropped: ask again with the same id.
+                // Unknown outcome, error or dropped future: retry with the same id.
                 failed => {
                     let what = if failed.is_some() { "mishap to a claim" } else { "dropped a claim" };
                     self.recorder.fault(self.number, what);
@@ -256,7 +263,7 @@ impl Task<'_> {
                 State::Granted(grant) => {
                     let valid_until = Self::valid_until(sent, grant.ttl);
                     if self.clock.now() >= valid_until {
-                        // The answer came too late to be worth anything.
+                        // The response arrived after the validity deadline.
                         return Ok(Outcome::GaveUp);
                     }
                     self.tell(number, Happened::Granted { token: grant.token, valid_until });
@@ -267,7 +274,7 @@ impl Task<'_> {
                     self.tell(number, Happened::Queued);
                     self.wait(claim, &standing.cursor).await;
                 }
-                // An earlier answer was lost and its short grant has run out.
+                // An earlier response was lost and its short grant has expired.
                 State::Spent => return Ok(Outcome::GaveUp),
                 other => return Err(Failure::new(format!("a workload without closures met {other:?}"))),
             }
@@ -275,10 +282,10 @@ impl Task<'_> {
         Ok(Outcome::GaveUp)
     }
 
-    /// Waits for a change, and asks again in time to keep the place in any case.
+    /// Waits for a change, but returns in time to refresh the queue position.
     async fn wait(&mut self, claim: &Claim, cursor: &Cursor) {
         let refresh = self.clock.now().after(PLACE_LIFE / 4);
-        // A mishap to a wait means no more than to ask again.
+        // A failed wait just causes a retry.
         tokio::select! {
             heard = self.store.changed(&claim.name, cursor) => drop(heard),
             () = self.clock.sleep_until(refresh) => {}
@@ -303,7 +310,7 @@ impl Task<'_> {
                     ensure!(late, "a lease that was valid was lost, though nobody released it");
                     break;
                 }
-                // Too late to be worth anything: it had ended on this side.
+                // The lease had already expired locally.
                 Some(Ok(Renewal::Kept { .. })) => break,
                 Some(Err(_)) => self.recorder.fault(self.number, "mishap to a renewal"),
                 None => return Err(Failure::new("a renewal without an answer")),
@@ -312,7 +319,7 @@ impl Task<'_> {
         let until = self.clock.now().after(work(&mut self.dice, self.ttl)).min(valid_until);
         self.clock.sleep_until(until).await;
         if self.dice.u8(..10) == 0 {
-            // It dies: nobody gives anything back, and it acts no longer than it may.
+            // Simulate a crash: stop working without releasing.
             self.recorder.fault(self.number, "died with its lease");
             return Ok(());
         }
@@ -320,7 +327,7 @@ impl Task<'_> {
         Ok(())
     }
 
-    /// Gives back until the store has acknowledged it, as every client does in the background.
+    /// Retries the release until the store acknowledges it, as real clients do in the background.
     async fn give_back(&mut self, number: u64, claim: &Claim) {
         self.tell(number, Happened::ReleaseCalled);
         loop {

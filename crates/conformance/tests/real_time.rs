@@ -1,10 +1,10 @@
-//! The suite as it goes for a store that takes no clock: it has to wait for real time, and must still be right.
+//! Runs the suite in real time, as it runs for a store whose clock cannot be injected.
 
 use std::process::ExitCode;
 
-use leasehold_conformance::Fixture;
+use leasehold_conformance::{Fixture, Suite};
 use leasehold_core::MemoryStore;
 
 fn main() -> ExitCode {
-    leasehold_conformance::main("memory in real time", || async { Ok(Fixture::new(MemoryStore::new())) })
+    Suite::new("memory in real time", || async { Ok(Fixture::new(MemoryStore::new())) }).as_one().main()
 }

@@ -1,38 +1,39 @@
-//! Who has it: the answer behind every "no".
+//! Details of a busy lock: its holder, its queue and its cooldown.
 
 use std::fmt;
 use std::time::Duration;
 
 use crate::{Closure, Entry, LockName, Note, Owner, Snapshot, Token};
 
-/// Somebody who holds a lock now.
+/// A current holder of a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holder {
-    /// The host's name.
+    /// The host name.
     pub host: String,
-    /// The user's name.
+    /// The user name.
     pub user: String,
     /// The process id on that host.
     pub pid: u32,
-    /// What runs there.
+    /// The program name.
     pub program: String,
     /// The public id: `host/pid/tag`.
     pub id: String,
-    /// What the holder wants others to read.
+    /// The holder's note.
     pub note: Note,
-    /// Its fencing token.
+    /// The holder's fencing token.
     pub token: Token,
-    /// For how long it has held it.
+    /// How long it has held the lock.
     pub held: Duration,
-    /// How much of its lease is left unless it is renewed.
+    /// The time until its lease expires unless it is renewed.
     pub left: Duration,
-    /// Whether the holder is this very process.
+    /// Whether the holder is the current process.
     pub is_you: bool,
 }
 
 impl Holder {
-    /// The holder that an entry of a snapshot tells of, if it is one, as `me` sees it.
+    /// Converts a snapshot entry, or returns `None` if it is a waiter. `me` is the owner that `is_you`
+    /// compares with.
     #[must_use]
     pub fn of(entry: &Entry, me: &Owner) -> Option<Self> {
         let owner = &entry.owner;
@@ -61,22 +62,22 @@ impl fmt::Display for Holder {
     }
 }
 
-/// A lock that somebody else has: who, since when, and how many are ahead.
+/// Why a lock is unavailable: who holds it, for how long, and how many claims are ahead.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Busy {
-    /// What is locked.
+    /// The lock's name.
     pub name: LockName,
-    /// Who has it; `None` if it was given back while we asked.
+    /// The holder, or `None` if the lock was released in the meantime or the holder is unknown.
     pub holder: Option<Holder>,
-    /// How many claims are before ours, holders included; `None` where a store cannot tell.
+    /// The number of claims ahead of the caller's, including holders, or `None` if the store cannot tell.
     pub ahead: Option<u32>,
-    /// Set when the name is kept shut rather than held.
+    /// The cooldown, if one is in effect.
     pub closed: Option<Closure>,
 }
 
 impl Busy {
-    /// What a snapshot says of a name, as `me` sees it.
+    /// Creates the details from a snapshot. `me` is the caller's owner.
     #[must_use]
     pub fn from_snapshot(snapshot: &Snapshot, ahead: Option<u32>, me: &Owner) -> Self {
         Self {
@@ -87,17 +88,17 @@ impl Busy {
         }
     }
 
-    /// What to do about it.
+    /// Returns advice for the user.
     #[must_use]
     pub fn help(&self) -> &'static str {
         if self.holder.as_ref().is_some_and(|holder| holder.is_you) {
-            "if it is the same piece of work, pass its lease along or take the lock in a scope; else wait longer"
+            "if this is the same task, reuse its lease or acquire the lock in a scope; otherwise wait longer"
         } else {
-            "wait longer, or ask its holder"
+            "wait longer, or contact the holder"
         }
     }
 
-    /// Nothing but the name: the holder could not be asked for.
+    /// Creates the details for a lock whose holder could not be looked up.
     #[must_use]
     pub fn unknown(name: LockName, ahead: Option<u32>) -> Self {
         Self { name, holder: None, ahead, closed: None }
@@ -112,21 +113,21 @@ impl fmt::Display for Busy {
                 if let Some(note) = holder.note.text() {
                     write!(f, " ({note})")?;
                 }
-                // Of one the holder has just been told.
+                // `ahead` includes the holder, which was just printed.
                 match self.ahead {
                     Some(ahead) if ahead > 1 => write!(f, ", and {} more are ahead", ahead - 1),
                     _ => Ok(()),
                 }
             }
             (None, Some(closed)) => {
-                write!(f, "{} is kept shut for another {}", self.name, Rough(closed.left))
+                write!(f, "lock '{}' is in cooldown for another {}", self.name, Rough(closed.left))
             }
             (None, None) => write!(f, "{} is busy", self.name),
         }
     }
 }
 
-/// A duration as people say it: `0.4s`, `12s`, `3m12s`, `29h05m`.
+/// Formats a duration approximately: `0.4s`, `12s`, `3m12s`, `29h05m`.
 struct Rough(Duration);
 
 impl fmt::Display for Rough {

@@ -1,4 +1,4 @@
-//! Waking waiters: how a claim is called, what a waiter is told, and the waits of one client, by which it hears.
+//! Notifications for waiters: waiter tags, notification kinds, and a client's registry of listeners.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,21 +7,21 @@ use tokio::sync::watch;
 
 use crate::{ClaimId, Line, Member};
 
-/// What a waiter is told.
+/// A notification for a waiter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Word {
-    /// It is your turn, or your claim is gone: ask again.
+    /// It is the waiter's turn, or its claim is gone: repeat the claim.
     Go,
-    /// What is in your way is not what it was: look again.
+    /// The claims ahead of the waiter have changed: check the queue again.
     Look,
 }
 
-/// How a claim is called in a message: enough to find it, too little to release it with.
+/// A waiter tag: identifies a claim in a notification without revealing the id that could release it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Called(pub u64);
 
 impl Called {
-    /// FNV-1a: the same in every version of the program, as std's hasher is not.
+    /// Hashes the id with FNV-1a, which unlike std's hasher is stable across versions.
     #[must_use]
     pub fn of(id: ClaimId) -> Self {
         let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
@@ -30,8 +30,8 @@ impl Called {
 }
 
 impl Line {
-    /// Whom a step concerns that made this line of another one: whose turn has come, whose claim is gone, and the first of
-    /// those who now have somebody else in their way. Nobody, where the version is the same.
+    /// Returns whom to notify of the change from `before` to this queue: claims that are gone, claims whose
+    /// turn has come, and the first waiter. Returns nothing if the version is unchanged.
     pub fn concerns<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a Member, Word)> {
         let moved = self.version != before.version;
         let stays = |old: &Member| self.members.iter().any(|new| new.id == old.id);
@@ -43,26 +43,26 @@ impl Line {
     }
 }
 
-/// How often a waiter was told to go and to look.
+/// The number of notifications of each kind that a waiter has received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Told {
     go: u64,
     look: u64,
 }
 
-/// The waits of one client, by how their claims are called: whatever hears for it tells them.
+/// One client's waiters, by tag. The store's listener delivers notifications through this registry.
 #[derive(Debug, Default)]
 pub struct Waits(Mutex<HashMap<Called, watch::Sender<Told>>>);
 
 impl Waits {
-    /// Begins to listen for a claim. Nothing that is told from now on is missed.
+    /// Subscribes to a claim's notifications. None that is sent after this call is missed.
     #[must_use]
     pub fn begin(self: &Arc<Self>, called: Called) -> Listening {
         let told = self.lock().entry(called).or_default().subscribe();
         Listening { waits: self.clone(), called, told }
     }
 
-    /// Tells one of them.
+    /// Notifies one waiter.
     pub fn tell(&self, called: Called, word: Word) {
         if let Some(wait) = self.lock().get(&called) {
             wait.send_modify(|told| match word {
@@ -72,14 +72,14 @@ impl Waits {
         }
     }
 
-    /// Has all of them look, since something may have been missed.
+    /// Tells every waiter to check its queue again, because notifications may have been missed.
     pub fn tell_all(&self) {
         for wait in self.lock().values() {
             wait.send_modify(|told| told.look += 1);
         }
     }
 
-    /// Whether nobody waits.
+    /// Returns whether there are no waiters.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.lock().is_empty()
@@ -90,7 +90,7 @@ impl Waits {
     }
 }
 
-/// One wait. Told `go` or `look`, it hears it.
+/// One waiter's subscription to its notifications.
 #[derive(Debug)]
 pub struct Listening {
     waits: Arc<Waits>,
@@ -99,13 +99,15 @@ pub struct Listening {
 }
 
 impl Listening {
-    /// What was told so far: taken before a look, so that nothing told during it is missed.
+    /// Returns the current notification counts. Call this before reading the queue, so that a notification
+    /// that arrives during the read is not missed.
     #[must_use]
     pub fn mark(&self) -> Told {
         *self.told.borrow()
     }
 
-    /// Returns when something was told after the mark: `true` to go, `false` to look again.
+    /// Waits for a notification that is newer than `before`. Returns `true` for [`Word::Go`] and `false` for
+    /// [`Word::Look`].
     pub async fn heard(&mut self, before: Told) -> bool {
         loop {
             let now = *self.told.borrow_and_update();
@@ -144,6 +146,6 @@ mod tests {
         waits.tell_all();
         assert!(!listening.heard(mark).await);
         drop(listening);
-        assert!(waits.is_empty(), "a wait that is over leaves nothing behind");
+        assert!(waits.is_empty(), "a finished wait must be removed");
     }
 }

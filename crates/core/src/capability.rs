@@ -1,4 +1,4 @@
-//! What a store can do: a few questions, checked in one place before the store is asked.
+//! What a store supports, and the check of each claim against it before the claim is sent.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -6,45 +6,45 @@ use std::time::Duration;
 use crate::line::{first_named_twice, named_twice};
 use crate::{Aftermath, Claim, Result, Share, Turn, Unsupported};
 
-/// How good the fencing tokens are.
+/// The strength of a store's fencing tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Fencing {
-    /// They rise unless the store both forgot its counter and has a clock that is behind.
+    /// Tokens increase unless the store loses its counter while its clock is behind.
     BestEffort,
-    /// They always rise.
+    /// Tokens always increase.
     Strong,
 }
 
-/// Where tokens come from.
+/// The source of a store's tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Minting {
-    /// A revision of the store's own: one for each grant.
+    /// The store's own revision number, one per grant.
     Revision,
-    /// A [`Counter`](crate::Counter): runs can be reserved, and tokens proposed.
+    /// A [`Counter`](crate::Counter), which supports reserved ranges and proposed tokens.
     Counter,
 }
 
-/// Which shares a store understands.
+/// The lock modes that a store supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Shares {
-    /// Exclusive ones only.
+    /// Only exclusive locks.
     Exclusive,
-    /// Any.
+    /// All lock modes.
     Any,
 }
 
-/// Whether a store keeps a line of waiters.
+/// Whether a store keeps a queue of waiters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Queueing {
-    /// No.
+    /// The store has no queue.
     Never,
-    /// For claims that ask for it.
+    /// The store queues the claims that request it.
     OnRequest,
-    /// For every claim that may wait: the line is native.
+    /// The store queues every claim that may wait, because its locks are built on a queue.
     Always,
 }
 
@@ -52,7 +52,7 @@ pub enum Queueing {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Expiry {
-    /// The ttl of the claim.
+    /// The claim's TTL.
     PerClaim,
     /// The end of a session that several claims may share.
     Session,
@@ -62,66 +62,64 @@ pub enum Expiry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Wake {
-    /// It is told.
+    /// The store notifies the waiter.
     Push,
-    /// It asks.
+    /// The waiter polls.
     Poll,
 }
 
-/// How widely locks of a store exclude.
+/// The scope within which a store's locks exclude each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Reach {
-    /// Within one process.
+    /// One process.
     Process,
     /// All processes of one host.
     Host,
-    /// All hosts that reach the store.
+    /// All hosts that use the store.
     Fleet,
 }
 
-/// What a store can do.
+/// The features and limits of a store.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Capabilities {
-    /// How good the tokens are.
+    /// The strength of the fencing tokens.
     pub fencing: Fencing,
-    /// Where tokens come from.
+    /// The source of the tokens.
     pub minting: Minting,
-    /// Which shares are understood.
+    /// The supported lock modes.
     pub shares: Shares,
-    /// Whether there is a line.
+    /// Whether waiters are queued.
     pub queueing: Queueing,
     /// What ends the lease of a dead holder.
     pub expiry: Expiry,
     /// How waiters are woken.
     pub wake: Wake,
-    /// Whether a release may leave the name shut.
+    /// Whether a release can start a cooldown.
     pub closing: bool,
-    /// Whether several names can be claimed in one step, all or none
-    /// ([`Store::claim_all`](crate::Store::claim_all)).
+    /// Whether several locks can be claimed atomically ([`Store::claim_all`](crate::Store::claim_all)).
     pub together: bool,
-    /// Whether a held claim that is stated with another share changes it ([`Claim::reshape`]): a reader becomes the
-    /// writer, a writer a reader, and no one else gets in between.
+    /// Whether a held claim can be upgraded or downgraded without releasing the lock ([`Claim::reshape`]).
     pub reshaping: bool,
-    /// Whether a lease may go to another owner without ever being free ([`Claim::succeeds`]).
+    /// Whether a lease can pass to another owner without the lock becoming free ([`Claim::succeeds`]).
     pub succession: bool,
-    /// Whether a lease that ends uncleanly may leave the name shut ([`Aftermath`]).
+    /// Whether a lease that ends uncleanly can start a cooldown ([`Aftermath`]).
     pub aftermath: bool,
-    /// How widely the locks exclude.
+    /// The scope of the locks.
     pub reach: Reach,
-    /// Which ttl may be asked for.
+    /// The supported range of TTLs.
     pub ttl: RangeInclusive<Duration>,
 }
 
 impl Capabilities {
-    /// The gate for several claims as one step: each must be one that the store can serve, and no two of one name.
+    /// Checks that the store supports this batch: each claim is supported, and no name appears twice.
     ///
     /// # Errors
     ///
-    /// Says what the store cannot do, or which name is there twice.
+    /// The error names the unsupported feature or the duplicate lock.
     pub fn check_all(&self, claims: &[Claim]) -> Result<()> {
         if !self.together {
-            return Err(Unsupported::here("claiming several names in one step").into());
+            return Err(Unsupported::here("acquiring several locks atomically").into());
         }
         if let Some(index) = first_named_twice(claims.iter().map(|claim| &claim.name)) {
             return Err(named_twice(&claims[index].name).into());
@@ -129,11 +127,11 @@ impl Capabilities {
         claims.iter().try_for_each(|claim| self.check(claim))
     }
 
-    /// The one gate: whether the store can serve this claim, so that a store never sees one it cannot.
+    /// Checks that the store supports this claim, so that stores never receive one that they cannot handle.
     ///
     /// # Errors
     ///
-    /// Says what the store cannot do.
+    /// The error names the unsupported feature.
     pub fn check(&self, claim: &Claim) -> Result<()> {
         let Self { minting, shares, queueing, ttl, succession, aftermath, .. } = self;
         let cannot = |what: &str| Err(Unsupported::here(what).into());
@@ -141,7 +139,7 @@ impl Capabilities {
             return cannot("shared locks and permits");
         }
         if *queueing == Queueing::Never && claim.turn == Turn::Fifo {
-            return cannot("waiting in strict order");
+            return cannot("FIFO queueing");
         }
         if *minting == Minting::Revision && claim.proposed.is_some() {
             return cannot("proposed tokens");
@@ -150,12 +148,12 @@ impl Capabilities {
             return cannot("handing a lease to another owner");
         }
         if !aftermath && claim.aftermath != Aftermath::NONE {
-            return cannot("keeping a name shut after a lease that ended uncleanly");
+            return cannot("a cooldown after an unclean exit");
         }
         if !ttl.contains(&claim.ttl) {
             let (low, high) = (ttl.start(), ttl.end());
-            let what = format!("a ttl of {:?}: it takes {low:?} to {high:?}", claim.ttl);
-            return Err(Unsupported::new(what).help("choose a ttl within what it takes").into());
+            let what = format!("a TTL of {:?}: expected {low:?} to {high:?}", claim.ttl);
+            return Err(Unsupported::new(what).help("choose a TTL within that range").into());
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! A claim: one request by one owner for a share of a name, known by its id.
+//! Claims: requests by one owner for a share of a lock, identified by id.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,35 +6,37 @@ use std::time::Duration;
 
 use crate::{Error, LockName, Op, Result, ServerTime, Share, StoreError, StoreErrorKind, Token};
 
-/// The id of a claim: 128 bits that nobody can guess. It is what makes every request idempotent, and what only
-/// the owner can renew or release with; so it is never logged and never given to a child process.
+/// A claim's id: 128 unguessable bits.
+///
+/// The id makes every request idempotent and authorises renewal and release, so it is never logged or passed
+/// to a child process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClaimId(u128);
 
 impl ClaimId {
-    /// A new id from the operating system's source of randomness.
+    /// Generates an id from the operating system's random number generator.
     ///
     /// # Errors
     ///
-    /// When that source fails, which it does only very early at boot.
+    /// Fails if the generator fails, which happens only very early in boot.
     pub fn random() -> Result<Self> {
         let mut bytes = [0; 16];
         getrandom::fill(&mut bytes).map_err(|error| {
             Error::from(
                 StoreError::new(StoreErrorKind::Unexpected, Op::Claim, "getrandom")
-                    .saying(format!("no random bytes for a claim id: {error}")),
+                    .saying(format!("cannot generate a random claim id: {error}")),
             )
         })?;
         Ok(Self(u128::from_be_bytes(bytes)))
     }
 
-    /// The id that these bytes say, as a store kept them.
+    /// Restores an id from its stored bytes.
     #[must_use]
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(u128::from_be_bytes(bytes))
     }
 
-    /// The bytes for a store to keep.
+    /// Returns the id as bytes for storage.
     #[must_use]
     pub const fn to_bytes(self) -> [u8; 16] {
         self.0.to_be_bytes()
@@ -42,50 +44,51 @@ impl ClaimId {
 }
 
 impl fmt::Debug for ClaimId {
-    /// Enough to tell two apart in a log, too little to release with.
+    /// Prints a prefix that tells ids apart in a log but is too short to release the claim with.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ClaimId({:04x}..)", self.0 >> 112)
     }
 }
 
-/// Who states claims, as people want to read it.
+/// The human-readable identity of the client that submits claims.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Owner {
-    /// The host's name.
+    /// The host name.
     pub host: String,
-    /// The user's name, or number where it has none.
+    /// The user name, or the numeric id if the user has no name.
     pub user: String,
     /// The process id.
     pub pid: u32,
-    /// What runs, such as `report.sh`.
+    /// The program name, such as `report.sh`.
     pub program: String,
-    /// A few characters that tell two clients of one process apart.
+    /// A short tag that distinguishes clients within one process.
     pub tag: String,
 }
 
 impl Owner {
-    /// The public id of the owner: `host/pid/tag`. It grants nothing: claims are proved by their [`ClaimId`].
+    /// Returns the owner's public id, `host/pid/tag`. It authorises nothing: only a [`ClaimId`] does.
     #[must_use]
     pub fn id(&self) -> String {
         format!("{}/{}/{}", self.host, self.pid, self.tag)
     }
 }
 
-/// What the holder wants others to read: at most 1,000 bytes without control characters.
+/// A holder's message to other users of the lock: at most 1,000 bytes, without control characters.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct Note(Option<Arc<str>>);
 
 impl Note {
-    /// The most bytes that a note may have.
+    /// The maximum length of a note, in bytes.
     pub const MOST_BYTES: usize = 1000;
-    /// Nothing to say.
+    /// The empty note.
     pub const NONE: Self = Self(None);
 
-    /// Parses a note; an empty text is no note.
+    /// Parses a note. An empty string gives [`Note::NONE`].
     ///
     /// # Errors
     ///
-    /// When the text is over 1,000 bytes or has a control character (it is shown in other people's terminals).
+    /// Fails if the text is over 1,000 bytes or contains a control character (notes are shown in other users'
+    /// terminals).
     pub fn parse(text: &str) -> Result<Self, NoteError> {
         if text.is_empty() {
             return Ok(Self::NONE);
@@ -99,7 +102,7 @@ impl Note {
         }
     }
 
-    /// The text, if there is one.
+    /// Returns the text, or `None` for the empty note.
     #[must_use]
     pub fn text(&self) -> Option<&str> {
         self.0.as_deref()
@@ -112,95 +115,102 @@ impl fmt::Debug for Note {
     }
 }
 
-/// Why a text is not a note.
+/// The error for an invalid note.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NoteError {
-    /// Too long.
-    #[error("the note has {bytes} bytes, {} are the most", Note::MOST_BYTES)]
+    /// The note is too long.
+    #[error("the note is too long: {bytes} bytes, the limit is {}", Note::MOST_BYTES)]
     Long {
-        /// How long it is.
+        /// The note's length in bytes.
         bytes: usize,
     },
-    /// It would garble the terminal of whoever reads it.
-    #[error("the note has the control character {found:?}; notes are shown in terminals")]
+    /// The note contains a control character, which could garble a reader's terminal.
+    #[error(
+        "invalid note: control character {found:?} is not allowed, because notes are shown in \
+                   terminals"
+    )]
     Control {
-        /// The first such character.
+        /// The first control character.
         found: char,
     },
 }
 
-/// How a claim takes its turn.
+/// A claim's queue policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Turn {
-    /// One step: granted now, or nothing is left behind.
+    /// Tries once: the claim is granted now or leaves nothing in the store.
     Now,
-    /// May wait. A free lock may be taken by a newcomer, but not past somebody who has waited long.
+    /// May wait. A new claim may take a free lock, but not ahead of a waiter that has waited long.
     Any,
-    /// Keeps a place in strict order of arrival.
+    /// Waits in strict arrival order.
     Fifo,
 }
 
-/// How long a name stays shut after a lease that ended *uncleanly*: it ran out, or its holder died. A release,
-/// also one by somebody else, is clean, and so is a lease that went to another owner.
+/// The lock delay: how long a lock stays in cooldown after its lease ends *uncleanly*, by expiry or the
+/// holder's death. A release (even by another client) and a handover to another owner are clean.
 ///
-/// Whoever was paused and wakes up may still write; the *lock-delay* of Chubby gives such writes the time to arrive
-/// before the next holder starts, where what is written to cannot check tokens.
+/// A holder that was paused may still write when it resumes. For resources that cannot check tokens, the
+/// delay gives such writes time to arrive before the next holder starts, like Chubby's *lock-delay*.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Aftermath {
-    /// From the end of the lease.
+    /// The cooldown, counted from the end of the lease.
     pub delay: Duration,
-    /// From the grant: what runs at most so often does so also when a run dies.
+    /// The cooldown, counted from the grant. Keeps a job's minimum interval even if a run dies.
     pub at_least: Duration,
 }
 
 impl Aftermath {
-    /// The name is free at once.
+    /// No delay: the lock is free immediately.
     pub const NONE: Self = Self { delay: Duration::ZERO, at_least: Duration::ZERO };
 }
 
-/// One request by one owner for a share of a name.
+/// A request by one owner for a share of a lock.
 ///
-/// Stating a claim again with the same id is the same claim: a lost reply is cured by asking again.
+/// Claims with the same id are the same claim, so a client recovers from a lost response by resending it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
-    /// What is locked.
+    /// The lock's name.
     pub name: LockName,
-    /// By what the claim is known.
+    /// The claim's id.
     pub id: ClaimId,
-    /// Who states it.
+    /// The client that submits the claim.
     pub owner: Arc<Owner>,
-    /// How much of the name it takes.
+    /// The lock mode: how much of the lock the claim takes.
     pub share: Share,
-    /// Which change of its share this is: 0 as it was asked for first, and one more for each time that its owner
-    /// changes its mind, back included. Of two statements that say different shares the one with the higher number
-    /// counts, whichever arrives first: one that was under way for long neither makes a writer a reader again nor
-    /// brings back a wish that was given up.
+    /// The sequence number of the share: 0 for the first request, incremented whenever the owner changes the
+    /// share, including back to an earlier one.
+    ///
+    /// Of two requests with different shares, the one with the higher number wins, whichever arrives first. A
+    /// delayed request therefore cannot downgrade a writer or revive a cancelled upgrade.
     pub reshape: u32,
-    /// How it takes its turn.
+    /// The queue policy.
     pub turn: Turn,
     /// How long the store keeps the lease without a renewal.
     pub ttl: Duration,
-    /// What others may read.
+    /// A message that other users of the lock can read.
     pub note: Note,
-    /// Whether the lease is to outlast its ttl for as long as something of the holder surely lives: a store that is
-    /// told by the kernel ([`Store::anchor`](crate::Store::anchor)) then keeps it. Other stores take no notice.
+    /// Whether the lease outlasts its TTL while a process of the holder is known to be alive. Applies to
+    /// stores that learn this from the kernel ([`Store::anchor`](crate::Store::anchor)); other stores ignore
+    /// it.
     pub anchored: bool,
-    /// What is left behind should the lease end without being given back.
+    /// The lock delay that applies if the lease ends without being released.
     pub aftermath: Aftermath,
-    /// The claim that this one takes over from, if it is to: a lease that goes to another owner without ever being
-    /// free. Its id is the proof that whoever had it agreed. It states the share that is held.
+    /// The claim whose lease this one takes over without the lock becoming free. Knowing its id proves that
+    /// the holder agreed. This claim must have the same share as the held one.
     pub succeeds: Option<ClaimId>,
-    /// How many tokens to reserve, at least 1: a run of them lets a process hand the lease on between its own
-    /// tasks, each with its own higher token. A store may grant fewer.
+    /// How many consecutive tokens to reserve, at least 1. A range lets a process hand the lease from task to
+    /// task, each with a higher token. A store may grant fewer.
     pub tokens: u32,
-    /// The highest token that the client has seen. A store with a counter grants above it, if it is at most a
-    /// day ahead of the store's clock; so tokens rise over a store that forgot.
+    /// The highest token that the client has seen. A store with a counter grants a higher one, provided this
+    /// is at most a day ahead of the store's clock. This keeps tokens increasing after a store loses its
+    /// data.
     pub seen: Option<Token>,
-    /// The token that the claim must get: a node of a quorum grants only if this is above its own counter.
+    /// The token that the claim must get. A quorum node grants the claim only if this exceeds its own
+    /// counter.
     pub proposed: Option<Token>,
-    /// Until when, by the store's clock, the claim may be executed. One that arrives later is not: it was
-    /// given up long ago.
+    /// The deadline for executing the claim, by the store's clock. A claim that arrives later is rejected,
+    /// because its client has long since abandoned it.
     pub not_after: Option<ServerTime>,
 }
 

@@ -1,4 +1,4 @@
-//! The clock that decides whether a lease still holds, and the one that dates tokens.
+//! The boot clock, which decides whether a lease is valid, and the wall clock, which tokens are based on.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,38 +12,38 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-/// A moment on the boot clock: nanoseconds since this machine started, counting on while it sleeps.
+/// An instant on the boot clock: nanoseconds since this machine started, including time suspended.
 ///
-/// It never leaves the machine: durations cross the wire, instants don't.
+/// It never leaves the machine: requests carry durations, not instants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct BootTime(u64);
 
 impl BootTime {
-    /// The moment so many nanoseconds after the start of the machine.
+    /// Creates an instant from nanoseconds since boot.
     #[must_use]
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)
     }
 
-    /// Nanoseconds since the machine started.
+    /// Returns the nanoseconds since boot.
     #[must_use]
     pub const fn as_nanos(self) -> u64 {
         self.0
     }
 
-    /// The moment `duration` later; the end of the scale (584 years after the start) past that.
+    /// Adds `duration`, saturating at 584 years after boot.
     #[must_use]
     pub fn after(self, duration: Duration) -> Self {
         Self(self.0.saturating_add(nanos(duration)))
     }
 
-    /// The moment `duration` earlier; the start of the machine before that.
+    /// Subtracts `duration`, saturating at boot.
     #[must_use]
     pub fn before(self, duration: Duration) -> Self {
         Self(self.0.saturating_sub(nanos(duration)))
     }
 
-    /// How long ago `earlier` was; zero if it is still to come.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -54,26 +54,27 @@ fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// A moment by a store's own clock: microseconds since 1970 as that store counts them.
+/// An instant on a store's own clock, in microseconds since 1970.
 ///
-/// Only a store compares two of them; the client hands back what it was told, moved on by its own boot clock.
+/// Only the store compares these. The client sends back a value that it received, advanced by its own boot
+/// clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerTime(u64);
 
 impl ServerTime {
-    /// The moment so many microseconds after 1970.
+    /// Creates an instant from microseconds since 1970.
     #[must_use]
     pub const fn from_micros(micros: u64) -> Self {
         Self(micros)
     }
 
-    /// Microseconds since 1970.
+    /// Returns the microseconds since 1970.
     #[must_use]
     pub const fn as_micros(self) -> u64 {
         self.0
     }
 
-    /// The moment `duration` later.
+    /// Adds `duration`, saturating on overflow.
     #[must_use]
     pub fn after(self, duration: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)))
@@ -82,13 +83,13 @@ impl ServerTime {
 
 /// The clock of a client, a store or a test.
 ///
-/// - [`Clock::system`] reads `CLOCK_BOOTTIME` on Linux. `std::time::Instant` is `CLOCK_MONOTONIC` there, which
-///   stops while the machine sleeps, as the store's clock does not: a laptop would wake up believing in leases
-///   that ended an hour ago.
-/// - [`Clock::frozen`] stands still until a test moves it.
-/// - [`Clock::kept`] shows what its keeper says, such as a simulation.
+/// - [`Clock::system`] reads `CLOCK_BOOTTIME` on Linux. `std::time::Instant` uses `CLOCK_MONOTONIC`, which
+///   stops during suspend while the store's clock runs on: a laptop would resume and trust leases that
+///   expired an hour ago.
+/// - [`Clock::frozen`] stands still until a test advances it.
+/// - [`Clock::kept`] reads the time from a function, for example in a simulation.
 ///
-/// Either can be [moved](Clock::advance), which wakes all who wait on it.
+/// Any of them can be [advanced](Clock::advance), which wakes the tasks that sleep on it.
 #[derive(Clone)]
 pub struct Clock(Arc<Inner>);
 
@@ -96,15 +97,15 @@ struct Inner {
     hand: Hand,
     /// Added to the boot clock and to the wall clock, in nanoseconds.
     ahead: AtomicI64,
-    /// Added to the wall clock alone: a step by an administrator or by NTP.
+    /// Added to the wall clock only, to simulate a step by an administrator or NTP.
     stepped: AtomicI64,
     moved: watch::Sender<()>,
-    /// What is waited for on a clock that stands still, each with a number of its own.
+    /// The pending deadlines of a frozen clock, each with a unique number.
     alarms: Mutex<BTreeSet<(BootTime, u64)>>,
     next_alarm: AtomicU64,
 }
 
-/// What moves it.
+/// The time source.
 enum Hand {
     Machine,
     Nobody,
@@ -121,7 +122,7 @@ impl Inner {
     }
 }
 
-/// One wait on a clock that stands still; forgotten with the wait.
+/// A pending deadline on a frozen clock. Unregistered on drop.
 struct Alarm<'a> {
     clock: &'a Inner,
     entry: (BootTime, u64),
@@ -141,28 +142,28 @@ impl Drop for Alarm<'_> {
     }
 }
 
-/// Where a frozen clock starts: far enough from zero that tests can look back.
+/// The initial time of a frozen clock: far enough from zero for tests to subtract from it.
 const FROZEN_BOOT: u64 = 1_000_000_000_000;
 /// 2026-01-01, for frozen clocks.
 const FROZEN_WALL_MICROS: u64 = 1_767_225_600_000_000;
 
 impl Clock {
-    /// The machine's clock.
+    /// Returns the machine's clock.
     #[must_use]
     pub fn system() -> Self {
         Self::new(Hand::Machine)
     }
 
-    /// A clock that stands still until it is [advanced](Self::advance).
+    /// Creates a clock that stands still until it is [advanced](Self::advance).
     #[must_use]
     pub fn frozen() -> Self {
         Self::new(Hand::Nobody)
     }
 
-    /// A clock that shows what `keeper` says: for how long it has run. It must not go back.
+    /// Creates a clock that reads its elapsed time from `keeper`, which must never go backwards.
     ///
-    /// Who waits on it waits on tokio's timer. On a runtime whose time is paused or simulated, time passes for them as it
-    /// does for everybody there, if `keeper` asks `tokio::time::Instant`; it may well run a little fast or slow.
+    /// Sleeps use tokio's timer. If `keeper` reads `tokio::time::Instant`, the clock follows a runtime whose
+    /// time is paused or simulated. It may run slightly fast or slow.
     #[must_use]
     pub fn kept(keeper: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
         Self::new(Hand::Keeper(Box::new(keeper)))
@@ -174,7 +175,7 @@ impl Clock {
         Self(Arc::new(Inner { hand, ahead, stepped, moved, alarms, next_alarm }))
     }
 
-    /// Now, by the boot clock.
+    /// Returns the current time on the boot clock.
     #[must_use]
     pub fn now(&self) -> BootTime {
         let base = match &self.0.hand {
@@ -185,7 +186,8 @@ impl Clock {
         BootTime(base.saturating_add_signed(self.0.ahead.load(Ordering::SeqCst)))
     }
 
-    /// Microseconds since 1970 by the wall clock. It dates tokens and nothing else: wall clocks step.
+    /// Returns the wall clock in microseconds since 1970. Wall clocks can step, so do not use it to measure a
+    /// lease.
     #[must_use]
     pub fn wall_micros(&self) -> u64 {
         let base = match &self.0.hand {
@@ -197,63 +199,62 @@ impl Clock {
         base.saturating_add_signed(moved / 1000)
     }
 
-    /// Moves the clock on, as a test or as a machine that slept, and wakes all who wait on it.
+    /// Advances the clock, as a test or a suspend would, and wakes the tasks that sleep on it.
     pub fn advance(&self, by: Duration) {
         let by = i64::try_from(by.as_nanos()).unwrap_or(i64::MAX);
         self.0.ahead.fetch_add(by, Ordering::SeqCst);
         self.0.moved.send_replace(());
     }
 
-    /// Steps the wall clock alone, by microseconds, as an administrator would. No lease may care.
+    /// Steps only the wall clock, as an administrator would. This must not affect any lease.
     pub fn step_wall(&self, micros: i64) {
         self.0.stepped.fetch_add(micros.saturating_mul(1000), Ordering::SeqCst);
     }
 
-    /// Tells of each [`advance`](Self::advance).
+    /// Returns a receiver that is notified on each [`advance`](Self::advance).
     #[must_use]
     pub fn moves(&self) -> watch::Receiver<()> {
         self.0.moved.subscribe()
     }
 
-    /// Whether it runs by itself.
+    /// Returns whether the clock runs by itself, that is, is not frozen.
     #[must_use]
     pub fn runs(&self) -> bool {
         self.0.runs()
     }
 
-    /// Whether it is the machine's own, which its alarms follow.
+    /// Returns whether this is the machine's clock, which operating system timers follow.
     #[must_use]
     pub fn is_the_machines(&self) -> bool {
         matches!(self.0.hand, Hand::Machine)
     }
 
-    /// How far this clock is ahead of the machine's, in nanoseconds.
+    /// Returns how far this clock has been advanced beyond the machine's, in nanoseconds.
     #[must_use]
     pub fn ahead_nanos(&self) -> i64 {
         self.0.ahead.load(Ordering::SeqCst)
     }
 
-    /// The next moment to come that somebody waits for, on a clock that stands still; none on one that runs. A test
-    /// that moves from one to the next skips nothing that was due between.
+    /// Returns the next future deadline that a task sleeps until on a frozen clock, or `None` on a running
+    /// clock. A test that advances from one deadline to the next skips no timer.
     #[must_use]
     pub fn next_alarm(&self) -> Option<BootTime> {
         let now = self.now();
         self.0.alarms().range((Bound::Excluded((now, u64::MAX)), Bound::Unbounded)).next().map(|(at, _)| *at)
     }
 
-    /// What `future` gives, unless that takes longer than `limit`. For the silence of somebody who was asked: of a
-    /// machine that slept meanwhile it counts only the time awake. Must be called on a tokio runtime with its timer
-    /// on.
+    /// Runs `future` with a timeout, and returns `None` if it takes longer than `limit`. Meant for request
+    /// timeouts: time spent suspended does not count. Requires a tokio runtime with timers enabled.
     ///
     /// # Cancel safety
     ///
-    /// `future` is dropped with it.
+    /// Dropping the returned future drops `future`.
     pub async fn within<T>(&self, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
         let mut future = pin!(future);
         if self.0.runs() {
             return tokio::time::timeout(limit, future).await.ok();
         }
-        // On the heap: each request of a real client would have room for it.
+        // Boxed, so that this test-only path does not enlarge the future of every real request.
         let mut late = Box::pin(self.sleep_until(self.now().after(limit)));
         poll_fn(|context| match future.as_mut().poll(context) {
             Poll::Ready(value) => Poll::Ready(Some(value)),
@@ -262,14 +263,14 @@ impl Clock {
         .await
     }
 
-    /// Returns once the boot clock has reached `until`.
+    /// Sleeps until the boot clock reaches `until`.
     ///
-    /// The timer behind it stops while the machine sleeps and may come late after that; what it wakes decides
-    /// by [`now`](Self::now). Must be called on a tokio runtime with its timer on.
+    /// The underlying timer stops during suspend and may fire late afterwards, so callers should check
+    /// [`now`](Self::now). Requires a tokio runtime with timers enabled.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped.
+    /// Dropping the future has no effect.
     pub async fn sleep_until(&self, until: BootTime) {
         let mut moves = self.moves();
         let mut alarm = None;
@@ -312,7 +313,7 @@ fn boot_nanos() -> u64 {
     use rustix::time::{ClockId, clock_gettime};
     #[cfg(target_os = "linux")]
     let id = if crate::fault!("clock_monotonic") { ClockId::Monotonic } else { ClockId::Boottime };
-    // macOS counts sleep in CLOCK_MONOTONIC itself.
+    // On macOS, CLOCK_MONOTONIC includes time suspended.
     #[cfg(not(target_os = "linux"))]
     let id = ClockId::Monotonic;
     let time = clock_gettime(id);
@@ -322,7 +323,7 @@ fn boot_nanos() -> u64 {
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "the one place; and by the C library, so that a test can step the clock of a program as it ships"
+    reason = "the only wall-clock read; it uses libc so that tests can step the clock of a release build"
 )]
 fn wall_micros() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
@@ -342,7 +343,11 @@ mod tests {
         assert_eq!(clock.now().since(start), Duration::from_secs(31));
         assert_eq!(clock.wall_micros() - wall, 31_000_000);
         clock.step_wall(-3_600_000_000);
-        assert_eq!(clock.now().since(start), Duration::from_secs(31), "a wall step is not time");
+        assert_eq!(
+            clock.now().since(start),
+            Duration::from_secs(31),
+            "a wall-clock step must not move the boot clock"
+        );
     }
 
     #[test]
@@ -354,7 +359,7 @@ mod tests {
     }
 
     #[tokio::test]
-    #[expect(clippy::disallowed_methods, reason = "this keeper's time is tokio's")]
+    #[expect(clippy::disallowed_methods, reason = "this test clock runs on tokio's time")]
     async fn a_kept_clock_wakes_who_waits_when_its_keeper_says_so() {
         let start = tokio::time::Instant::now();
         let slow = Clock::kept(move || start.elapsed() / 2);
@@ -397,7 +402,7 @@ mod tests {
         assert_eq!(
             clock.within(Duration::ZERO, async { 1 }).await,
             Some(1),
-            "an answer that is there is no silence"
+            "a ready future must not time out"
         );
     }
 }

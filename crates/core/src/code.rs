@@ -1,8 +1,8 @@
-//! The numbers under which `leasehold explain` tells more of an error.
+//! Error codes, which `leasehold explain` describes.
 
 use std::fmt;
 
-/// The number of an error: `LH0004`. Stable, and the same in the command, the library and the service.
+/// An error code such as `LH0004`. Codes are stable, and the same in the CLI, the library and the service.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Code(u16);
 
@@ -11,107 +11,107 @@ macro_rules! codes {
         impl Code {
             $($(#[$doc])+ pub const $name: Self = Self($number);)+
 
-            /// All of them, by number.
+            /// All codes, in numerical order.
             pub const ALL: &[Self] = &[$(Self::$name),+];
         }
     };
 }
 
 codes! {
-    /// A flag that does not exist.
+    /// Unknown flag.
     FLAG = 1;
-    /// No `--` before the command.
+    /// Missing `--` before the command.
     DASHES = 2;
-    /// A duration without a unit, or none at all.
+    /// Invalid duration, or one without a unit.
     DURATION = 3;
-    /// A text that is not a lock name.
+    /// Invalid lock name.
     NAME = 4;
-    /// A value that an option does not take.
+    /// Invalid value for an option.
     VALUE = 5;
-    /// Somebody else has it.
+    /// The lock is busy.
     BUSY = 11;
-    /// Somebody else still has it at the end of the wait.
+    /// The lock was still busy when the wait timed out.
     TIMED_OUT = 12;
     /// The lease was lost.
     LOST = 31;
     /// The command could not be started.
     NOT_STARTED = 41;
-    /// A `run` around this one holds the same lock.
+    /// An enclosing `run` holds the same lock.
     NESTED = 42;
-    /// A scope that holds part of a name and asks for more of it.
+    /// A scope that holds a share of a lock asked for a larger share.
     GROW = 43;
-    /// Nobody has finished well for too long.
+    /// A job has had no successful run for too long.
     OVERDUE = 51;
-    /// A token that is not the holder's any more.
+    /// The token is no longer the current holder's.
     STALE_TOKEN = 61;
-    /// The configuration file cannot be used.
+    /// Invalid configuration file.
     CONFIG = 80;
-    /// A configuration file with a password that others can read.
+    /// A configuration file contains a password and is readable by other users.
     READABLE_SECRET = 81;
-    /// The store cannot be reached.
+    /// The store is unreachable.
     UNREACHABLE = 101;
-    /// A store URL that cannot be used.
+    /// Invalid store URL.
     URL = 102;
-    /// The store refused us.
+    /// The store denied access.
     DENIED = 103;
-    /// Too few nodes of a quorum answered.
+    /// Too few nodes of a quorum responded.
     QUORUM = 110;
-    /// The store cannot do what was asked.
+    /// The store does not support the operation.
     UNSUPPORTED = 111;
-    /// Something else lives under our key or in our file.
+    /// A key or file that Leasehold uses contains other data.
     FOREIGN = 120;
-    /// A database file on a file system that cannot keep locks.
+    /// The database file is on a file system without reliable locking.
     NETWORK_FILE = 121;
-    /// A database file of a newer version.
+    /// The database file is from a newer version.
     NEWER_SCHEMA = 122;
-    /// A damaged database file.
+    /// The database file is corrupt.
     CORRUPT = 123;
-    /// No space, or no room for another file.
+    /// The store is out of space, or cannot create another file.
     FULL = 124;
     /// The database file was replaced or restored while in use.
     REPLACED = 125;
-    /// The database file is another machine's.
+    /// The database file belongs to another machine.
     OTHER_MACHINE = 126;
-    /// The store locks less widely than was asked.
+    /// The store's locks have a narrower scope than requested.
     SCOPE = 130;
-    /// Two users of one name disagree about it, such as on the number of its slots.
+    /// Two users of a lock disagree on its settings, such as its number of slots.
     DISAGREES = 132;
-    /// A client that was made before a fork.
+    /// The client was created before a fork.
     FORKED = 140;
-    /// A right that locks need is missing.
+    /// A permission that locks need is missing.
     RIGHTS = 201;
     /// The clocks of this host and of the store are far apart.
     CLOCKS = 202;
-    /// The store may drop a lock that is held.
+    /// The store may evict a held lock.
     EVICTION = 203;
-    /// What is held does not outlive a restart of the store.
+    /// Held locks do not survive a restart of the store.
     VOLATILE = 204;
-    /// A ttl that is short for the way to the store.
+    /// The TTL is short compared with the latency to the store.
     SHORT_TTL = 205;
-    /// The lock of another client that never ends by itself.
+    /// A third-party client's lock has no expiry.
     LEAKED = 206;
-    /// A copy may take over that does not have all locks.
+    /// A failover may promote a replica that lacks some locks.
     FAILOVER = 207;
-    /// Two names in use that differ only by case.
+    /// Two names in use differ only by case.
     LETTER_CASE = 208;
-    /// A password that goes over the wire in clear.
+    /// A password is sent unencrypted.
     CLEARTEXT = 211;
-    /// Something that is promised did not hold while processes fought for a lock.
+    /// A guarantee was violated during a contention test.
     PROMISE = 212;
-    /// A line of a crontab that does not do what it says.
+    /// A crontab line does not do what it appears to.
     CRON = 301;
-    /// A defect of Leasehold's own.
+    /// A bug in Leasehold.
     BUG = 999;
 }
 
 impl Code {
-    /// The number alone.
+    /// Returns the code's number.
     #[must_use]
     pub const fn number(self) -> u16 {
         self.0
     }
 
-    /// Finds a code by what people type: `LH0031`, `lh31` or `31`.
+    /// Parses a known code, written as `LH0031`, `lh31` or `31`.
     #[must_use]
     pub fn find(text: &str) -> Option<Self> {
         let digits = text.strip_prefix("LH").or_else(|| text.strip_prefix("lh")).unwrap_or(text);

@@ -1,33 +1,36 @@
-//! How long the tasks of one process may hand a lease on among themselves while other processes wait.
+//! Limits how long the tasks of one process may hand a lease to each other while other processes wait.
 
 use std::time::Duration;
 
 use crate::{BootTime, Token};
 
-/// How many tenures one claim may have before other processes get their turn.
+/// The maximum number of tenures under one claim before other processes get a turn.
 const MOST_TENURES: u32 = 100;
-/// Unless they have taken no longer than this together, which nobody notices.
+/// The limit on tenures does not apply until the claim has been held for this long, which is too short to
+/// notice.
 const UNNOTICED: Duration = Duration::from_millis(5);
-/// For how long one claim may be handed on before other processes get their turn.
+/// How long a claim may be handed off locally before other processes get a turn.
 pub const HAND_ON_FOR: Duration = Duration::from_millis(500);
 
-/// A claim that was granted to a process, whose tasks have it one after the other.
+/// A grant that the tasks of one process use in turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Cohort {
-    /// The first token of the run that was granted.
+    /// The first token of the reserved range.
     pub first: Token,
-    /// How many tokens the run has.
+    /// The number of tokens in the range.
     pub run: u32,
-    /// When the store granted it.
+    /// When the store granted the claim.
     pub since: BootTime,
-    /// How many tenures it has had.
+    /// The number of tenures so far.
     pub tenures: u32,
 }
 
 impl Cohort {
-    /// The token of the next tenure, higher than the last, if the lease may go to another task of this process without
-    /// asking the store: other processes have not waited long enough for it, tokens are left, and more than half of
-    /// what the store `granted` last is still ahead.
+    /// Returns the next tenure's token if the lease can be handed to another local task without a request to
+    /// the store.
+    ///
+    /// That requires that the fairness limits have not been reached, that a token is left, and that more than
+    /// half of the TTL last `granted` remains.
     #[must_use]
     pub fn next(&self, now: BootTime, valid_until: BootTime, granted: Duration) -> Option<Token> {
         let half = crate::valid_until(now, granted).since(now) / 2;
@@ -57,7 +60,11 @@ mod tests {
         assert_eq!(Cohort { tenures: 3, ..cohort }.next(start, until, TTL), None, "no token is left");
         assert_eq!(cohort.next(start.after(HAND_ON_FOR), until, TTL), None, "others have waited");
         let busy = Cohort { run: 1000, tenures: 100, ..cohort };
-        assert_eq!(busy.next(start.after(UNNOTICED / 2), until, TTL), Token::new(107), "it went so fast");
+        assert_eq!(
+            busy.next(start.after(UNNOTICED / 2), until, TTL),
+            Token::new(107),
+            "a fast run may continue"
+        );
         assert_eq!(busy.next(start.after(UNNOTICED), until, TTL), None, "others have waited");
         let short = crate::valid_until(start, TTL / 10);
         assert_eq!(cohort.next(start.after(TTL / 15), short, TTL / 10), None, "it has to be renewed first");

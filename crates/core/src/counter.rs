@@ -1,23 +1,24 @@
-//! The counter behind fencing tokens, for stores that have no revision of their own.
+//! The fencing token counter, for stores that have no revision number of their own.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::{Claim, LockName, Token};
 
-/// A client's claim to have seen a token counts only if it is at most this far ahead of the store's clock: a
-/// client gone mad must not use up the scale for everybody.
+/// A client's highest seen token is ignored if it is further ahead of the store's clock than this, so that a
+/// faulty client cannot exhaust the token range.
 const BELIEVED_AHEAD: Duration = Duration::from_secs(24 * 60 * 60);
 /// A quorum node refuses proposals further ahead of its clock than this.
 const PROPOSED_AHEAD: Duration = Duration::from_secs(60 * 60);
-/// A counter of one name is kept until the clock is so far beyond its value: whoever proposes by a clock proposes higher.
+/// A lock's counter is kept until the clock is this far past its value. Clock-based proposals are higher by
+/// then.
 const KEPT: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// The hybrid counter of fencing tokens: `max(last + 1, microseconds since 1970, highest token seen + 1)`.
+/// A hybrid counter for fencing tokens: `max(last + 1, microseconds since 1970, highest token seen + 1)`.
 ///
-/// The clock makes tokens rise over a store that forgot everything (a flush, a restart without data, a failover
-/// to a stale copy); the counter makes them rise while the clock stands or steps back; what clients have seen
-/// makes them rise when both failed.
+/// The clock keeps tokens increasing when the store loses its data (a flush, a restart without persistence, a
+/// failover to a stale replica). The counter does so when the clock stalls or steps back. The highest token
+/// that a client has seen does so when both fail.
 ///
 /// ```
 /// use leasehold_core::Counter;
@@ -25,22 +26,22 @@ const KEPT: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// let mut counter = Counter::default();
 /// let (first, run) = counter.take(1_000_000, None, 3).unwrap();
 /// assert_eq!((first.get(), run), (1_000_000, 3));
-/// // The clock stepped back: the counter goes on, but reserves no run while it is ahead of the clock.
+/// // The clock stepped back: the counter continues, but reserves only one token while it is ahead.
 /// let (next, run) = counter.take(10, None, 3).unwrap();
 /// assert_eq!((next.get(), run), (1_000_003, 1));
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Counter {
-    /// The last token given; zero if none was.
+    /// The last token issued, or zero if there is none.
     pub last: u64,
 }
 
 impl Counter {
-    /// Takes up to `wanted` tokens in a row at the store's wall clock, above `seen`. Gives the first of them and
-    /// how many there are; `None` at the end of the scale.
+    /// Reserves up to `wanted` consecutive tokens, based on the store's wall clock and higher than `seen`.
+    /// Returns the first token and the count, or `None` if the token range is exhausted.
     ///
-    /// While the counter is ahead of the clock a run of one is given, so that a busy name does not run away
-    /// from the clock that protects the tokens of a store that forgets.
+    /// While the counter is ahead of the clock, only one token is reserved. This stops a busy lock from
+    /// outrunning the clock, which protects its tokens against data loss.
     pub fn take(&mut self, wall_micros: u64, seen: Option<Token>, wanted: u32) -> Option<(Token, u32)> {
         let believed = wall_micros.saturating_add(micros(BELIEVED_AHEAD));
         let seen = seen.map_or(0, Token::get);
@@ -53,7 +54,8 @@ impl Counter {
         Some((first, run))
     }
 
-    /// Whether a quorum node may accept this proposal, given its wall clock; if so the counter is set to it.
+    /// Returns whether a quorum node with this wall clock accepts the proposal. If so, sets the counter to
+    /// it.
     pub fn accept(&mut self, wall_micros: u64, proposed: Token) -> bool {
         let near = proposed.get() <= wall_micros.saturating_add(micros(PROPOSED_AHEAD));
         let accepted = near && proposed.get() > self.last;
@@ -63,15 +65,15 @@ impl Counter {
         accepted
     }
 
-    /// The last token given.
+    /// Returns the last token issued.
     #[must_use]
     pub fn token(&self) -> Option<Token> {
         Token::new(self.last)
     }
 }
 
-/// The counters of a store: one for all that it grants by itself, and one for each name that is proposed for, so that
-/// those who propose for different names never refuse each other.
+/// A store's counters: one for the tokens that it generates itself, and one per lock for proposed tokens, so
+/// that proposals for different locks never conflict.
 #[derive(Debug, Clone, Default)]
 pub struct Counters {
     own: Counter,
@@ -79,7 +81,7 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// The one that this claim's token comes from, or is held against.
+    /// Returns the counter that generates or validates this claim's token.
     pub fn of(&mut self, claim: &Claim) -> &mut Counter {
         match claim.proposed {
             Some(_) => self.names.entry(claim.name.clone()).or_default(),
@@ -87,12 +89,12 @@ impl Counters {
         }
     }
 
-    /// The one for all that the store grants by itself.
+    /// Returns the counter for the tokens that the store generates itself.
     pub fn own(&mut self) -> &mut Counter {
         &mut self.own
     }
 
-    /// Drops counters of names that the clock has left far behind.
+    /// Drops the per-lock counters that are far behind the clock.
     pub fn sweep(&mut self, wall_micros: u64) {
         self.names.retain(|_, counter| counter.last.saturating_add(micros(KEPT)) > wall_micros);
     }
@@ -112,7 +114,7 @@ mod tests {
     fn tokens_rise_over_a_store_that_forgot_and_a_clock_that_stepped_back() {
         let mut counter = Counter::default();
         let (old, _) = counter.take(5 * DAY, None, 1).unwrap();
-        // All forgotten, clock behind: what the client has seen is enough.
+        // The store has lost its data and its clock is behind. The client's highest seen token is enough.
         counter = Counter::default();
         let (new, _) = counter.take(5 * DAY - 1000, Some(old), 1).unwrap();
         assert!(new > old);
@@ -131,7 +133,7 @@ mod tests {
         let mut counter = Counter::default();
         let at = |n| Token::new(n).unwrap();
         assert!(counter.accept(100, at(50)));
-        assert!(!counter.accept(100, at(50)), "an equal one is not above");
+        assert!(!counter.accept(100, at(50)), "an equal token must be rejected");
         assert!(counter.accept(100, at(51)));
         assert!(!counter.accept(100, at(100 + 3600 * 1_000_000 + 1)), "over an hour ahead");
         assert_eq!(counter.token(), Some(at(51)));

@@ -1,4 +1,4 @@
-//! What a store can tell about its own fitness to keep locks: checks, each with a verdict and with what to do.
+//! Store health checks, each with a result and advice.
 
 use std::fmt;
 
@@ -6,22 +6,22 @@ use async_trait::async_trait;
 
 use crate::{Code, Error, LockName, Result, ServerTime};
 
-/// The verdict of a check, the worst last.
+/// The result of a check, ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Health {
-    /// As it should be.
+    /// The check passed.
     Ok,
-    /// The store did not tell.
+    /// The store did not provide the information.
     Unknown,
-    /// Locks work, and something about them may surprise.
+    /// Locks work, but may behave unexpectedly.
     Warning,
-    /// Locks do not work, or not as promised.
+    /// Locks do not work, or their guarantees do not hold.
     Failed,
 }
 
 impl Health {
-    /// The word for it.
+    /// Returns the result's name, as it is printed.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -39,90 +39,90 @@ impl fmt::Display for Health {
     }
 }
 
-/// One thing that was looked at.
+/// One health check and its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Check {
-    /// What was looked at, in one word or two joined by `_`; stable, for programs.
+    /// The check's stable, machine-readable name: one word, or two joined by `_`.
     pub name: &'static str,
-    /// The verdict.
+    /// The result.
     pub health: Health,
-    /// What was found, in one sentence, without secrets.
+    /// The finding, in one sentence, without secrets.
     pub says: String,
-    /// What to do about it, a line each; there is something unless it is [`Health::Ok`].
+    /// Advice, one step per line. Present unless the result is [`Health::Ok`].
     pub fix: Option<String>,
-    /// The number under which `leasehold explain` tells more.
+    /// The error code, for use with `leasehold explain`.
     pub code: Option<Code>,
 }
 
 impl Check {
-    /// As it should be.
+    /// Creates a check that passed.
     #[must_use]
     pub fn ok(name: &'static str, says: impl Into<String>) -> Self {
         Self { name, health: Health::Ok, says: says.into(), fix: None, code: None }
     }
 
-    /// The store did not tell; `fix` says how to find out.
+    /// Creates a check for which the store gave no information. `fix` says how to find out.
     #[must_use]
     pub fn unknown(name: &'static str, says: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { health: Health::Unknown, fix: Some(fix.into()), ..Self::ok(name, says) }
     }
 
-    /// Locks work, and something about them may surprise.
+    /// Creates a warning: locks work, but may behave unexpectedly.
     #[must_use]
     pub fn warning(name: &'static str, code: Code, says: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { health: Health::Warning, fix: Some(fix.into()), code: Some(code), ..Self::ok(name, says) }
     }
 
-    /// Locks do not work, or not as promised.
+    /// Creates a failure: locks do not work, or their guarantees do not hold.
     #[must_use]
     pub fn failed(name: &'static str, code: Code, says: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { health: Health::Failed, ..Self::warning(name, code, says, fix) }
     }
 
-    /// It could not be done, and that is a failure itself.
+    /// Creates a failure from an error that prevented the check.
     #[must_use]
     pub fn failed_by(name: &'static str, error: &Error) -> Self {
         let fix = error.help().unwrap_or_else(|| format!("leasehold explain {}", error.code()));
         Self::failed(name, error.code(), error.to_string(), fix)
     }
 
-    /// It could not be done, and that says nothing.
+    /// Creates an unknown result from an error that prevented the check.
     #[must_use]
     pub fn untold(name: &'static str, error: &Error) -> Self {
         let fix = error.help().unwrap_or_else(|| format!("leasehold explain {}", error.code()));
-        Self { code: Some(error.code()), ..Self::unknown(name, format!("not told: {error}"), fix) }
+        Self { code: Some(error.code()), ..Self::unknown(name, format!("cannot check: {error}"), fix) }
     }
 }
 
-/// What a store tells of itself beside locks. Whatever holds for every store (how far away it is, whether a lock can be
-/// had, what its clock says) is found out by who asks, by means of these and of [`Store`](crate::Store).
+/// Store-specific diagnostics. The caller builds the generic checks (latency, acquiring a lock, clock offset)
+/// from these methods and from [`Store`](crate::Store).
 #[async_trait]
 pub trait Doctor: Send + Sync {
-    /// What was reached, in a few words: kind, version, role, as whom.
+    /// Connects and briefly describes the server: its kind, version and role, and the user.
     ///
     /// # Errors
     ///
-    /// When it cannot be reached, or refuses us.
+    /// Fails if the store is unreachable or denies access.
     async fn greet(&self) -> Result<String>;
 
-    /// The cheapest round trip that there is, and the store's clock if it has one of its own.
+    /// Makes the cheapest possible round trip. Returns the store's time if it has its own clock.
     ///
     /// # Errors
     ///
-    /// When the store cannot be asked.
+    /// Fails if the store cannot be queried.
     async fn ping(&self) -> Result<Option<ServerTime>>;
 
-    /// What only this kind of store can be asked. A question that is not answered is a check that is
-    /// [`Health::Unknown`]. What is written for it is taken away again.
+    /// Runs the checks specific to this kind of store, and removes any data that they write. A check that the
+    /// store does not answer is [`Health::Unknown`].
     async fn checkup(&self) -> Vec<Check>;
 
-    /// Takes the name and gives it back with the store's own cheapest means, without a token or a line: what the lock
-    /// of this name is measured against. It leaves nothing behind, and says in a few words what was done; nothing where
-    /// the store has no such means.
+    /// Locks and unlocks `name` in the store's cheapest native way, without a token or a queue, as a baseline
+    /// for benchmarks. Leaves nothing behind. Returns a short description of the method, or `None` if the
+    /// store has none.
     ///
     /// # Errors
     ///
-    /// When the store cannot be asked.
+    /// Fails if the store cannot be queried.
     async fn bare(&self, name: &LockName) -> Result<Option<&'static str>>;
 }

@@ -1,13 +1,13 @@
-//! Why a store may no longer have what it granted.
+//! Suspected data loss in a store.
 
-/// Why leases that a store granted may be gone although their time is not up.
+/// A reason to suspect that a store has lost unexpired leases.
 ///
-/// It proves nothing: whoever holds one asks at once, instead of when its renewal is due.
+/// It is not proof of a loss. Holders respond by renewing immediately instead of on schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Doubt {
-    /// The way to it ended: a network failed, or the server did.
+    /// The connection was lost, because the network or the server failed.
     Cut,
-    /// Another process answers in its place, or one that has no say any more: it was started again, with or without its
-    /// data, or became a replica of another.
+    /// The server is a different process or is no longer the primary: it restarted, with or without its data,
+    /// or became a replica.
     Replaced,
 }

@@ -1,4 +1,4 @@
-//! The one error type.
+//! The error type.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -7,43 +7,44 @@ use std::time::Duration;
 
 use crate::{Busy, Code, LockName, Lost, NameError, UrlError};
 
-/// Short for what may go wrong here.
+/// A `Result` whose error defaults to `Error`.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// What stops a program. What a correct program meets every day is a value instead.
+/// The error for all Leasehold operations. Outcomes that a correct program expects routinely are returned as
+/// values instead.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Somebody has it, possibly you.
+    /// The lock is unavailable. The holder may be the caller itself.
     #[error("{0}")]
     Busy(Box<Busy>),
-    /// Somebody still has it at the end of the wait.
+    /// The lock was still unavailable when the wait timed out.
     #[error("still busy after {waited:.1?}: {busy}")]
     TimedOut {
-        /// How long it was waited.
+        /// How long the caller waited.
         waited: Duration,
-        /// Who has it.
+        /// The holder and queue of the lock.
         busy: Box<Busy>,
     },
-    /// The lease no longer holds.
+    /// The lease was lost.
     #[error(transparent)]
     Lost(#[from] Lost),
     /// The store failed.
     #[error(transparent)]
     Store(#[from] Box<StoreError>),
-    /// The store cannot do this.
+    /// The store does not support the operation.
     #[error(transparent)]
     Unsupported(#[from] Unsupported),
-    /// A text that is not a lock name.
+    /// The lock name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// A setting, a URL or a value that cannot be used.
+    /// A setting, URL or value is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
 }
 
 impl Error {
-    /// The number under which `leasehold explain` tells more.
+    /// Returns the error code, for use with `leasehold explain`.
     #[must_use]
     pub fn code(&self) -> Code {
         match self {
@@ -57,12 +58,12 @@ impl Error {
         }
     }
 
-    /// What to do about it.
+    /// Returns advice on fixing the error.
     #[must_use]
     pub fn help(&self) -> Option<String> {
         match self {
             Self::Busy(busy) | Self::TimedOut { busy, .. } => Some(busy.help().to_owned()),
-            Self::Lost(_) => Some("the work may be half done; acquire a new lease to go on".to_owned()),
+            Self::Lost(_) => Some("the work may be incomplete; acquire a new lease to continue".to_owned()),
             Self::Store(error) => error.help.clone(),
             Self::Unsupported(error) => error.help.clone(),
             Self::Name(error) => Some(error.help()),
@@ -70,7 +71,7 @@ impl Error {
         }
     }
 
-    /// Whether trying again later can help, with nothing changed.
+    /// Returns whether the same operation may succeed if it is retried later.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
@@ -80,7 +81,7 @@ impl Error {
         }
     }
 
-    /// Whether what was asked for may have been done all the same.
+    /// Returns whether the operation may have been executed despite the error.
     #[must_use]
     pub fn outcome_unknown(&self) -> bool {
         matches!(self, Self::Store(error) if error.effect == Effect::Unknown)
@@ -99,27 +100,27 @@ impl From<UrlError> for Error {
     }
 }
 
-/// What was being done when a store failed.
+/// The operation during which a store failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Op {
     /// Opening the store.
     Open,
-    /// Stating a claim.
+    /// Submitting a claim.
     Claim,
-    /// Waiting for a turn.
+    /// Waiting for a lock.
     Wait,
-    /// Prolonging a lease.
+    /// Renewing a lease.
     Renew,
-    /// Giving a lease or a place back.
+    /// Releasing a lease or leaving a queue.
     Release,
-    /// Looking at a name.
+    /// Inspecting a lock.
     Inspect,
-    /// Listing names.
+    /// Listing locks.
     List,
-    /// Reading or writing marks and records.
+    /// Reading or writing markers and history records.
     Ledger,
-    /// Finding out how fit the store is.
+    /// Running a health check.
     Check,
     /// Closing the store.
     Close,
@@ -133,66 +134,66 @@ impl fmt::Display for Op {
             Self::Wait => "wait for",
             Self::Renew => "renew",
             Self::Release => "release",
-            Self::Inspect => "look at",
+            Self::Inspect => "inspect",
             Self::List => "list",
-            Self::Ledger => "keep records of",
+            Self::Ledger => "access the records of",
             Self::Check => "check",
             Self::Close => "close",
         })
     }
 }
 
-/// What kind of failure of a store it was.
+/// The category of a store failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum StoreErrorKind {
-    /// It did not answer, or said that it cannot now.
+    /// The store did not respond, or is temporarily unavailable.
     Unavailable,
-    /// It refused us: login, rights.
+    /// Authentication failed, or a permission is missing.
     Denied,
-    /// What it holds is not ours, or of a newer version, or damaged.
+    /// The stored data is not Leasehold's, is from a newer version, or is corrupt.
     Protocol,
-    /// It has no room.
+    /// The store is out of space.
     Full,
-    /// None of these: a defect, ours or the store's.
+    /// Any other failure: a bug in Leasehold or in the store.
     Unexpected,
 }
 
 /// Whether a request that failed may have been executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Effect {
-    /// It was certainly not.
+    /// The request was certainly not executed.
     None,
-    /// It may have been.
+    /// The request may have been executed.
     Unknown,
 }
 
-/// A failure of a store: names the store, the lock, the operation, and whether the outcome is known.
+/// A store failure, with the store, the lock, the operation, and whether the outcome is known.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct StoreError {
-    /// What kind of failure.
+    /// The category of the failure.
     pub kind: StoreErrorKind,
-    /// What was being done.
+    /// The operation that failed.
     pub op: Op,
-    /// Which store, without secrets.
+    /// The store, without secrets.
     pub store: String,
-    /// Which lock, if one.
+    /// The lock, if the operation concerned one.
     pub name: Option<LockName>,
-    /// Whether it may have been executed.
+    /// Whether the request may have been executed.
     pub effect: Effect,
     /// What happened, in one sentence.
     pub message: String,
-    /// The number under which `leasehold explain` tells more.
+    /// The error code, for use with `leasehold explain`.
     pub code: Code,
-    /// What to do about it.
+    /// Advice on fixing the error.
     pub help: Option<String>,
-    /// What is behind it.
+    /// The underlying error.
     pub source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
 impl StoreError {
-    /// A failure that had no effect; the builder methods add what else is known.
+    /// Creates an error for a request that had no effect. The builder methods add details.
     #[must_use]
     pub fn new(kind: StoreErrorKind, op: Op, store: impl fmt::Display) -> Self {
         let code = match kind {
@@ -207,49 +208,49 @@ impl StoreError {
         Self { kind, op, store, name: None, effect: Effect::None, message, code, help: None, source: None }
     }
 
-    /// Names the lock.
+    /// Sets the lock's name.
     #[must_use]
     pub fn about(mut self, name: &LockName) -> Self {
         self.name = Some(name.clone());
         self
     }
 
-    /// Says what happened.
+    /// Sets the message.
     #[must_use]
     pub fn saying(mut self, message: impl Into<String>) -> Self {
         self.message = message.into();
         self
     }
 
-    /// Says that the request may have been executed.
+    /// Marks the request as possibly executed.
     #[must_use]
     pub fn unknown(mut self) -> Self {
         self.effect = Effect::Unknown;
         self
     }
 
-    /// Gives it a number of its own.
+    /// Overrides the error code.
     #[must_use]
     pub fn code(mut self, code: Code) -> Self {
         self.code = code;
         self
     }
 
-    /// Says what to do about it.
+    /// Sets the advice.
     #[must_use]
     pub fn help(mut self, help: impl Into<String>) -> Self {
         self.help = Some(help.into());
         self
     }
 
-    /// Keeps what is behind it.
+    /// Sets the underlying error.
     #[must_use]
     pub fn because(mut self, source: impl StdError + Send + Sync + 'static) -> Self {
         self.source = Some(Arc::new(source));
         self
     }
 
-    /// Whether trying again later can help, with nothing changed.
+    /// Returns whether the same operation may succeed if it is retried later.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         matches!(self.kind, StoreErrorKind::Unavailable | StoreErrorKind::Full)
@@ -269,9 +270,9 @@ impl fmt::Display for StoreError {
         }
         match self.effect {
             Effect::None => Ok(()),
-            // Nothing is done by looking.
+            // Reads have no effect either way.
             Effect::Unknown if matches!(self.op, Op::Inspect | Op::List) => Ok(()),
-            Effect::Unknown => f.write_str(" (it may have been done all the same)"),
+            Effect::Unknown => f.write_str(" (the request may still have been executed)"),
         }
     }
 }
@@ -282,39 +283,39 @@ impl StdError for StoreError {
     }
 }
 
-/// Something that a store cannot do.
+/// The error for a feature that the store does not support.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Unsupported {
-    /// What it cannot do.
+    /// The unsupported feature.
     pub what: String,
-    /// The number under which `leasehold explain` tells more.
+    /// The error code, for use with `leasehold explain`.
     pub code: Code,
-    /// What to do about it.
+    /// Advice on fixing the error.
     pub help: Option<String>,
 }
 
 impl Unsupported {
-    /// This store cannot do `what`.
+    /// Creates an error saying that this store does not support `what`.
     #[must_use]
     pub fn new(what: impl Into<String>) -> Self {
         Self { what: what.into(), code: Code::UNSUPPORTED, help: None }
     }
 
-    /// This store cannot do `what`, and others can, which is the help.
+    /// Like [`new`](Self::new), with the advice to use another kind of store.
     #[must_use]
     pub fn here(what: impl Into<String>) -> Self {
-        Self::new(what).help("use a store of another kind for it: leasehold explain stores")
+        Self::new(what).help("use a store that supports it: leasehold explain stores")
     }
 
-    /// Gives it a number of its own.
+    /// Overrides the error code.
     #[must_use]
     pub fn code(mut self, code: Code) -> Self {
         self.code = code;
         self
     }
 
-    /// Says what to do about it.
+    /// Sets the advice.
     #[must_use]
     pub fn help(mut self, help: impl Into<String>) -> Self {
         self.help = Some(help.into());
@@ -324,39 +325,39 @@ impl Unsupported {
 
 impl fmt::Display for Unsupported {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "this store cannot do {}", self.what)
+        write!(f, "this store does not support {}", self.what)
     }
 }
 
 impl StdError for Unsupported {}
 
-/// A setting, a URL or a value that cannot be used.
+/// The error for an invalid setting, URL or value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConfigError {
-    /// What is wrong with it.
+    /// What is wrong.
     pub message: String,
-    /// The number under which `leasehold explain` tells more.
+    /// The error code, for use with `leasehold explain`.
     pub code: Code,
-    /// What to write instead.
+    /// Advice on correcting the value.
     pub help: Option<String>,
 }
 
 impl ConfigError {
-    /// Says what is wrong.
+    /// Creates an error with the given message.
     #[must_use]
     pub fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), code: Code::CONFIG, help: None }
     }
 
-    /// Gives it a number of its own.
+    /// Overrides the error code.
     #[must_use]
     pub fn code(mut self, code: Code) -> Self {
         self.code = code;
         self
     }
 
-    /// Says what to write instead.
+    /// Sets the advice.
     #[must_use]
     pub fn help(mut self, help: impl Into<String>) -> Self {
         self.help = Some(help.into());
@@ -387,19 +388,20 @@ mod tests {
         let name = LockName::parse("report:daily").unwrap();
         let error = StoreError::new(StoreErrorKind::Unavailable, Op::Renew, "sqlite:/x.db")
             .about(&name)
-            .saying("the disk does not answer")
+            .saying("the disk does not respond")
             .unknown();
         let error = Error::from(error);
         assert!(error.outcome_unknown() && error.is_retryable());
         assert_eq!(
             error.to_string(),
-            "cannot renew report:daily in sqlite:/x.db: the disk does not answer (it may have been done all the same)"
+            "cannot renew report:daily in sqlite:/x.db: the disk does not respond (the request may still \
+             have been executed)"
         );
         let error = StoreError::new(StoreErrorKind::Unavailable, Op::Inspect, "sqlite:/x.db").about(&name);
-        let error = Error::from(error.saying("the disk does not answer").unknown());
+        let error = Error::from(error.saying("the disk does not respond").unknown());
         assert_eq!(
             error.to_string(),
-            "cannot look at report:daily in sqlite:/x.db: the disk does not answer"
+            "cannot inspect report:daily in sqlite:/x.db: the disk does not respond"
         );
     }
 }

@@ -1,15 +1,16 @@
-//! Planted faults: the breaks that prove the tests bite.
+//! Mutants: deliberate bugs that verify that the tests can catch them.
 //!
-//! A build with `--cfg leasehold_faults` holds them all, and the environment variable `LEASEHOLD_FAULT` picks
-//! one. A normal build holds none: there [`fault!`](crate::fault!) is the word `false`, [`PLANTED`] is empty,
-//! and the variable is never read. `cargo xtask test faults` runs each against the tests that must catch it.
+//! A build with `--cfg leasehold_faults` contains all mutants, and the environment variable `LEASEHOLD_FAULT`
+//! activates one. A normal build contains none: [`fault!`](crate::fault!) expands to `false`, [`PLANTED`] is
+//! empty, and the variable is never read. `cargo xtask test --full` runs each mutant against the tests that
+//! must catch it.
 
-/// One break.
+/// One mutant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Planted {
-    /// What to set `LEASEHOLD_FAULT` to.
+    /// The value of `LEASEHOLD_FAULT` that activates it.
     pub name: &'static str,
-    /// The promise that it breaks.
+    /// The guarantee that it breaks.
     pub breaks: &'static str,
 }
 
@@ -18,136 +19,136 @@ macro_rules! planted {
     ($($name:literal: $breaks:literal,)+) => { &[$(Planted { name: $name, breaks: $breaks }),+] };
 }
 
-/// All the faults that this build holds: none in a normal build.
+/// The mutants in this build. Empty in a normal build.
 #[cfg(not(leasehold_faults))]
 pub const PLANTED: &[Planted] = &[];
 
-/// All the faults that this build holds.
+/// The mutants in this build.
 #[cfg(leasehold_faults)]
 pub const PLANTED: &[Planted] = planted! {
-    "clock_monotonic": "time counts on while the machine sleeps",
+    "clock_monotonic": "the clock advances while the machine sleeps",
     "rule_ignores_line": "no claim overtakes a queued one",
     "claim_twice_granted": "an id is granted at most once",
-    "repeat_prolongs": "a repeated claim prolongs nothing",
-    "try_leaves_place": "a try that was not granted leaves nothing behind",
+    "repeat_prolongs": "a repeated claim does not extend the lease",
+    "try_leaves_place": "a failed try leaves no queue entry",
     "token_per_tenure": "tokens rise across release and expiry",
     "token_follows_wall": "tokens rise although the wall clock steps back",
     "renew_creates": "a renewal never brings a lost lease back",
-    "renew_without_asking": "a renewal answers for the claim itself",
+    "renew_without_asking": "a renewal checks that its claim still holds the lock",
     "release_ignores_id": "only the owner releases",
     "release_without_tombstone": "a claim overtaken by its own release is never granted",
-    "readers_upgrade": "two readers that want to write do not wait for each other for ever",
-    "old_statement_counts": "a statement that was overtaken by a later one makes no writer a reader again",
-    "half_of_all_stays": "several locks at once are all or none",
-    "old_owner_stays": "a lease that went to another owner is the old one's no longer",
-    "no_aftermath": "a name stays shut after a lease that ended uncleanly, if asked to",
+    "readers_upgrade": "two readers that upgrade do not deadlock",
+    "old_statement_counts": "a stale request does not downgrade a writer",
+    "half_of_all_stays": "a batch acquires all of its locks or none",
+    "old_owner_stays": "the old owner no longer holds a lease that was handed over",
+    "no_aftermath": "a requested cooldown follows an unclean exit",
     "place_never_lapses": "a dead waiter delays the others by at most 2 s",
     "grant_never_short": "a waiter that died with its grant delays the others by at most 2 s",
-    "wake_nobody": "a release wakes the next in line",
-    "expiry_wakes_nobody": "a wait ends when the lease ahead runs out",
+    "wake_nobody": "a release wakes the next waiter",
+    "expiry_wakes_nobody": "a wait ends when the lease ahead expires",
     "validity_from_reply": "validity counts from before the request was sent",
-    "short_grant_forgotten": "a lease from the line outlives a renewal that is not answered",
-    "single_stays": "a program that tries for ever takes no more and more memory",
-    "lost_comes_back": "a lost lease never comes back to life",
-    "doubts_nothing": "a store that was replaced is asked at once whether it still has what is held",
+    "short_grant_forgotten": "a lease granted from the queue survives one unanswered renewal",
+    "single_stays": "endless retries use bounded memory",
+    "lost_comes_back": "a lost lease never becomes valid again",
+    "doubts_nothing": "leases are verified immediately after the store is replaced",
     "no_release_on_drop": "dropping a future leaves nothing behind",
-    "retry_with_new_id": "a lost reply is cured by asking again with the same id",
+    "retry_with_new_id": "a request whose response was lost is retried with the same id",
     "renew_on_user_thread": "a program that blocks its threads keeps its lease",
     "hand_on_same_token": "each tenure has its own higher token",
     "hand_on_for_ever": "other processes get their turn",
-    "party_barges": "tasks that had a lease among themselves go behind those who wait elsewhere",
-    "upgrade_keeps_token": "writes after an upgrade go under a token of their own",
-    "dropped_upgrade_waits_on": "a wish to write that nobody has any more holds nobody back",
-    "shrinks_late": "a request for less that was given up never makes the writer a reader",
-    "half_gathered_stays": "of several locks that are not all acquired none stays",
-    "half_gathered_lives_on": "a future that nobody polls keeps nothing beyond its ttl",
-    "gathered_as_written": "no two who want the same locks wait for each other",
+    "party_barges": "after local handoffs, local waiters queue behind other clients",
+    "upgrade_keeps_token": "an upgrade gets a new token",
+    "dropped_upgrade_waits_on": "a cancelled upgrade blocks no reader",
+    "shrinks_late": "a cancelled downgrade is never applied later",
+    "half_gathered_stays": "a failed multi-lock acquire releases every lock",
+    "half_gathered_lives_on": "an unpolled future holds no lock beyond its TTL",
+    "gathered_as_written": "callers that acquire the same set of locks do not deadlock",
     "term_outlives_lease": "a leader's term is over before its lease is",
-    "once_looks_away": "what was done once is not done again",
-    "scope_forgets_count": "what a scope holds several times is held until the last is given back",
-    "waits_for_itself": "a run inside a run of the same name says busy, and does not hang",
-    "no_deadlock_seen": "scopes and runs that wait for each other are reported",
-    "giver_believes_on": "whoever hands a lease over holds it no longer, from that moment",
-    "closes_in_silence": "the leases of a closed client are endangered at once, and lost at their end",
-    "open_when_busy": "nothing runs without a lease because somebody else has it",
-    "half_of_both_stays": "two locks held as one are both or none",
+    "once_looks_away": "work that ran once does not run again",
+    "scope_forgets_count": "a reentrant lock is held until its last release",
+    "waits_for_itself": "a nested run of the same lock reports busy instead of hanging",
+    "no_deadlock_seen": "deadlocks between scopes and runs are reported",
+    "giver_believes_on": "a lease is invalid for its old owner as soon as it is handed over",
+    "closes_in_silence": "the leases of a closed client are endangered immediately, and lost when they expire",
+    "open_when_busy": "a busy lock does not fail open",
+    "half_of_both_stays": "a lock pair holds both locks or neither",
     "sqlite_forgets_high_water": "tokens rise over a power cut",
     "sqlite_ignores_life": "the lease of a dead holder is free at once",
     "sqlite_ignores_replaced_file": "a replaced file is noticed",
-    "redis_grants_at_once": "a server that forgot grants nothing until what it forgot has run out, if asked to",
+    "redis_grants_at_once": "with restart_delay, a restarted server grants nothing until its lost leases have expired",
     "redis_ignores_lost": "a lease that the server no longer has is lost to its holder",
-    "redis_renews_by_set": "a server that is full renews what is held",
-    "redis_leaves_the_key_free": "readers keep out who knows the plain key only",
-    "redis_admits_one_more": "random programs on a real server are held to their histories",
-    "redis_takes_foreign_keys": "what is not ours is never changed",
-    "redis_batch_grants_twice": "of two claims for one name that share a script one waits",
-    "redis_batch_releases_any": "a release that shares a script gives back its own lease only",
-    "redis_keeps_silent_connection": "a connection that has gone silent costs no lease",
+    "redis_renews_by_set": "a full server still renews leases",
+    "redis_leaves_the_key_free": "readers exclude clients that use only the plain key",
+    "redis_admits_one_more": "the histories of random programs on a real server are linearizable",
+    "redis_takes_foreign_keys": "third-party keys are never modified",
+    "redis_batch_grants_twice": "a batch grants only one of two conflicting claims",
+    "redis_batch_releases_any": "a batched release releases only its own lease",
+    "redis_keeps_silent_connection": "an unresponsive connection costs no lease",
     "quorum_of_half": "two majorities share a node",
-    "quorum_adds_up": "a lease is what a majority took under one proposal",
-    "quorum_trusts_clocks": "a node whose clock jumped has no say",
-    "quorum_keeps_partial": "a claim that was not won leaves nothing behind",
-    "quorum_claims_what_it_gives_back": "what a late node still has to give back counts for no majority",
+    "quorum_adds_up": "a lease needs a majority for one proposed token",
+    "quorum_trusts_clocks": "a node whose clock jumped does not vote",
+    "quorum_keeps_partial": "a failed claim releases its minority grants",
+    "quorum_claims_what_it_gives_back": "a grant that is being released does not count towards a majority",
     "redis_trusts_old_lists": "a client whose list of nodes was replaced has no majority",
-    "quorum_mends_nothing": "two nodes that forget one after the other cost no lease",
-    "cluster_ignores_moved": "a lock is found where its slot went",
-    "cluster_forgets_asking": "what has arrived of a slot that is being moved is found there",
+    "quorum_mends_nothing": "two nodes that lose their data one after the other cost no lease",
+    "cluster_ignores_moved": "a lock is found after its slot has moved",
+    "cluster_forgets_asking": "migrated keys of a moving slot are found at the target node",
     "cluster_renews_two_keys": "a lease is renewed while its keys are at two nodes",
-    "cluster_resends_unknown": "what may have been done is not sent again",
-    "cluster_waits_for_all": "a node that hangs holds up no renewal at another",
-    "cluster_doubts_nothing": "a replica that took over is asked at once whether it has what is held",
-    "cluster_forgets_waiters": "who waits is told of the end, also after the slot went elsewhere",
-    "cluster_skips_unheard": "no place is skipped because nobody knows who heard",
-    "redis_hears_no_events": "the end of a foreign lock is noticed at once where the server tells of it",
-    "sentinel_keeps_old_master": "a connection to an old master is never used again once a sentinel knows better",
+    "cluster_resends_unknown": "a request with an unknown outcome is not resent",
+    "cluster_waits_for_all": "a frozen node does not block renewals at other nodes",
+    "cluster_doubts_nothing": "leases are verified immediately after a failover",
+    "cluster_forgets_waiters": "waiters are notified after their slot has moved",
+    "cluster_skips_unheard": "a waiter is not skipped when delivery of its notification is unknown",
+    "redis_hears_no_events": "keyspace events report the release of a third-party lock immediately",
+    "sentinel_keeps_old_master": "an old master is not used after a sentinel reports a new one",
     "sentinel_waits_for_all": "a replica counts as the master once it was promoted, whether others follow it or not",
-    "sentinel_hears_old_master": "what an old master answers counts no more, and is not waited for",
-    "sentinel_trusts_role": "a server that is no master is not asked, whoever names it",
-    "sentinel_believes_the_past": "a sentinel that slept through a failover is not believed",
-    "session_claim_left_to_itself": "what a session carries is given back, however long the store was away",
-    "zookeeper_passes_strangers": "other recipes of the same line exclude us as we do them",
-    "zookeeper_adopts_any": "a place that another session left is never taken over",
+    "sentinel_hears_old_master": "responses from an old master are ignored and not awaited",
+    "sentinel_trusts_role": "no request goes to a replica, even if a sentinel names it as master",
+    "sentinel_believes_the_past": "a sentinel that missed a failover is ignored",
+    "session_claim_left_to_itself": "a session's claims are released, however long the store was unavailable",
+    "zookeeper_passes_strangers": "exclusion with third-party recipes is mutual",
+    "zookeeper_adopts_any": "a queue node of another session is never adopted",
     "zookeeper_no_tombstone": "a claim overtaken by its own release is never granted, whoever released it",
-    "zookeeper_nothing_lapses": "what nobody asks for any more ends although the session lives on",
-    "zookeeper_renewed_by_reading": "a server that is cut off from the others prolongs nothing",
-    "zookeeper_renews_what_is_gone": "a lease whose node was taken away is lost",
-    "zookeeper_turn_not_confirmed": "a server that is behind grants nothing",
-    "zookeeper_leaves_nothing": "an unclean end leaves the name shut, if asked to",
-    "zookeeper_waits_by_its_lease": "one who dies while it waits costs a moment, whatever its ttl",
-    "zookeeper_takes_over_apart": "a name is never free while its lease goes over to another session",
-    "zookeeper_takes_over_whatever": "a lease goes over to who renews its very tenure",
-    "zookeeper_takes_writers_for_readers": "writers of other recipes keep our readers out",
-    "zookeeper_token_of_the_new_node": "a lease that went over to another session keeps its token",
-    "zookeeper_trusts_watches": "whoever waits looks again, whatever the watch says",
-    "zookeeper_try_stands_in_line": "nobody is told that a name is busy for a try that gets nothing",
-    "zookeeper_watches_the_first": "a waiter hears of the one that it waits for, not of all",
-    "zookeeper_write_counts_itself": "the life of a session counts from what the leader has surely heard",
-    "etcd_turn_by_an_old_place": "a turn that is taken without a look holds for as long as is said",
-    "etcd_turn_not_confirmed": "a turn is taken by a step that writes, which no member answers from the past",
-    "etcd_renewed_by_keep_alive": "a lease whose key is gone is lost, whatever its keep-alive says",
-    "etcd_terms_not_compared": "a leader that was stopped prolongs nothing when it goes on",
+    "zookeeper_nothing_lapses": "an abandoned claim expires although its session is alive",
+    "zookeeper_renewed_by_reading": "an isolated server renews nothing",
+    "zookeeper_renews_what_is_gone": "a lease whose node was deleted is lost",
+    "zookeeper_turn_not_confirmed": "a lagging server grants nothing",
+    "zookeeper_leaves_nothing": "a requested cooldown follows an unclean exit",
+    "zookeeper_waits_by_its_lease": "a dead waiter delays the others only briefly, whatever its TTL",
+    "zookeeper_takes_over_apart": "a lock is never free while its lease moves to another session",
+    "zookeeper_takes_over_whatever": "a takeover needs the token of the lease",
+    "zookeeper_takes_writers_for_readers": "writers of third-party recipes exclude readers",
+    "zookeeper_token_of_the_new_node": "a lease that moves to another session keeps its token",
+    "zookeeper_trusts_watches": "a waiter polls even if its watch never fires",
+    "zookeeper_try_stands_in_line": "a failed try never makes the lock look busy",
+    "zookeeper_watches_the_first": "a waiter watches only the node that blocks it",
+    "zookeeper_write_counts_itself": "session validity counts from a request that the leader has confirmed",
+    "etcd_turn_by_an_old_place": "a grant made without rereading the queue is valid for the reported time",
+    "etcd_turn_not_confirmed": "a grant is confirmed by a write, which a lagging member cannot serve",
+    "etcd_renewed_by_keep_alive": "a lease whose key is gone is lost, even if its keep-alive succeeds",
+    "etcd_terms_not_compared": "a leader that resumes after a pause renews nothing",
     "etcd_gap_not_read": "what was read before the watch opened is read again",
-    "etcd_lines_nest": "no name stands in the way of another",
-    "etcd_passes_strangers": "other clients of the same line exclude us as we do them",
-    "etcd_lease_stays": "what is given up leaves no lease behind",
-    "etcd_leaves_nothing": "a name stays shut after a lease that ended uncleanly, if asked to",
+    "etcd_lines_nest": "a lock never blocks a lock with another name",
+    "etcd_passes_strangers": "exclusion with third-party clients is mutual",
+    "etcd_lease_stays": "an abandoned claim leaks no etcd lease",
+    "etcd_leaves_nothing": "a requested cooldown follows an unclean exit",
     "etcd_no_tombstone": "a claim that comes after its release is never granted",
-    "sql_clock_steps_back": "no lease in a table outlasts its ttl by a step of the server's clock",
-    "sql_reads_too_early": "a line in a table is read by who has it to himself",
-    "sql_takes_the_line_to_wait": "many who wait in a database do not keep the holder from its line",
+    "sql_clock_steps_back": "a step of the server's clock never extends a lease beyond its TTL",
+    "sql_reads_too_early": "the queue is read only under its row lock",
+    "sql_takes_the_line_to_wait": "waiters do not keep the holder from the row lock",
     "postgres_prepares_anywhere": "nothing is left on a session that a pooler lends to others",
-    "sql_says_nothing": "whoever waits in a database is told that his turn has come",
+    "sql_says_nothing": "a waiter is notified of its turn",
     "guard_ignores_deadline": "the command of a frozen run is dead before its lease is",
     "guard_ignores_end_of_run": "the command of a killed run is dead within half a second",
-    "left_is_counted_before_the_end": "no lock is given back beside what its command left behind",
-    "guard_walks_no_tree": "what left the command's process group is killed, too",
+    "left_is_counted_before_the_end": "no lock is released while a process left by its command is running",
+    "guard_walks_no_tree": "processes that left the command's process group are killed too",
 };
 
-/// Whether the named fault was picked for this process.
+/// Returns whether the named mutant is active in this process.
 ///
 /// # Panics
 ///
-/// When the name is not in [`PLANTED`]: a fault that no table knows would never be run.
+/// Panics if the name is not in [`PLANTED`], because an unlisted mutant would never be tested.
 #[cfg(leasehold_faults)]
 #[must_use]
 pub fn picked(name: &str) -> bool {
@@ -160,7 +161,7 @@ pub fn picked(name: &str) -> bool {
     PICKED.get_or_init(|| std::env::var("LEASEHOLD_FAULT").ok()).as_deref() == Some(name)
 }
 
-/// Whether the named [planted fault](mod@crate::fault) is to be committed now; the word `false` in normal builds.
+/// Evaluates to whether the named [mutant](mod@crate::fault) is active. Expands to `false` in normal builds.
 #[cfg(leasehold_faults)]
 #[macro_export]
 macro_rules! fault {
@@ -169,7 +170,7 @@ macro_rules! fault {
     };
 }
 
-/// Whether the named [planted fault](mod@crate::fault) is to be committed now; the word `false` in normal builds.
+/// Evaluates to whether the named [mutant](mod@crate::fault) is active. Expands to `false` in normal builds.
 #[cfg(not(leasehold_faults))]
 #[macro_export]
 macro_rules! fault {

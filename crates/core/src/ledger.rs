@@ -1,4 +1,4 @@
-//! What a store keeps beside claims: marks that something was done, and records of what happened.
+//! The ledger: markers, such as for completed work, and history records that a store keeps besides claims.
 
 use std::time::Duration;
 
@@ -6,24 +6,24 @@ use async_trait::async_trait;
 
 use crate::{LockName, Result};
 
-/// Nothing stands longer, neither a mark nor a closure: what is to stand for ever stands for fifty years. Times in
-/// microseconds stay below 2^53 with that.
+/// The maximum lifetime of a marker or cooldown. "Forever" means fifty years, which keeps times in
+/// microseconds below 2^53.
 pub const MOST_LASTING: Duration = Duration::from_secs(50 * 365 * 24 * 3600);
 
-/// What a mark is for.
+/// The purpose of a marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum MarkKind {
-    /// The work of a name was done for a slot or key.
+    /// A lock's work has been done for a slot or key.
     Once,
-    /// Somebody was told that a name is overdue.
+    /// A lock has been reported as overdue.
     Overdue,
     /// A name, or a pattern of names, is paused.
     Pause,
 }
 
 impl MarkKind {
-    /// The word under which stores keep it.
+    /// Returns the name that stores use for this kind.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -34,39 +34,39 @@ impl MarkKind {
     }
 }
 
-/// A mark: at most one stands for each kind, name and key.
+/// A marker. At most one exists for each kind, name and key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mark {
-    /// What it is for.
+    /// The marker's purpose.
     pub kind: MarkKind,
-    /// The name that it is about.
+    /// The lock that it refers to.
     pub name: LockName,
-    /// Which of the name's marks it is: a slot such as `2025-06-03`, or any text.
+    /// Distinguishes the lock's markers: a slot such as `2025-06-03`, or any string.
     pub key: String,
-    /// Who made it: the owner's public id.
+    /// The public id of the owner that created it.
     pub by: String,
-    /// Whatever its maker wants to find again, such as a remembered result.
+    /// Arbitrary data, such as a cached result.
     pub text: String,
-    /// For how long it stands, from now; in an answer: for how much longer.
+    /// The lifetime, from now. In a response, the time remaining.
     pub lasting: Duration,
-    /// In an answer: how long ago it was made.
+    /// In a response, the time since the marker was created.
     pub age: Duration,
 }
 
-/// What became of a mark.
+/// The result of creating a marker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MarkOutcome {
-    /// It was made, and survives a power cut.
+    /// The marker was created and will survive a power failure.
     Made,
-    /// One stands already.
+    /// A marker already exists.
     Already(Box<Mark>),
 }
 
-/// The number of a record: rises with each.
+/// A record's id. Ids increase with each record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct RecordId(pub u64);
 
-/// What a record tells.
+/// The kind of a history record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum RecordKind {
@@ -74,12 +74,12 @@ pub enum RecordKind {
     Run,
     /// A command was skipped.
     Skip,
-    /// Something else happened to a name.
+    /// Any other event on a lock.
     Event,
 }
 
 impl RecordKind {
-    /// The word under which stores keep it.
+    /// Returns the name that stores use for this kind.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -89,75 +89,83 @@ impl RecordKind {
         }
     }
 
-    /// What this word is kept for; `None` for a kind that only a later version knows.
+    /// Parses a stored name. Returns `None` for a kind from a later version.
     #[must_use]
     pub fn of_word(word: &str) -> Option<Self> {
         [Self::Run, Self::Skip, Self::Event].into_iter().find(|kind| kind.word() == word)
     }
 }
 
-/// Something that happened.
+/// A history record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// What it tells.
+    /// The record's kind.
     pub kind: RecordKind,
-    /// The name that it is about.
+    /// The lock that it refers to.
     pub name: LockName,
-    /// Whose: the owner's public id.
+    /// The public id of the owner that wrote it.
     pub by: String,
     /// Details, as one JSON object.
     pub text: String,
-    /// How long ago it was written; zero when it is being written.
+    /// The time since the record was written. Zero for a new record.
     pub age: Duration,
 }
 
 impl Record {
-    /// So many records of a name are kept.
+    /// The number of records kept per lock.
     pub const MOST: u16 = 1000;
 }
 
-/// What a store keeps beside claims.
+/// Stores markers and history records.
 ///
-/// Marks survive a power cut before [`mark`](Ledger::mark) returns; records may lose the last few.
+/// A marker is durable before [`mark`](Ledger::mark) returns. A power failure may lose the last few records.
 #[async_trait]
 pub trait Ledger: Send + Sync {
-    /// Makes a mark, unless one stands.
+    /// Creates a marker unless one already exists.
     ///
     /// # Errors
     ///
-    /// When the store cannot be asked. Making a mark again is harmless.
+    /// Fails if the store cannot be queried. Retrying is safe.
     async fn mark(&self, mark: &Mark) -> Result<MarkOutcome>;
 
-    /// The marks of one kind that stand for a name, newest first.
+    /// Returns a lock's unexpired markers of one kind, newest first.
     ///
     /// # Errors
     ///
-    /// When the store cannot be asked.
+    /// Fails if the store cannot be queried.
     async fn marks(&self, kind: MarkKind, name: &LockName) -> Result<Vec<Mark>>;
 
-    /// Takes a mark away, and says whether one stood.
+    /// Removes a marker, and returns whether it existed.
     ///
     /// # Errors
     ///
-    /// When the store cannot be asked.
+    /// Fails if the store cannot be queried.
     async fn unmark(&self, kind: MarkKind, name: &LockName, key: &str) -> Result<bool>;
 
-    /// Writes down what happened. A store keeps the last [1,000](Record::MOST) records of a name, at least for a day.
+    /// Appends a history record. A store keeps the last [1,000](Record::MOST) records of a lock for at least
+    /// a day.
     ///
     /// # Errors
     ///
-    /// When the store cannot be asked.
+    /// Fails if the store cannot be queried.
     async fn record(&self, record: &Record) -> Result<RecordId>;
 
-    /// Records after `after`, oldest first, at most `most` of the newest ones; of one name, or of all.
+    /// Returns the newest `most` records after `after`, oldest first, for one lock or for all locks.
     ///
     /// # Errors
     ///
-    /// When the store cannot be asked.
+    /// Fails if the store cannot be queried.
     async fn records(
         &self,
         name: Option<&LockName>,
         after: RecordId,
         most: usize,
     ) -> Result<Vec<(RecordId, Record)>>;
+
+    /// Returns the server setting that may drop a marker before it expires, such as
+    /// `maxmemory-policy volatile-lru`. Returns `None` if there is no such setting or the server does not
+    /// report it.
+    async fn eviction_policy(&self) -> Option<String> {
+        None
+    }
 }

@@ -1,20 +1,20 @@
-//! The vocabulary, the one rule and the store trait of Leasehold.
+//! Leasehold's core types, admission rule and store trait.
 //!
-//! Whoever writes a store needs this crate and nothing else of ours; whoever uses locks wants the `leasehold`
-//! crate, which re-exports what appears in its signatures.
+//! This is the only Leasehold crate that a store implementation needs. To use locks, depend on the
+//! `leasehold` crate, which re-exports the types in its signatures.
 //!
-//! | to read | in |
+//! | topic | see |
 //! |---|---|
-//! | what a store must do, as a numbered contract | [`Store`] |
+//! | the numbered contract that a store must meet | [`Store`] |
 //! | when a claim is admitted | [`admit`] |
-//! | the whole law of a line of claims, without I/O | [`Line`] |
-//! | which clock decides what | [`Clock`] |
-//! | what can go wrong, and what it says | [`Error`] |
+//! | the queue state machine, without I/O | [`Line`] |
+//! | which clock is used for what | [`Clock`] |
+//! | errors | [`Error`] |
 //!
 //! # What this crate does not do
 //!
-//! It never waits for a lock, renews nothing and starts no thread: that is the engine's part, in `leasehold`.
-//! It imports no client library.
+//! It never waits for a lock, renews a lease or starts a thread: the engine in `leasehold` does that. It
+//! depends on no database client.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod busy;
@@ -40,6 +40,7 @@ mod process;
 #[doc(hidden)]
 pub mod properties;
 pub mod quorum;
+mod round_trip;
 mod rule;
 mod share;
 mod standing;
@@ -70,6 +71,7 @@ pub use lost::{Lost, LostReason};
 pub use memory::MemoryStore;
 pub use name::{LockName, NameError};
 pub use process::Process;
+pub use round_trip::RoundTrip;
 pub use rule::{Verdict, admit};
 pub use share::{Share, ShareError};
 pub use standing::{

@@ -1,9 +1,8 @@
-//! The whole law of one name's line of claims: no I/O, no clock of its own, the same for every store that
-//! keeps its lines itself.
+//! The queue state machine of one lock. It does no I/O and reads no clock.
 //!
-//! The memory store holds a [`Line`] for each name; the SQLite store loads one from its tables, lets it rule,
-//! and writes back what changed. Stores whose server rules (scripts, SQL functions) restate this law and are
-//! held to it by random operations against the memory store.
+//! The memory store keeps a [`Line`] for each name. The SQLite store loads one from its tables, applies an
+//! operation and writes back the changes. Stores that decide on the server (in scripts or SQL functions)
+//! reimplement this logic, and are tested against the memory store with random operations.
 
 mod claims;
 mod lapses;
@@ -29,124 +28,125 @@ pub(crate) use together::named_twice as first_named_twice;
 pub use tombstones::Tombstones;
 pub use waits::{Ruling, Watch};
 
-/// How long a place in line lives without being refreshed, whatever the ttl: so a dead waiter costs the others
-/// at most this.
+/// The waiter TTL: how long a queue entry lasts without a refresh, whatever the claim's TTL. A dead waiter
+/// delays the others by at most this long.
 pub const PLACE_LIFE: Duration = Duration::from_secs(2);
-/// How long a grant to a claim that has waited holds until it is renewed: its waiter may have died while the
-/// grant was on its way, and must not cost the others a whole ttl.
+/// How long a grant to a claim that has waited lasts until its first renewal. The waiter may have died while
+/// the grant was in flight, and must not block the others for a whole TTL.
 pub const SHORT_GRANT: Duration = Duration::from_millis(1400);
-/// From when on a waiter is served before newcomers. Below it a newcomer may take a free name, which saves a
-/// change of process for each short tenure; above it somebody would starve.
+/// How long a waiter must have waited to take priority over new claims. Until then a new claim may take a
+/// free lock, which avoids a process switch for each short tenure. The limit prevents starvation.
 pub const LONG_WAIT: Duration = Duration::from_millis(100);
-/// How long an ended id is remembered: twice as long as a claim may be under way.
+/// How long an ended id is remembered: twice the time that a claim may be in flight.
 pub const TOMBSTONE_LIFE: Duration = Duration::from_secs(10);
 
-/// Now, by the store's clocks.
+/// The current time on the store's two clocks.
 #[derive(Debug, Clone, Copy)]
 pub struct Moment {
-    /// Judges what has run out.
+    /// The time that decides expiry.
     pub boot: BootTime,
-    /// Dates tokens, and late claims.
+    /// The time used to generate tokens and to reject late claims.
     pub wall: ServerTime,
 }
 
-/// One claim in a line.
+/// A queue entry: one holder or waiter.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Member {
-    /// Its id.
+    /// The claim's id.
     pub id: ClaimId,
-    /// Whose it is.
+    /// The claim's owner.
     pub owner: Owner,
-    /// How much it takes.
+    /// The claim's lock mode.
     pub share: Share,
-    /// How much it wants instead, if it holds and waits for more.
+    /// The share that a holder is waiting to upgrade to.
     pub wanted: Option<Share>,
-    /// Which change of its share was stated last.
+    /// The sequence number of the last share change.
     pub reshape: u32,
-    /// How it takes its turn.
+    /// The queue policy.
     pub turn: Turn,
-    /// The ttl it asked for.
+    /// The requested TTL.
     pub ttl: Duration,
-    /// What is left behind should it end uncleanly.
+    /// The lock delay that applies if the lease ends uncleanly.
     pub aftermath: Aftermath,
-    /// What its owner wants others to read.
+    /// The owner's note.
     pub note: Note,
-    /// Its place: lower is earlier.
+    /// The position in the queue. Lower is earlier.
     pub place: u64,
-    /// Since when it has stood here.
+    /// When the entry joined the queue.
     pub since: BootTime,
-    /// Until when it stands, or holds, unless refreshed or renewed.
+    /// When the entry expires unless it is refreshed or renewed.
     pub until: BootTime,
-    /// When it was last refreshed or renewed.
+    /// When the entry was last refreshed or renewed.
     pub renewed: BootTime,
-    /// What it got, if it holds.
+    /// The grant, for a holder.
     pub held: Option<Held>,
-    /// Whether it is kept beyond its end while what is behind it surely lives; the store sees to that.
+    /// Whether the entry outlasts its expiry while its process is known to be alive. The store implements
+    /// this.
     pub anchored: bool,
-    /// Whatever the store knows the living process behind it by.
+    /// The store's identifier for checking that the entry's process is alive.
     pub life: Option<Arc<str>>,
 }
 
 impl Member {
-    /// How much others must leave to it: while it waits for more, as much as it wants, or newcomers would keep it
-    /// waiting for ever.
+    /// Returns the share that other claims must leave room for. During a pending upgrade this is the wanted
+    /// share, so that new claims cannot starve the upgrade.
     #[must_use]
     pub fn claims(&self) -> Share {
         self.wanted.unwrap_or(self.share)
     }
 }
 
-/// What a member that holds got.
+/// The grant of a queue entry that holds the lock.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Held {
-    /// The token of the present tenure.
+    /// The token of the current tenure.
     pub token: Token,
-    /// The first token of the run.
+    /// The first token of the reserved range.
     pub first: Token,
-    /// How many tokens the run has.
+    /// The number of tokens in the range.
     pub run: u32,
-    /// Since when it has held.
+    /// When the lock was granted.
     pub since: BootTime,
-    /// How often it was renewed.
+    /// The number of renewals.
     pub renewals: u32,
-    /// The how-manieth tenure under this claim.
+    /// The number of the current tenure under this claim.
     pub tenure: u32,
 }
 
-/// A name that is kept shut.
+/// A cooldown, as a store keeps it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Shut {
-    /// Until when.
+    /// When the cooldown ends.
     pub until: BootTime,
-    /// Who shut it.
+    /// The owner that started the cooldown.
     pub by: Owner,
-    /// Why.
+    /// The reason for the cooldown.
     pub note: Note,
 }
 
 impl Shut {
-    /// What keeps the name shut for longer: a second closing never opens early what a first one shut.
+    /// Returns the cooldown that ends later, so that a second cooldown never shortens the first.
     #[must_use]
     pub fn longer(self, other: Self) -> Self {
         if other.until > self.until { other } else { self }
     }
 }
 
-/// The line of claims for one name, oldest first.
+/// The queue of holders and waiters of one lock, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Line {
-    /// Holders and waiters, by place.
+    /// The holders and waiters, ordered by position.
     pub members: Vec<Member>,
-    /// Set while the name is kept shut.
+    /// The cooldown, if one is in effect.
     pub shut: Option<Shut>,
-    /// Ended ids.
+    /// The ids of claims that have ended.
     pub tombstones: Tombstones,
-    /// Rises with each change that somebody may wait for.
+    /// Increases with each change that a client may be waiting for.
     pub version: u64,
 }
 
 impl Line {
-    /// Whether nothing is left that a store would have to keep.
+    /// Returns whether the store has nothing left to keep for this lock.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.members.is_empty() && self.shut.is_none() && self.tombstones.is_empty()

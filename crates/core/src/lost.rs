@@ -1,52 +1,52 @@
-//! The loss of a lease, as a value.
+//! Lost leases and their causes.
 
 use std::fmt;
 
-/// Why a lease no longer holds.
+/// Why a lease was lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum LostReason {
-    /// Its time ran out on this machine's boot clock before a renewal was answered.
+    /// The lease expired on this machine's boot clock before a renewal succeeded.
     Expired,
-    /// Somebody ended it on purpose.
+    /// The lease was broken deliberately.
     Broken,
-    /// Another claim holds the name now.
+    /// Another claim now holds the lock.
     Superseded,
-    /// The store no longer knows it, or is not the store it was.
+    /// The store no longer has the lease, or was replaced.
     StoreForgot,
-    /// It was held longer than its holder allowed itself.
+    /// The lease exceeded the maximum hold time that its holder had set.
     HeldTooLong,
-    /// It was given back.
+    /// The lease was released.
     Released,
-    /// This process is a fork of the one that holds it.
+    /// This process is a fork of the one that holds the lease.
     Forked,
 }
 
 impl fmt::Display for LostReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Expired => "its time ran out before a renewal was answered",
-            Self::Broken => "somebody broke it",
-            Self::Superseded => "somebody else holds it now",
-            Self::StoreForgot => "the store no longer knows it",
+            Self::Expired => "it expired before a renewal succeeded",
+            Self::Broken => "it was broken by another client",
+            Self::Superseded => "the lock is now held by another client",
+            Self::StoreForgot => "the store no longer has it",
             Self::HeldTooLong => "it was held longer than allowed",
-            Self::Released => "it was given back",
-            Self::Forked => "a fork does not inherit the lease of its parent",
+            Self::Released => "it was released",
+            Self::Forked => "a forked process does not inherit its parent's lease",
         })
     }
 }
 
-/// A lease that no longer holds. It never comes back to life: acquire a new one.
+/// The error for a lost lease. The loss is permanent: acquire a new lease.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 #[error("the lease is lost: {reason}")]
 #[non_exhaustive]
 pub struct Lost {
-    /// Why.
+    /// Why the lease was lost.
     pub reason: LostReason,
 }
 
 impl Lost {
-    /// A loss for this reason.
+    /// Creates the error with the given reason.
     #[must_use]
     pub const fn new(reason: LostReason) -> Self {
         Self { reason }

@@ -1,4 +1,4 @@
-//! The store in memory: the model that other stores are held to, and a real store within one process.
+//! The in-memory store: a working store for one process, and the reference model for testing other stores.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -18,12 +18,13 @@ use crate::{
     line::{first_named_twice, named_twice},
 };
 
-/// After so many steps all lines are swept, so that names nobody asks for again do not pile up.
+/// All queues are swept after this many operations, so that unused names do not accumulate.
 const SWEEP_EVERY: u64 = 1024;
 
-/// Claims in the memory of this process.
+/// A store that keeps claims in the memory of this process.
 ///
-/// Clones share one store. Everything is gone with the process; tokens rise all the same, by the clock.
+/// Clones share the same store. Its contents end with the process, but tokens keep increasing because they
+/// are based on the clock.
 #[derive(Clone)]
 pub struct MemoryStore(Arc<Shared>);
 
@@ -37,8 +38,8 @@ struct Inner {
     lines: BTreeMap<LockName, Slot>,
     counters: Counters,
     steps: u64,
-    /// The highest version that a forgotten line had. A line that comes back goes on from here, so that no old
-    /// cursor takes it for unchanged.
+    /// The highest version of any removed queue. A recreated queue continues from it, so that an old cursor
+    /// cannot mistake it for unchanged.
     forgotten: u64,
     marks: HashMap<(MarkKind, LockName, String), (Mark, BootTime, BootTime)>,
     records: BTreeMap<RecordId, (Record, BootTime)>,
@@ -54,28 +55,30 @@ impl Slot {
         Self { line: Line { version, ..Line::default() }, moved: Arc::default() }
     }
 
-    /// Nothing is in it, and nobody waits on it.
+    /// Returns whether the queue is empty and no task is watching it.
     fn is_idle(&self) -> bool {
         self.line.is_empty() && Arc::strong_count(&self.moved) == 1
     }
 }
 
 impl MemoryStore {
-    /// An empty store on the machine's clock.
+    /// Creates an empty store that uses the machine's clock.
     #[must_use]
     pub fn new() -> Self {
         Self::with_clock(Clock::system())
     }
 
-    /// An empty store on this clock.
+    /// Creates an empty store that uses the given clock.
     #[must_use]
     pub fn with_clock(clock: Clock) -> Self {
         Self(Arc::new(Shared { clock, inner: Mutex::default() }))
     }
 
-    /// Forgets what was granted, queued, marked and recorded in the last `since`, as a store does that comes back
-    /// from an older copy of its data: for tests. [`Duration::MAX`] forgets everything, closures too, which are kept
-    /// otherwise. Tokens rise all the same, by the clock.
+    /// Discards the grants, queue entries, markers and records of the last `since`, to simulate a store that
+    /// is restored from an older copy in tests.
+    ///
+    /// [`Duration::MAX`] discards everything, including cooldowns, which are otherwise kept. Tokens keep
+    /// increasing because they are based on the clock.
     pub fn forget(&self, since: Duration) {
         let everything = since == Duration::MAX;
         let from = self.0.clock.now().before(since);
@@ -102,7 +105,7 @@ impl MemoryStore {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // A panic elsewhere cannot leave a line half judged: each step is one call into `Line`.
+        // A panic elsewhere cannot leave a queue half updated: each operation is one call into `Line`.
         self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -111,7 +114,7 @@ impl MemoryStore {
         Moment { boot: clock.now(), wall: ServerTime::from_micros(clock.wall_micros()) }
     }
 
-    /// One step on the line of a name: swept before, its waiters woken after if anything changed.
+    /// Sweeps a lock's queue, runs one operation on it, and wakes its waiters if anything changed.
     fn step<T>(&self, name: &LockName, step: impl FnOnce(Moment, &mut Line, &mut Counters) -> T) -> T {
         let at = self.moment();
         let mut inner = self.lock();
@@ -128,7 +131,7 @@ impl MemoryStore {
 }
 
 impl Inner {
-    /// Sweeps all lines once in a while.
+    /// Counts an operation, and periodically sweeps all queues.
     fn count_step(&mut self, at: Moment) {
         self.steps += 1;
         if self.steps.is_multiple_of(SWEEP_EVERY) {
@@ -137,7 +140,7 @@ impl Inner {
         }
     }
 
-    /// After a step: wakes who waits if the line moved, and forgets a line that is empty.
+    /// Wakes the waiters if the queue changed, and removes the queue if it is idle.
     fn settle(&mut self, name: &LockName, moved: bool) {
         let Some(slot) = self.lines.get(name) else { return };
         if moved {
@@ -206,7 +209,7 @@ impl Store for MemoryStore {
         let mut pairs: Vec<(Line, &Claim)> = Vec::with_capacity(claims.len());
         for claim in claims {
             let slot = inner.lines.entry(claim.name.clone()).or_insert_with(|| Slot::new(inner.forgotten));
-            // What it was before is told by what is left there.
+            // The placeholder keeps the old version, for detecting a change below.
             let left = Line { version: slot.line.version, ..Line::default() };
             let mut line = std::mem::replace(&mut slot.line, left);
             line.sweep(at.boot, |_| false);
@@ -238,14 +241,14 @@ impl Store for MemoryStore {
         let moved = {
             let mut inner = self.lock();
             let inner = &mut *inner;
-            // A slot for a name without claims stands only while somebody waits on it.
+            // A slot without claims exists only while a task is watching it.
             let absent = || Slot::new(inner.forgotten);
             inner.lines.entry(name.clone()).or_insert_with(absent).moved.clone()
         };
         loop {
             let notified = moved.notified();
             tokio::pin!(notified);
-            // Before the look, so that a change between the look and the wait is not missed.
+            // Register before checking, so that a change between the check and the wait is not missed.
             notified.as_mut().enable();
             let ruling = match self.lock().lines.get(name) {
                 Some(slot) => slot.line.rule(self.0.clock.now(), watch),
@@ -272,6 +275,10 @@ impl Store for MemoryStore {
 
     async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
         Ok(self.step(name, |at, line, _| line.release(at.boot, id, leave)))
+    }
+
+    async fn end_cooldown(&self, name: &LockName, by: &crate::Owner) -> Result<bool> {
+        Ok(self.step(name, |_, line, _| line.end_cooldown(by)))
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
@@ -375,7 +382,7 @@ impl Ledger for MemoryStore {
     }
 }
 
-/// A mark as it is read back.
+/// Returns the marker with its remaining time and age as of `now`.
 fn seen(mark: &Mark, made: BootTime, until: BootTime, now: BootTime) -> Mark {
     Mark { lasting: until.since(now), age: now.since(made), ..mark.clone() }
 }

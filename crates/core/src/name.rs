@@ -1,23 +1,23 @@
-//! The name of a lock: parsed once at the edge, trusted everywhere after.
+//! Lock names. A name is validated once, on input, and trusted afterwards.
 
 use std::fmt;
 use std::sync::Arc;
 
 use crate::Code;
 
-/// The most bytes that a name may have.
+/// The maximum length of a name, in bytes.
 const MOST_BYTES: usize = 512;
-/// The most bytes that a name typed on a command line may have.
+/// The maximum length of a plain (command-line) name, in bytes.
 const MOST_PLAIN_BYTES: usize = 200;
-/// Words that people put before the noun, and that stand behind it in a name.
+/// Words that suggestions move behind the noun, as in `report:daily`.
 const PERIODS: [&str; 6] = ["hourly", "daily", "nightly", "weekly", "monthly", "yearly"];
-/// Names that start like this are Leasehold's own.
+/// The prefix reserved for Leasehold's own locks.
 const RESERVED: &str = "lh:";
 
-/// What is locked, as people write it: 1 to 512 bytes of UTF-8 without control characters.
+/// The name of a lock: 1 to 512 bytes of UTF-8 without control characters.
 ///
-/// Names are compared byte by byte: nothing is folded, trimmed or normalised, so `Order` and `order` are two
-/// locks, and so are two Unicode spellings of one word.
+/// Names are compared byte by byte, without case folding, trimming or normalisation. `Order` and `order` are
+/// different locks, and so are two Unicode spellings of one word.
 ///
 /// ```
 /// use leasehold_core::LockName;
@@ -31,11 +31,11 @@ const RESERVED: &str = "lh:";
 pub struct LockName(Arc<str>);
 
 impl LockName {
-    /// Parses any name that the library takes.
+    /// Parses any name that the library accepts.
     ///
     /// # Errors
     ///
-    /// An empty name, one of over 512 bytes, and one with a control character.
+    /// Fails if the name is empty, is over 512 bytes, or contains a control character.
     pub fn parse(text: &str) -> Result<Self, NameError> {
         let wrong = |fault| NameError { name: text.to_owned(), fault };
         if text.is_empty() {
@@ -50,13 +50,15 @@ impl LockName {
         Ok(Self(text.into()))
     }
 
-    /// Parses a name as the command takes it without `--raw-name`, kind to shells, dashboards and every store.
+    /// Parses a name as the CLI does without `--raw-name`. Such names are safe in shells, dashboards and
+    /// every store.
     ///
-    /// 1 to 200 bytes of `A-Z a-z 0-9 . _ - : / @ = +`, first and last alphanumeric, not starting with `lh:`.
+    /// A plain name has 1 to 200 bytes of `A-Z a-z 0-9 . _ - : / @ = +`, starts and ends with a letter or
+    /// digit, and does not start with `lh:`.
     ///
     /// # Errors
     ///
-    /// Says which character is wrong and where, and what would do instead.
+    /// The error gives the invalid character and its position, and suggests a valid name.
     pub fn parse_plain(text: &str) -> Result<Self, NameError> {
         let name = Self::parse(text)?;
         let wrong = |fault| Err(NameError { name: text.to_owned(), fault });
@@ -77,23 +79,23 @@ impl LockName {
         Ok(name)
     }
 
-    /// This name within a namespace: `<namespace>:<name>`.
+    /// Returns this name prefixed with a namespace: `<namespace>:<name>`.
     ///
     /// # Errors
     ///
-    /// When the two together are over 512 bytes or the namespace has a control character.
+    /// Fails if the result is over 512 bytes or the namespace contains a control character.
     pub fn within(&self, namespace: &str) -> Result<Self, NameError> {
         if namespace.is_empty() { Ok(self.clone()) } else { Self::parse(&format!("{namespace}:{self}")) }
     }
 
-    /// The name as it was written.
+    /// Returns the name as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// People count characters from one.
+/// Converts a byte offset to a 1-based character position.
 fn position(text: &str, byte: usize) -> usize {
     text[..byte].chars().count() + 1
 }
@@ -116,7 +118,7 @@ impl AsRef<str> for LockName {
     }
 }
 
-/// Why a text is not a lock name, and what to type instead.
+/// The error for an invalid lock name, with suggestions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NameError {
     name: String,
@@ -133,22 +135,22 @@ enum NameFault {
 }
 
 impl NameError {
-    /// The number under which `leasehold explain` tells more.
+    /// Returns the error code, for use with `leasehold explain`.
     #[must_use]
     pub fn code(&self) -> Code {
         Code::NAME
     }
 
-    /// What to type instead.
+    /// Returns advice, or valid names to use instead.
     #[must_use]
     pub fn help(&self) -> String {
         match &self.fault {
-            NameFault::Empty => "write what is locked, noun first: report:daily".to_owned(),
+            NameFault::Empty => "name the resource to lock, such as report:daily".to_owned(),
             NameFault::Long { .. } => {
                 "shorten it, or lock a hash of it and put the long text in the note".to_owned()
             }
             NameFault::Character { .. } | NameFault::Ends => self.suggestions(),
-            NameFault::Reserved => "names that start with lh: are Leasehold's own; choose another".to_owned(),
+            NameFault::Reserved => "names that start with lh: are reserved; choose another".to_owned(),
         }
     }
 
@@ -163,7 +165,7 @@ impl NameError {
         if let Some((when, what)) = colon.split_once(':').filter(|(first, _)| PERIODS.contains(first)) {
             colon = format!("{what}:{when}");
         }
-        // Without what was wrong with it, it may be one of our own.
+        // A corrected name may still be invalid, for example if it has the reserved prefix.
         let mut names = vec![dash, colon];
         names.dedup();
         names.retain(|name| LockName::parse_plain(name).is_ok());
@@ -178,9 +180,9 @@ impl fmt::Display for NameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = &self.name;
         match &self.fault {
-            NameFault::Empty => write!(f, "an empty text is not a lock name"),
+            NameFault::Empty => write!(f, "the lock name is empty"),
             NameFault::Long { bytes, most } => {
-                write!(f, "the lock name has {bytes} bytes, {most} are the most")
+                write!(f, "the lock name is too long: {bytes} bytes, the limit is {most}")
             }
             NameFault::Character { at, what } if what.is_whitespace() && !what.is_control() => {
                 write!(f, "{name:?} is not a lock name: blank at position {at}")
@@ -223,7 +225,7 @@ mod tests {
         let error = LockName::parse_plain("daily report").unwrap_err();
         assert_eq!(error.to_string(), r#""daily report" is not a lock name: blank at position 6"#);
         assert_eq!(error.help(), "daily-report   or   report:daily");
-        // A name that would be refused is not proposed.
+        // An invalid name is not suggested.
         assert_eq!(LockName::parse_plain("lh x").unwrap_err().help(), "lh-x");
     }
 

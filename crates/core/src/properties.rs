@@ -1,14 +1,14 @@
-//! What holds of names, URLs and lines of words whatever comes in. Each function panics where it does not hold; fuzzing
-//! calls them, and so do the tests below.
+//! Properties of the name, URL and record parsers that hold for any input. Each function panics on a
+//! violation. The fuzz targets and the tests below call them.
 
 use std::time::Duration;
 
 use crate::{Closure, LockName, Mark, MarkKind, Record, Secret, StoreUrl, words};
 
-/// Where it stands in an input, it is a secret.
+/// The string that stands for a password in the inputs.
 const SECRET: &str = "hunter2";
 
-/// Each line is a name or is refused with what to type instead, which is a name.
+/// Checks that each line is either a valid name or is rejected with suggestions that are valid names.
 pub fn names(input: &[u8]) {
     String::from_utf8_lossy(input).split('\n').for_each(name);
 }
@@ -27,15 +27,16 @@ fn name(text: &str) {
         Err(error) => {
             let help = error.help();
             assert!(!help.is_empty() && !help.contains(char::is_control), "{help:?}");
-            // A sentence, or names to choose from.
+            // The help is either a sentence or a list of suggested names.
             for word in help.split("   or   ").filter(|word| !word.contains(' ')) {
-                assert!(LockName::parse_plain(word).is_ok(), "{word:?} is proposed, and is no name");
+                assert!(LockName::parse_plain(word).is_ok(), "the suggestion {word:?} is not a valid name");
             }
         }
     }
 }
 
-/// A store's URL is printed as it would be read again, but for its password, which nothing shows; nor does an error.
+/// Checks that a printed URL parses back unchanged apart from its password, and that neither the URL nor an
+/// error reveals the password.
 pub fn url(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     match text.parse::<StoreUrl>() {
@@ -61,9 +62,9 @@ pub fn url(input: &[u8]) {
     }
 }
 
-/// Whether the word stands where a password does, and nowhere else: however it is written, that ends at the last `@`.
+/// Returns whether `SECRET` appears only in the password, which ends at the last `@` however it is escaped.
 fn is_secret(url: &str) -> bool {
-    // No message has them, and without them other words stand there.
+    // Messages omit control characters, which can turn other text into the secret.
     if url.contains(char::is_control) {
         return false;
     }
@@ -71,12 +72,12 @@ fn is_secret(url: &str) -> bool {
         return false;
     }
     let login = url.split_once(':').and_then(|(_, rest)| rest.rsplit_once('@')).map(|(login, _)| login);
-    // What stands after an `=` is an option that has an @ in it.
+    // After an `=`, the `@` belongs to an option's value.
     let login = login.filter(|login| !login.contains('='));
     login.and_then(|login| login.split_once(':')).is_some_and(|(_, password)| password.contains(SECRET))
 }
 
-/// A line of words is text that people can read, and comes back as it was; so does what it tells of.
+/// Checks that encoded lines have no control characters, and that they and the values in them round-trip.
 pub fn line_of_words(input: &[u8]) {
     let texts: Vec<String> =
         input.split(|byte| *byte == b'\n').map(|text| String::from_utf8_lossy(text).into()).collect();

@@ -1,20 +1,22 @@
-//! The arithmetic of a quorum: how many decide, what is proposed, and what follows from the votes. Pure, so that a model
-//! checks the very formulas that ship.
+//! Quorum arithmetic: majorities, token proposals and vote counting. The functions are pure, so a model
+//! checks the same code that ships.
 
 use std::time::Duration;
 
 use crate::{ServerTime, Token, fault};
 
-/// How many of so many nodes decide: of the full list, whoever of them answers. Two majorities share a node.
+/// Returns the size of a majority of `nodes`, which counts all configured nodes, reachable or not. Any two
+/// majorities overlap.
 #[must_use]
 pub fn majority(nodes: usize) -> usize {
     if fault!("quorum_of_half") { nodes / 2 } else { nodes / 2 + 1 }
 }
 
-/// The token to propose: by the nodes' clocks, and above every counter that was seen. `None` at the end of the scale.
+/// Returns the token to propose: based on the nodes' clocks, and higher than `seen`. Returns `None` if the
+/// token range is exhausted.
 ///
-/// The clock is the one in the middle, so that one node whose clock is far off neither makes the others refuse nor
-/// uses up the scale; without any, it is the caller's own.
+/// Uses the median clock, so that one badly wrong clock neither makes the other nodes refuse nor exhausts the
+/// range. If `clocks` is empty, uses the caller's `own` clock.
 #[must_use]
 pub fn proposal(clocks: &mut [ServerTime], own: ServerTime, seen: Option<Token>) -> Option<Token> {
     clocks.sort_unstable();
@@ -23,48 +25,48 @@ pub fn proposal(clocks: &mut [ServerTime], own: ServerTime, seen: Option<Token>)
     Token::new(clock.max(above))
 }
 
-/// What one node said to a proposal.
+/// One node's response to a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Vote {
-    /// It granted this token; so much is left there, counted from when it was asked.
+    /// The node granted the claim.
     Accepted {
-        /// The token that it has for the claim.
+        /// The token that the node has for the claim.
         token: Token,
-        /// How much is left.
+        /// The lease time left on the node, counted from when the request was sent.
         left: Duration,
     },
-    /// Its counter stands here, and the proposal is not above it.
+    /// The proposal does not exceed the node's counter, which has this value.
     Above(Token),
-    /// Somebody else has it there, or it is kept shut.
+    /// On this node the lock has another holder or is in cooldown.
     Taken,
-    /// The id is spent there.
+    /// The id is spent on this node.
     Spent,
-    /// It answered, but its word does not count: it lost what it knew, or its clock jumped.
+    /// The node responded but does not count, because it lost its data or its clock jumped.
     Mute,
-    /// It did not answer, or not in a way that tells.
+    /// The node gave no usable response.
     Silent,
 }
 
-/// What follows from the votes so far.
+/// The outcome of the votes so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Verdict {
-    /// More votes may change it.
+    /// Undecided: more votes may change the outcome.
     Open,
-    /// A majority accepted this very proposal, and holds it for so long.
+    /// A majority accepted this exact proposal.
     Won {
-        /// How much is left on the last node that is needed.
+        /// The time for which a majority still holds the lease.
         left: Duration,
     },
-    /// It may be accepted above this.
+    /// A proposal higher than this token may be accepted.
     Higher(Token),
-    /// A majority is out of reach: others have nodes that it would take.
+    /// A majority is impossible, because other claims hold too many nodes.
     Beaten,
-    /// Too few answered.
+    /// Too few nodes responded.
     Unanswered,
 }
 
-/// The votes on one proposal. Votes for another never add up with these: a token of which some nodes know a lower
-/// one is known by no majority.
+/// The votes on one proposal. Votes for different tokens are never added together: if some nodes have a lower
+/// token, no majority knows the higher one.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Tally {
     nodes: usize,
@@ -73,7 +75,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// No votes yet, on this proposal to so many nodes.
+    /// Creates an empty tally for a proposal sent to `nodes` nodes.
     #[must_use]
     pub fn new(nodes: usize, proposal: Token) -> Self {
         Self { nodes, proposal, votes: Vec::with_capacity(nodes) }
@@ -84,7 +86,7 @@ impl Tally {
         self.votes.push(vote);
     }
 
-    /// What follows.
+    /// Returns the outcome of the votes so far.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
         let needed = majority(self.nodes);
@@ -105,7 +107,7 @@ impl Tally {
         if let Some(highest) = highest.filter(|_| lefts.len() + refusals + open >= needed) {
             return Verdict::Higher(highest);
         }
-        // As many as no majority can do without.
+        // The smallest number of nodes that can block a majority.
         let decide = self.nodes + 1 - needed;
         let of = |kinds: [Vote; 2]| self.votes.iter().filter(|vote| kinds.contains(vote)).count();
         let (silent, taken) = (of([Vote::Silent, Vote::Mute]), of([Vote::Taken, Vote::Spent]));
@@ -118,7 +120,7 @@ impl Tally {
         }
     }
 
-    /// Whether the id is spent somewhere: then it will never be held by all.
+    /// Returns whether the id is spent on any node, in which case it can never be held on all of them.
     #[must_use]
     pub fn is_spent(&self) -> bool {
         self.votes.contains(&Vote::Spent)
@@ -134,31 +136,31 @@ impl Tally {
     }
 }
 
-/// What a node said to a renewal.
+/// One node's response to a renewal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Word {
-    /// It holds the claim for so long.
+    /// The node holds the claim for this long.
     Kept(Duration),
-    /// It holds nothing.
+    /// The node does not hold the claim.
     Lost,
-    /// It did not say, or its word does not count.
+    /// The node did not respond, or its response does not count.
     Silent,
 }
 
-/// What follows from the words of the nodes to a renewal.
+/// The outcome of a renewal across the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Upshot {
-    /// More words may change it.
+    /// Undecided: more responses may change the outcome.
     Open,
-    /// A majority holds it for so long.
+    /// A majority holds the claim for this long.
     Kept(Duration),
-    /// No majority holds it, nor will.
+    /// No majority holds the claim, or ever will.
     Lost,
-    /// Too few answered to tell.
+    /// Too few nodes responded to decide.
     Unknown,
 }
 
-/// What follows from the words so far, of so many nodes.
+/// Returns the outcome of a renewal on `nodes` nodes, given the responses so far.
 #[must_use]
 pub fn upshot(nodes: usize, words: &[Word]) -> Upshot {
     let needed = majority(nodes);
@@ -201,7 +203,7 @@ mod tests {
     #[test]
     fn two_majorities_share_a_node() {
         for nodes in [3, 5, 7, 9] {
-            assert!(2 * majority(nodes) > nodes);
+            assert!(2 * majority(nodes) > nodes, "two majorities of {nodes} nodes must overlap");
         }
     }
 
@@ -225,7 +227,11 @@ mod tests {
     #[test]
     fn accepts_of_different_tokens_never_add_up() {
         let yes = |number| Vote::Accepted { token: token(number), left: ms(10) };
-        assert_eq!(tally(&[yes(10), yes(10), yes(9), Vote::Taken, Vote::Taken]).verdict(), Verdict::Beaten);
+        assert_eq!(
+            tally(&[yes(10), yes(10), yes(9), Vote::Taken, Vote::Taken]).verdict(),
+            Verdict::Beaten,
+            "votes for different tokens must not add up"
+        );
     }
 
     #[test]
@@ -233,7 +239,7 @@ mod tests {
         let yes = Vote::Accepted { token: token(10), left: ms(10) };
         assert_eq!(tally(&[yes, Vote::Taken, Vote::Taken]).verdict(), Verdict::Open);
         assert_eq!(tally(&[yes, Vote::Taken, Vote::Taken, Vote::Taken]).verdict(), Verdict::Beaten);
-        // Whether others have it, or nobody answers, is known by the last vote only.
+        // Only the last vote decides between "held by others" and "too few responses".
         let mut mixed = tally(&[Vote::Spent, Vote::Spent, Vote::Silent, Vote::Silent]);
         assert_eq!(mixed.verdict(), Verdict::Open);
         mixed.count(Vote::Silent);

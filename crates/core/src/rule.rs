@@ -1,24 +1,25 @@
-//! The one rule: when a claim is admitted, and what it waits for when not.
+//! The admission rule: whether a claim is admitted and, if not, what it waits for.
 
 use crate::Share;
 
-/// What the rule says of a claim.
+/// The result of applying the admission rule to a claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// It fits.
+    /// The claim is admitted.
     Admit,
-    /// The nearest claim ahead (its index) that excludes this one on its own. It must go first, so watching it
-    /// alone is exact and wakes nobody else.
+    /// The index of the nearest claim ahead that excludes this one by itself. That claim must leave first, so
+    /// it is enough to watch only that claim, and no other waiter is woken.
     Behind(usize),
-    /// No single claim ahead is to blame (permits): any departure may admit this one, so the set is watched.
+    /// No single claim ahead blocks this one (as with permits). Any departure may admit it, so all must be
+    /// watched.
     Crowded,
 }
 
-/// Says whether a claim is admitted, given the shares of the claims ahead of it, oldest first.
+/// Decides whether a claim is admitted, given the shares of the claims ahead of it, oldest first.
 ///
-/// *Ahead* are the holders, and the claims that were queued before this one: no claim overtakes a queued one.
-/// For a mutex [`Verdict::Behind`] is the predecessor, for a reader the last writer ahead, for a writer the
-/// last claim ahead: the three ZooKeeper recipes fall out of one function.
+/// The claims *ahead* are the holders and the claims queued earlier, so no claim overtakes a queued one.
+/// [`Verdict::Behind`] is the predecessor for a mutex, the last writer ahead for a reader, and the last claim
+/// ahead for a writer. One function thus covers the three ZooKeeper lock recipes.
 ///
 /// ```
 /// use leasehold_core::{Share, Verdict, admit};
@@ -30,8 +31,9 @@ pub enum Verdict {
 /// ```
 #[must_use]
 pub fn admit(ahead: &[Share], mine: Share) -> Verdict {
-    // Each share ahead was admitted under its own limit, which may be the smaller one: five readers beside one
-    // of five permits must not let a sixth taker in. So the tightest limit of all counts.
+    // Each share ahead was admitted under its own limit, which may be smaller than this claim's, so the
+    // tightest limit applies. For example, four readers and one of five permits leave no room for another
+    // reader.
     let taken: u64 = ahead.iter().map(|share| u64::from(share.take())).sum();
     let limit = ahead.iter().map(|share| share.of()).fold(mine.of(), u32::min);
     if taken + u64::from(mine.take()) <= u64::from(limit) {
@@ -66,7 +68,7 @@ mod tests {
             for mine in shares() {
                 let Verdict::Behind(at) = admit(&line, mine) else { continue };
                 assert_ne!(admit(&line[at..=at], mine), Verdict::Admit, "{line:?} {mine:?}");
-                // Nothing after it excludes this claim on its own: watching it alone is exact.
+                // No later claim excludes this one by itself, so watching that claim alone is enough.
                 assert!(line[at + 1..].iter().all(|later| !later.excludes(mine)));
             }
         }

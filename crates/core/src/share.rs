@@ -1,15 +1,15 @@
-//! A part of a name: how much of it a claim takes, and how much may be taken at once.
+//! Lock modes, expressed as how much of a lock a claim takes and how much can be held at once.
 
 use std::fmt;
 
-/// What an exclusive claim takes. Three bits are left so that sums of shares cannot overflow a `u64`, let
-/// alone wrap.
+/// The amount that an exclusive claim takes. Three bits are spare, so that sums of shares cannot overflow a
+/// `u64`.
 const FULL: u32 = u32::MAX >> 3;
 
-/// How much of a name a claim takes, and how much may be taken at once.
+/// A lock mode: how much of a lock a claim takes, and how much can be held at once.
 ///
-/// Mutex, readers-writer and semaphore are three ways to fill in these two numbers; [`admit`](crate::admit) is
-/// the one rule over them.
+/// Mutexes, read-write locks and semaphores differ only in these two numbers. [`admit`](crate::admit) applies
+/// one rule to all of them.
 ///
 /// ```
 /// use leasehold_core::Share;
@@ -27,20 +27,20 @@ pub struct Share {
 }
 
 impl Share {
-    /// All of it: a mutex, or the writer of a readers-writer lock.
+    /// The whole lock: a mutex, or the writer of a read-write lock.
     pub const EXCLUSIVE: Self = Self { take: FULL, of: FULL };
-    /// A reader: any number of these fit together, none fits beside [`Share::EXCLUSIVE`].
+    /// A reader. Readers can hold the lock together, but not alongside [`Share::EXCLUSIVE`].
     pub const SHARED: Self = Self { take: 1, of: FULL };
-    /// A reader that may become the writer: it fits beside readers, and not beside another of its kind. So of two
-    /// that want to write only one can be reading, and no two ever wait for each other.
+    /// A reader that may upgrade to a writer. It is compatible with plain readers but not with another
+    /// upgradeable reader, so two upgrades can never deadlock.
     pub const UPGRADEABLE: Self = Self { take: FULL / 2 + 1, of: FULL };
 
-    /// `take` of `of` permits.
+    /// Creates a share of `take` out of `of` permits.
     ///
     /// # Errors
     ///
-    /// When `take` is zero or above `of`, or `of` is above 536,870,910 (one less than an exclusive claim takes,
-    /// so that a permit never looks like a mutex).
+    /// Fails if `take` is zero or exceeds `of`, or if `of` exceeds 536,870,910 (one less than an exclusive
+    /// claim takes, so that permits never look like a mutex).
     pub fn permits(take: u32, of: u32) -> Result<Self, ShareError> {
         if take == 0 || take > of || of >= FULL {
             Err(ShareError { take, of })
@@ -49,36 +49,36 @@ impl Share {
         }
     }
 
-    /// Restores a share from the two numbers that a store kept.
+    /// Restores a share from its two stored numbers.
     ///
     /// # Errors
     ///
-    /// When the two numbers cannot have come from [`Share::take`] and [`Share::of`].
+    /// Fails if the numbers cannot have come from [`Share::take`] and [`Share::of`].
     pub fn from_parts(take: u32, of: u32) -> Result<Self, ShareError> {
         if take == 0 || take > of || of > FULL { Err(ShareError { take, of }) } else { Ok(Self { take, of }) }
     }
 
-    /// How much the claim takes.
+    /// Returns how much the claim takes.
     #[must_use]
     pub const fn take(self) -> u32 {
         self.take
     }
 
-    /// How much may be taken at once.
+    /// Returns how much can be held at once.
     #[must_use]
     pub const fn of(self) -> u32 {
         self.of
     }
 
-    /// Whether the two cannot be held together, even with nobody else there.
+    /// Returns whether the two shares cannot be held together, even with no other holders.
     #[must_use]
     pub const fn excludes(self, other: Self) -> bool {
         let sum = self.take as u64 + other.take as u64;
         sum > self.of as u64 || sum > other.of as u64
     }
 
-    /// Whether the two are permits of different sizes, which a store refuses: 3 slots here and 5 there is a
-    /// deployment gone wrong, never a wish.
+    /// Returns whether the two shares are permits with different limits. Stores reject this: 3 slots on one
+    /// client and 5 on another is always a deployment mistake.
     #[must_use]
     pub const fn disagrees(self, other: Self) -> bool {
         self.of != other.of && self.of != FULL && other.of != FULL
@@ -102,9 +102,12 @@ impl fmt::Debug for Share {
     }
 }
 
-/// Why a number of permits cannot be asked for.
+/// The error for an invalid number of permits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{take} of {of} permits cannot be asked for: take at least 1 and at most all of 1 to 536870910")]
+#[error(
+    "cannot take {take} of {of} permits: expected a total of 1 to 536870910, and to take from 1 \
+               to the total"
+)]
 pub struct ShareError {
     take: u32,
     of: u32,

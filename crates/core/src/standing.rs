@@ -1,18 +1,18 @@
-//! Where a claim stands, and what else a store answers.
+//! A claim's status, and the other responses of a store.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::{Claim, ClaimId, Cursor, LockName, Note, Owner, ServerTime, Share, Token};
 
-/// Where a claim stands.
+/// A claim's status, as returned by the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Standing {
-    /// Granted, waiting, closed ..
+    /// Whether the claim is granted, waiting, blocked by a cooldown and so on.
     pub state: State,
-    /// From what [`Store::changed`](crate::Store::changed) goes on.
+    /// The cursor to pass to [`Store::changed`](crate::Store::changed).
     pub cursor: Cursor,
-    /// The store's clock when it answered.
+    /// The store's clock at the time of the response.
     pub server_time: Option<ServerTime>,
 }
 
@@ -20,66 +20,69 @@ pub struct Standing {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum State {
-    /// It holds.
+    /// The claim holds the lock.
     Granted(Grant),
-    /// It does not hold yet; with [`Turn::Now`](crate::Turn::Now) it has left nothing behind.
+    /// The claim does not hold the lock yet. With [`Turn::Now`](crate::Turn::Now) it has left nothing in the
+    /// store.
     Waiting {
-        /// How many claims are before it, holders included.
+        /// The number of claims ahead of it, including holders.
         ahead: Option<u32>,
-        /// When to ask again even if nothing was heard.
+        /// How soon to retry even without a notification.
         retry_after: Option<Duration>,
     },
-    /// The name is kept shut.
+    /// The lock is in cooldown.
     Closed(Closure),
-    /// The id was released, or was granted once and lost: it is never granted again. Ask under a new id.
+    /// The id was released, or was granted and then lost. It is never granted again: retry with a new id.
     Spent,
-    /// A quorum node's counter is not below the proposed token.
+    /// A quorum node refused the proposed token because it does not exceed the node's counter.
     Refused {
-        /// The counter: propose higher.
+        /// The node's counter. The next proposal must be higher.
         counter: Token,
     },
 }
 
-/// Where several claims stand that were stated as one.
+/// The result of a batch of claims that were submitted atomically.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Together {
-    /// All of them hold; the standings are in the order of the claims.
+    /// All claims are granted. The statuses are in the order of the claims.
     All(Vec<Standing>),
-    /// None of them holds by this step, and none has left anything behind.
+    /// This request granted no claim and left nothing in the store.
     None {
-        /// The first that was in the way, by its place among the claims.
+        /// The index of the first claim that was blocked.
         index: usize,
-        /// Where that one stands.
+        /// That claim's status.
         standing: Standing,
     },
 }
 
-/// What a granted claim got.
+/// The lease given to a claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Grant {
-    /// The fencing token, the first of the run.
+    /// The fencing token: the first of the reserved range.
     pub token: Token,
-    /// How many tokens in a row were reserved, this one included.
+    /// The number of consecutive tokens reserved, including the first.
     pub tokens: u32,
-    /// How long the lease holds, counted from when the caller *asked*. It may be shorter than what was asked
-    /// for: a grant to a claim that has waited is short until it is renewed, so that a waiter that died with
-    /// its grant costs the others little.
+    /// How long the lease lasts, counted from when the caller *sent the request*.
+    ///
+    /// It may be shorter than requested. A grant to a claim that has waited is short until it is renewed, so
+    /// that a waiter that dies as it is granted the lock delays the others only briefly.
     pub ttl: Duration,
 }
 
-/// A held claim to prolong.
+/// A request to renew a held claim.
 #[derive(Debug, Clone)]
 pub struct Renew {
     /// The claim.
     pub claim: Arc<Claim>,
-    /// Which tenure of it runs now.
+    /// The claim's current tenure.
     pub tenure: Tenure,
-    /// How many renewals of it have succeeded before this one: what outlasts a lease by far need not be prolonged by each.
+    /// The number of earlier successful renewals. Data that far outlasts the lease need not be extended on
+    /// every renewal.
     pub renewals: u32,
 }
 
 impl Renew {
-    /// The first renewal of a claim, in its first tenure.
+    /// Creates the request for a claim's first renewal, in its first tenure.
     #[must_use]
     pub fn first(claim: &Claim, token: Token) -> Self {
         let tenure = Tenure { count: 1, token, note: claim.note.clone() };
@@ -87,10 +90,10 @@ impl Renew {
     }
 }
 
-/// One holding of a lease; a lease that is handed on inside a process has several.
+/// One task's use of a lease. A lease that is handed off within a process has several tenures.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tenure {
-    /// The how-manieth tenure under this claim, from 1.
+    /// The tenure's number under this claim, starting at 1.
     pub count: u32,
     /// The token of this tenure.
     pub token: Token,
@@ -98,106 +101,106 @@ pub struct Tenure {
     pub note: Note,
 }
 
-/// What became of a renewal. An error in its place means *unknown*, never lost.
+/// The result of a renewal. An error instead of this means *unknown*, never lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Renewal {
-    /// It holds for this long, counted from when the caller *asked*.
+    /// The lease was renewed.
     Kept {
-        /// How long.
+        /// How long the lease lasts, counted from when the caller *sent the request*.
         ttl: Duration,
-        /// The store's clock when it answered.
+        /// The store's clock at the time of the response.
         server_time: Option<ServerTime>,
     },
-    /// The claim holds nothing.
+    /// The claim does not hold the lock.
     Lost,
 }
 
-/// What became of a release.
+/// The result of a release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Release {
-    /// It held, and holds no longer.
+    /// The claim held the lock and has released it.
     Released,
-    /// It stood in line, and stands there no longer.
+    /// The claim was waiting and has left the queue.
     Withdrawn,
-    /// It held nothing: expired, or released before.
+    /// The claim held nothing: it had expired or was already released.
     NotHeld,
 }
 
-/// What a release leaves behind.
+/// The release mode: whether a release starts a cooldown.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Leave {
-    /// A free name.
+    /// Frees the lock immediately.
     Open,
-    /// A name that stays shut for a while.
+    /// Puts the lock in cooldown.
     Closed {
-        /// For how long, from now.
+        /// The length of the cooldown, from now.
         lasting: Duration,
-        /// Why.
+        /// The reason for the cooldown.
         note: Note,
     },
 }
 
-/// A name that is kept shut.
+/// A cooldown: a period in which a lock cannot be acquired.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Closure {
-    /// For how much longer.
+    /// The time remaining.
     pub left: Duration,
-    /// Who shut it.
+    /// The owner that started the cooldown.
     pub by: Owner,
-    /// Why.
+    /// The reason for the cooldown.
     pub note: Note,
 }
 
-/// One name in full.
+/// The full state of one lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The name.
+    /// The lock's name.
     pub name: LockName,
-    /// Who holds it, oldest first.
+    /// The holders, oldest first.
     pub holders: Vec<Entry>,
-    /// Who waits for it, in order.
+    /// The waiters, in queue order.
     pub waiters: Vec<Entry>,
-    /// Whether it is kept shut.
+    /// The cooldown, if one is in effect.
     pub closed: Option<Closure>,
-    /// From what to wait for a change.
+    /// The cursor for waiting until the snapshot changes.
     pub cursor: Cursor,
-    /// The store's clock when it answered.
+    /// The store's clock at the time of the response.
     pub server_time: Option<ServerTime>,
 }
 
-/// One claim, as people look at it.
+/// A holder or waiter in a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Its id. A secret: with it the claim can be released.
+    /// The claim's id. Keep it secret: it is enough to release the claim.
     pub id: ClaimId,
-    /// Whose it is.
+    /// The claim's owner.
     pub owner: Owner,
-    /// How much it takes.
+    /// The claim's lock mode.
     pub share: Share,
-    /// How much it wants instead, if it holds and waits for more.
+    /// The share that a holder is waiting to upgrade to.
     pub wanted: Option<Share>,
-    /// Which change of its share was stated last.
+    /// The sequence number of the last share change.
     pub reshape: u32,
-    /// What its owner wants others to read.
+    /// The owner's note.
     pub note: Note,
-    /// Its token, if it holds.
+    /// The fencing token, for a holder.
     pub token: Option<Token>,
-    /// The how-manieth tenure under this claim.
+    /// The number of the current tenure under this claim.
     pub tenure: u32,
-    /// For how long it has held, or stood in line.
+    /// How long the claim has held the lock, or has waited.
     pub age: Duration,
-    /// How long ago it was last renewed, or its place refreshed.
+    /// The time since the lease was last renewed or the queue entry refreshed.
     pub renewed: Duration,
-    /// How often it was renewed; fewer times, or none, where the store prolongs leases without writing.
+    /// The number of renewals. May be too low, or zero, in a store that renews leases without writing.
     pub renewals: u32,
-    /// How much is left of its lease, or of its place; [`Duration::MAX`] if it never ends by itself.
+    /// The time until the lease or queue entry expires, or [`Duration::MAX`] if it never does.
     pub left: Duration,
-    /// The ttl it asked for; [`Duration::MAX`] if it asked for none.
+    /// The requested TTL, or [`Duration::MAX`] if there is none.
     pub ttl: Duration,
 }
 
 impl Entry {
-    /// Whether it stays until somebody takes it away: the lock of another client that set no ttl.
+    /// Returns whether the entry never expires, like the lock of a third-party client that set no TTL.
     #[must_use]
     pub fn never_ends(&self) -> bool {
         self.left == Duration::MAX

@@ -1,187 +1,239 @@
-//! The trait that every store implements; its documentation is the contract.
+//! The trait that every store implements. Its documentation is the store contract.
 
 use std::fmt;
 use std::os::fd::OwnedFd;
+use std::time::Duration;
 
 use async_trait::async_trait;
 
 use crate::{
-    Capabilities, Claim, ClaimId, Cursor, Doctor, Doubt, Leave, Ledger, LockName, Release, Renew, Renewal,
-    Result, Snapshot, Standing, Together,
+    Capabilities, Claim, ClaimId, Cursor, Doctor, Doubt, Leave, Ledger, LockName, Owner, Release, Renew,
+    Renewal, Result, Snapshot, Standing, Together, Unsupported,
 };
 
-/// Where claims are kept and judged.
+/// A back end that keeps claims and decides which of them hold a lock.
 ///
-/// A store keeps, for each name, a line of claims in order of arrival, and gives leases by one rule
-/// ([`admit`](crate::admit)). Everything it must do is six verbs on claims.
+/// For each lock name, a store keeps a queue of claims in arrival order and grants leases by one admission
+/// rule ([`admit`](crate::admit)).
 ///
 /// # Contract
 ///
-/// Each line is a test of the conformance suite, which carries its number.
+/// The conformance suite tests each clause, in cases that carry the clause's number.
 ///
-/// 1. **Idempotent in the id.** Two claims with one id are one claim: asked again while waiting it says where it
-///    stands and refreshes its place; asked again while held it repeats the grant, with what is left of it. A
-///    repeat prolongs nothing. A waiter whose place is gone takes a new one at the end. An id is granted at most
-///    once in its life: what was released or lost answers [`State::Spent`](crate::State::Spent). (A store may
-///    forget that after [`TOMBSTONE_LIFE`](crate::TOMBSTONE_LIFE), and after the ttl besides where it was held;
-///    a repeat that comes later still gets a new grant with a higher token. A store that is made of several says so,
-///    too, of a claim that some of them had granted and were told to let go: whoever wants it asks under a new id.)
-/// 2. **[`Turn::Now`](crate::Turn::Now) leaves nothing** behind when it is not granted.
-/// 3. **Exclusion.** Never two admitted against the rule, and no queued claim is overtaken by a later one that
-///    stands in the line too. ([`Turn::Any`](crate::Turn::Any) lets a newcomer take a *free* name, but not past
-///    a waiter in strict order or one that has waited long.)
-/// 4. **Tokens of a name rise strictly** with each grant, across release, expiry and an emptied line, and above
-///    [`Claim::seen`] where there is a counter.
-/// 5. **Waits have no gap.** A change after the answer and before the wait still ends the wait. A waiter's
-///    cursor asks "is it my turn?", not "did anything move?"; a holder's moves only when its own claim is gone.
-/// 6. **Waits end by themselves** when a lease that is in the way may have run out: nobody publishes an expiry.
-/// 7. **[`Grant::ttl`](crate::Grant::ttl) counts from the moment the caller asked**, and may differ from what was
-///    asked for.
-/// 8. **A renewal answers for the claim**, not merely for its session. An error is *unknown*; only
-///    [`Renewal::Lost`] is lost. A renewal never creates.
-/// 9. **A place in line lives 2 s** and is refreshed by its waiter; unrefreshed it is dropped, whatever the ttl.
-///    A grant to a claim that has waited is short (1.4 s) until it is renewed. So each dead or frozen waiter
-///    costs the others at most 2 s.
-/// 10. **Durations cross the wire, instants never do.** Expiry is judged by the store's clock alone.
-/// 11. **Every future may be dropped at any await**; what it left is found and released by id. A release of an
-///     unknown id leaves a tombstone, so that a claim overtaken by its own release is never granted; and a claim
-///     is not executed after its [`not_after`](Claim::not_after).
-/// 12. **Only the owner.** Renewal and release touch the claim with that id and no other, whatever became of it.
-/// 13. **Closures** ([`Leave::Closed`]) keep everybody out for their time, and end by themselves.
-/// 14. **Different sizes are refused**: permits of 3 and permits of 5 on one name are an error for the later.
-/// 15. **Looking changes nothing**: [`inspect`](Store::inspect) and [`list`](Store::list) leave no trace.
-/// 16. **Several at once are all or none**: [`claim_all`](Store::claim_all) grants every claim in one step, or
-///    leaves nothing of any behind, no place either; asked again it repeats the grants. Two of one name are refused.
-/// 17. **A held claim that is stated with another share changes it**, under the same id and without a gap. Less is
-///    granted at once, under the same token. More waits until the other holders leave room and the name is not shut,
-///    ahead of every waiter and newcomer, and gets a new token and no more time; stating the held share again gives up
-///    the wish, and a try leaves none. Only a share that excludes its own kind may grow, so no two ever wait for each
-///    other; any other is refused. What [`Claim::reshape`](crate::Claim::reshape) says is older than what was executed
-///    changes nothing. What does not hold keeps the share that it was stated with.
-/// 18. **A lease goes to another owner without ever being free**: a claim that [succeeds](crate::Claim::succeeds) a
-///    held one, and states its share, takes its place, with a new token and the full ttl; the old id is spent from
-///    then on, and a place in line that the heir had is gone. Of a claim that holds nothing there is nothing to take
-///    over: the answer is [`State::Spent`](crate::State::Spent), for good.
-/// 19. **An unclean end may leave the name shut** ([`Aftermath`](crate::Aftermath)): a lease that ran out or whose
-///    holder died, never one that was given back or went to another owner. It is seen by who looks, and its end heard
-///    of, before anybody has asked for the name.
+/// 1. **Claims are idempotent by id.** Two claims with the same id are one claim. Repeating a waiting claim
+///    returns its status and refreshes its queue entry. Repeating a held claim returns the same grant with
+///    its remaining time, and does not extend it. A waiter whose entry is gone joins the end of the queue. An
+///    id is granted at most once: a released or lost id gets [`State::Spent`](crate::State::Spent). (A store
+///    may forget an id after [`TOMBSTONE_LIFE`](crate::TOMBSTONE_LIFE), plus the TTL if the claim was held; a
+///    later repeat still gets a new grant with a higher token. A store that is made of several nodes also
+///    reports a claim as spent if some nodes granted it and were then told to release it; the caller retries
+///    with a new id.)
+/// 2. **[`Turn::Now`](crate::Turn::Now) leaves nothing** in the store when it is not granted.
+/// 3. **Exclusion.** Claims that the admission rule keeps apart are never both admitted, and a queued claim
+///    is never overtaken by a later queued claim. ([`Turn::Any`](crate::Turn::Any) lets a new claim take a
+///    *free* lock, but not ahead of a FIFO waiter or of one that has waited long.)
+/// 4. **A lock's tokens increase strictly** with each grant, across release, expiry and an emptied queue. In
+///    a store with a counter they also exceed [`Claim::seen`].
+/// 5. **No wake-up is lost.** A change between a response and the start of the wait still ends the wait. A
+///    waiter's cursor tracks whether it is that waiter's turn, not whether anything changed. A holder's
+///    cursor fires only when its own claim is gone.
+/// 6. **Waits end without a notification** when a blocking lease may have expired, because expiry is not
+///    published.
+/// 7. **[`Grant::ttl`](crate::Grant::ttl) counts from when the caller sent the request**, and may differ from
+///    the requested TTL.
+/// 8. **A renewal reports on the claim**, not just on its session. An error means the outcome is *unknown*;
+///    only [`Renewal::Lost`] means the lease is lost. A renewal never creates a lease.
+/// 9. **A queue entry lasts 2 s**, and its waiter refreshes it. An entry that is not refreshed is dropped,
+///    whatever the claim's TTL. A grant to a claim that has waited is short (1.4 s) until it is renewed. Each
+///    dead or frozen waiter therefore delays the others by at most 2 s. A waiter on a slow link may ask to
+///    extend both times ([`claim_with_allowance`](Store::claim_with_allowance)). If it dies, it delays the
+///    others by that allowance, or by its TTL on a store that has no other way to provide one.
+/// 10. **Requests and responses carry durations, never instants.** Only the store's clock decides expiry.
+/// 11. **Every future may be dropped at any await.** What it left in the store can be found and released by
+///     id. Releasing an unknown id leaves a tombstone, so a claim that arrives after its own release is never
+///     granted. A claim is not executed after its [`not_after`](Claim::not_after).
+/// 12. **Only the owner renews or releases.** Both affect the claim with the given id and no other, whatever
+///     has happened to that claim.
+/// 13. **Cooldowns** ([`Leave::Closed`]) keep all claims out for their duration, and end automatically.
+/// 14. **Mismatched sizes are rejected.** If one claim on a name has a limit of 3 permits and another a limit
+///     of 5, the later one gets an error.
+/// 15. **Reads have no side effects.** [`inspect`](Store::inspect) and [`list`](Store::list) leave no trace.
+/// 16. **A batch is all or nothing.** [`claim_all`](Store::claim_all) either grants every claim atomically or
+///     leaves nothing of any claim, not even a queue entry. Repeating it returns the same grants. Two claims
+///     for the same name are rejected.
+/// 17. **Resending a held claim with another share converts it**, under the same id and without releasing the
+///     lock. A smaller share is granted immediately, with the same token. A larger share waits, ahead of
+///     every waiter and new claim, until the other holders leave room and the lock is not in cooldown; it
+///     gets a new token but no extra time. Resending the held share cancels a pending upgrade, and a try
+///     leaves no pending upgrade. Only a share that excludes its own kind may grow, so two upgrades never
+///     wait for each other; any other upgrade is rejected. A request whose
+///     [`Claim::reshape`](crate::Claim::reshape) is older than one already executed changes nothing. A claim
+///     that does not hold the lock keeps the share that it was submitted with.
+/// 18. **A lease can pass to another owner without the lock becoming free.** A claim that
+///     [succeeds](crate::Claim::succeeds) a held claim, and has the same share, replaces it with a new token
+///     and the full TTL. The old id is then spent, and any queue entry of the successor is removed. If the
+///     old claim holds nothing, the result is [`State::Spent`](crate::State::Spent), permanently.
+/// 19. **An unclean end may start a cooldown** ([`Aftermath`](crate::Aftermath)). This applies to a lease
+///     that expired or whose holder died, never to one that was released or passed to another owner.
+///     Inspection shows the cooldown, and waits notice its end, even before any new claim for the name
+///     arrives.
 ///
 /// # How it is called
 ///
-/// Methods run on the engine's own thread, on a tokio runtime with timers and I/O, many at a time. Each call is
-/// given a deadline by the engine; a call that is dropped has an unknown outcome.
+/// Methods run concurrently on the engine's own thread, on a tokio runtime with timers and I/O. The engine
+/// gives each call a deadline. The outcome of a dropped call is unknown.
 #[async_trait]
 pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
-    /// What this store can do. Cheap, and never changes.
+    /// Returns what this store supports. The call is cheap, and the result never changes.
     fn capabilities(&self) -> Capabilities;
 
-    /// One step: states the claim, or restates it, and answers where it stands. Never waits for another claim.
+    /// Submits or repeats a claim in one step and returns its status. Never waits for another claim.
     ///
     /// # Errors
     ///
-    /// The error tells whether the claim may have been executed all the same
+    /// The error says whether the claim may have been executed anyway
     /// ([`StoreError::effect`](crate::StoreError)).
     ///
     /// # Cancel safety
     ///
-    /// The claim may stand; [`release`](Self::release) it by its id.
+    /// The claim may be queued or held; [`release`](Self::release) it by its id.
     async fn claim(&self, claim: &Claim) -> Result<Standing>;
 
-    /// States several claims, for different names, in one step: all are granted, or none is and nothing is left
-    /// behind, whatever their turn. The standing of the one that was in the way can be waited on. No claims at all are
-    /// granted.
+    /// Like [`claim`](Self::claim), for a waiter on a slow link: its queue entry, and a grant after waiting, should
+    /// survive until its next request, which may take up to `allowance` to arrive. No grant exceeds the claim's TTL.
+    /// The default ignores the allowance.
     ///
     /// # Errors
     ///
-    /// As [`claim`](Self::claim); when two of them are for one name; and a store that cannot do it for these names
-    /// answers that it is not supported.
+    /// As [`claim`](Self::claim).
     ///
     /// # Cancel safety
     ///
-    /// Each of the claims may be held; [`release`](Self::release) them by their ids.
+    /// As [`claim`](Self::claim).
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+        let _ = allowance;
+        self.claim(claim).await
+    }
+
+    /// Submits claims for several different names atomically. Either all are granted, or none is and nothing
+    /// is left in the store, whatever their [`turn`](Claim::turn). The caller can wait on the cursor of the
+    /// claim that was blocked. An empty batch succeeds.
+    ///
+    /// # Errors
+    ///
+    /// As [`claim`](Self::claim). Also fails if two claims have the same name. A store that cannot claim
+    /// these names atomically returns an unsupported error.
+    ///
+    /// # Cancel safety
+    ///
+    /// Each claim may be held; [`release`](Self::release) them by their ids.
     async fn claim_all(&self, claims: &[Claim]) -> Result<Together>;
 
-    /// Returns once the standing or snapshot that `since` came with may be out of date. It may return too early,
-    /// never too late.
+    /// Waits until the status or snapshot that came with `since` may be out of date. May return early, but
+    /// never late.
     ///
     /// # Errors
     ///
-    /// When the store can no longer be listened to; asking again is always right.
+    /// Fails if the store can no longer deliver notifications. Repeating the request is always safe.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is lost: a new call with the same cursor sees the same change.
+    /// No change is missed: a new call with the same cursor sees the same change.
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()>;
 
-    /// Prolongs held claims: one answer each, in their order.
+    /// Renews held claims. Returns one result per claim, in the same order.
     ///
     /// # Errors
     ///
-    /// An error in the place of an answer means *unknown*, not lost.
+    /// An error means that the outcome for that claim is *unknown*, not that its lease is lost.
     ///
     /// # Cancel safety
     ///
-    /// Each may or may not have been prolonged.
+    /// Each claim may or may not have been renewed.
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>>;
 
-    /// Gives back a lease, or a place in line.
+    /// Releases a lease or removes a queue entry.
     ///
     /// # Errors
     ///
-    /// On unknown outcome ask again: releasing twice is releasing once.
+    /// Retry if the outcome is unknown: releasing is idempotent.
     ///
     /// # Cancel safety
     ///
-    /// It may or may not have been released; ask again.
+    /// The claim may or may not have been released; call again.
     async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release>;
 
-    /// One name in full.
+    /// Ends the cooldown of a name early and wakes its waiters, if `by` started it (compared by
+    /// [`Owner::id`]). Returns whether a cooldown ended. Holders and waiters are not touched.
     ///
     /// # Errors
     ///
-    /// When the store cannot be asked.
-    async fn inspect(&self, name: &LockName) -> Result<Snapshot>;
-
-    /// Names that start with `prefix` and have a holder, a waiter or a closure, in byte order, after `after`; a
-    /// page of at most 1,000. An empty page is the end.
-    ///
-    /// # Errors
-    ///
-    /// When the store cannot be asked.
-    async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>>;
-
-    /// A duplicate of the descriptor by which the kernel tells others that this client lives, where there is one:
-    /// as long as any copy of it is open, in whatever process, leases that were claimed
-    /// [`anchored`](Claim::anchored) outlast their ttl. It closes on exec unless told otherwise.
-    ///
-    /// # Errors
-    ///
-    /// When it cannot be duplicated.
-    async fn anchor(&self) -> Result<Option<OwnedFd>>;
-
-    /// What the store keeps beside claims, if it can.
-    fn ledger(&self) -> Option<&dyn Ledger>;
-
-    /// Returns once leases that were granted here may be gone although their time is not up. They are then asked for at
-    /// once, not when they are due; after [`Doubt::Replaced`] their holders are warned as well. A store that cannot know,
-    /// or whose leases cannot go like that, never returns; so does this, unless it is overridden.
+    /// When the store cannot be reached. The default returns [`Error::Unsupported`](crate::Error::Unsupported).
     ///
     /// # Cancel safety
     ///
-    /// A doubt that came up meanwhile is told to the next call.
+    /// The cooldown may or may not have ended; calling again is harmless.
+    async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
+        let _ = (name, by);
+        Err(Unsupported::new("ending a cooldown early").into())
+    }
+
+    /// Returns the holders, waiters and cooldown of one lock.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store cannot be queried.
+    async fn inspect(&self, name: &LockName) -> Result<Snapshot>;
+
+    /// Lists the names that start with `prefix` and have a holder, a waiter or a cooldown. Returns at most
+    /// 1,000 names that follow `after`, in byte order. An empty page marks the end.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store cannot be queried.
+    async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>>;
+
+    /// Duplicates the liveness file descriptor, through which the kernel shows other clients that this one is
+    /// alive. Returns `None` if the store has none.
+    ///
+    /// While any copy of it is open, in any process, leases claimed as [`anchored`](Claim::anchored) outlast
+    /// their TTL. The descriptor is close-on-exec unless the caller changes that.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the descriptor cannot be duplicated.
+    async fn anchor(&self) -> Result<Option<OwnedFd>>;
+
+    /// How much longer than the client's timeout a call may take because the link is slow; see
+    /// [`RoundTrip`](crate::RoundTrip). The engine asks when the timeout has passed. The default is zero.
+    fn extra_time(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Returns the store's ledger of markers and history records, if it supports one.
+    fn ledger(&self) -> Option<&dyn Ledger>;
+
+    /// Waits until the store suspects that it has lost unexpired leases. The engine then renews them
+    /// immediately instead of on schedule, and after [`Doubt::Replaced`] also warns their holders.
+    ///
+    /// Never returns if the store cannot detect such a loss or cannot suffer one. The default never returns.
+    ///
+    /// # Cancel safety
+    ///
+    /// A suspicion that arises between calls is reported to the next call.
     async fn doubt(&self) -> Doubt {
         std::future::pending().await
     }
 
-    /// What the store tells of itself beside locks. Nothing, unless a store says otherwise: locks need none of it.
+    /// Returns the store's diagnostics. The default is `None`: locking does not need them.
     fn doctor(&self) -> Option<&dyn Doctor> {
         None
     }
 
-    /// Closes connections and files, and waits until they are closed. Leases are not given back by this.
+    /// Closes connections and files, and waits until they are closed. Does not release leases.
     ///
     /// # Errors
     ///
-    /// When closing fails; there is nothing to be done about it but to tell.
+    /// Fails if closing fails. The caller can only report this.
     async fn close(&self) -> Result<()>;
 }

@@ -1,19 +1,19 @@
-//! When work that nobody may see alive after its lease must stop, counted back from the end of that lease. Arithmetic
-//! alone.
+//! Computes the deadlines for stopping work that must not outlive its lease.
 
 use std::time::Duration;
 
 use crate::BootTime;
 
-/// What is kept for signals to arrive and to work, besides the margin of the lease.
+/// Time reserved for signals to arrive and take effect, in addition to the lease's safety margin.
 const FOR_SIGNALS: Duration = Duration::from_millis(98);
-/// The most of a lease that may be grace.
+/// The grace period is at most the lease divided by this.
 const MOST_OF_THE_LEASE: u32 = 3;
 
-/// The moments at which something must happen to a process that works under a lease, unless a renewal succeeds before.
+/// The deadlines for stopping a process that runs under a lease, unless a renewal succeeds first.
 ///
-/// Whoever runs commands under a lease and wants them dead before anybody else can start needs three moments: one to say
-/// that the store is silent, one to ask the command to end, and one to end it. `leasehold run` goes by these.
+/// To ensure that a command is dead before the next holder starts, a supervisor needs three deadlines: to
+/// warn that the store is not responding, to ask the command to stop, and to kill it. `leasehold run` uses
+/// these.
 ///
 /// ```
 /// use std::time::Duration;
@@ -29,35 +29,35 @@ const MOST_OF_THE_LEASE: u32 = 3;
 pub struct Timetable {
     grace: Duration,
     end: BootTime,
-    /// Half of the lease is gone: say so.
+    /// When to warn: half of the lease has elapsed.
     pub warn: BootTime,
-    /// Ask the work to end, as SIGTERM does.
+    /// When to ask the work to stop, as with SIGTERM.
     pub term: BootTime,
-    /// End it, as SIGKILL does.
+    /// When to kill the work, as with SIGKILL.
     pub kill: BootTime,
 }
 
 impl Timetable {
-    /// For a lease that was valid for another `remaining` at `now`, and work that may take `grace` to end: at most a third
-    /// of what is left.
+    /// Computes the deadlines for a lease that has `remaining` left at `now`. The work gets `grace` to stop,
+    /// capped at a third of `remaining`.
     #[must_use]
     pub fn new(now: BootTime, remaining: Duration, grace: Duration) -> Self {
         let end = now.after(remaining);
         let kill = end.before(FOR_SIGNALS);
-        // A grant to one who has waited is short until its first renewal; so the grace is taken of what there is.
+        // A grant after waiting is short until its first renewal, so cap the grace by the time actually left.
         let term = kill.before(grace.min(Self::most_grace(remaining)));
         Self { grace, end, warn: end.before(remaining / 2), term, kill }
     }
 
-    /// The longest grace that a lease of this ttl leaves room for.
+    /// Returns the longest grace period that a lease with this TTL allows.
     #[must_use]
     pub fn most_grace(ttl: Duration) -> Duration {
         ttl / MOST_OF_THE_LEASE
     }
 
-    /// Moves everything if the lease was prolonged, and tells whether it was.
+    /// Recomputes the deadlines if the lease was renewed, and returns whether it was.
     pub fn look(&mut self, now: BootTime, remaining: Duration) -> bool {
-        // `remaining` and `now` are read one after the other; a renewal adds far more than what is between.
+        // Allow for the gap between reading `remaining` and `now`. A renewal adds far more than that.
         let prolonged = now.after(remaining) > self.end.after(Duration::from_millis(5));
         if prolonged {
             *self = Self::new(now, remaining, self.grace);
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn the_times_are_those_of_the_documentation() {
-        // ttl 2m, grace 10s: the library's validity is 120 s less 1 % and 2 ms.
+        // TTL 2m, grace 10s: the lease is valid for 120 s minus 1% and 2 ms.
         let table = Timetable::new(second(0.0), Duration::from_secs_f64(118.798), Duration::from_secs(10));
         assert_eq!(table.kill, second(118.7));
         assert_eq!(table.term, second(108.7));
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn a_renewal_moves_all_and_a_second_look_nothing() {
         let mut table = Timetable::new(second(0.0), Duration::from_millis(1384), Duration::from_secs(10));
-        assert!(table.term > second(0.5), "a short grant is not stopped at birth: {table:?}");
+        assert!(table.term > second(0.5), "a short grant must not be stopped immediately: {table:?}");
         assert!(!table.look(second(0.4), Duration::from_millis(984)));
         assert!(table.look(second(0.5), Duration::from_secs_f64(29.698)));
         assert_eq!(table.kill, second(30.1));

@@ -1,16 +1,17 @@
-//! The fencing token, and the cursor from which a wait goes on.
+//! Fencing tokens and wait cursors.
 
 use std::fmt;
 
 use smallvec::SmallVec;
 
-/// Tokens stay below this, so that they survive JSON, JavaScript and Lua.
+/// Tokens stay below this, so that JSON, JavaScript and Lua represent them exactly.
 const LIMIT: u64 = 1 << 53;
 
-/// A fencing token: it rises strictly with each grant of a name, and is below 2^53.
+/// A fencing token: a number below 2^53 that increases strictly with each grant of a lock.
 ///
-/// Send it with every write, and let the resource refuse a smaller one than it has seen: that is what protects
-/// data when a holder was paused beyond its lease (Kleppmann, *How to do distributed locking*, 2016).
+/// Send it with every write, and have the resource reject a token lower than one it has already seen. This
+/// protects data from a holder that was paused beyond its lease (Kleppmann, *How to do distributed locking*,
+/// 2016).
 ///
 /// ```
 /// use leasehold_core::Token;
@@ -23,25 +24,26 @@ const LIMIT: u64 = 1 << 53;
 pub struct Token(u64);
 
 impl Token {
-    /// A token of this number; `None` for zero and from 2^53 on.
+    /// Creates a token. Returns `None` if `number` is zero or at least 2^53.
     #[must_use]
     pub const fn new(number: u64) -> Option<Self> {
         if number == 0 || number >= LIMIT { None } else { Some(Self(number)) }
     }
 
-    /// The number.
+    /// Returns the token's number.
     #[must_use]
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// The number as databases bind it. It never wraps, since tokens stay below 2^53.
+    /// Returns the number as an `i64`, for binding in database queries. It never wraps, since tokens are
+    /// below 2^53.
     #[must_use]
     pub const fn as_i64(self) -> i64 {
         self.0 as i64
     }
 
-    /// The token `steps` after this one; `None` past the end of the scale.
+    /// Returns the token `steps` after this one, or `None` if that is out of range.
     #[must_use]
     pub const fn after(self, steps: u32) -> Option<Self> {
         Self::new(self.0 + steps as u64)
@@ -60,18 +62,19 @@ impl fmt::Debug for Token {
     }
 }
 
-/// What a wait goes on from: opaque, made by a store, and understood only by the store that made it.
+/// The starting point of a wait. It is opaque to everything but the store that created it.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct Cursor(SmallVec<[u8; 20]>);
 
 impl Cursor {
-    /// Keeps what a store wants to find again in [`Store::changed`](crate::Store::changed); up to 20 bytes without the heap.
+    /// Wraps the bytes that a store needs in [`Store::changed`](crate::Store::changed). Up to 20 bytes need
+    /// no allocation.
     #[must_use]
     pub fn new(bytes: impl AsRef<[u8]>) -> Self {
         Self(SmallVec::from_slice(bytes.as_ref()))
     }
 
-    /// What the store put in.
+    /// Returns the wrapped bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
@@ -79,7 +82,7 @@ impl Cursor {
 }
 
 impl fmt::Debug for Cursor {
-    /// A cursor may name a claim id, which is a secret: only its length is shown.
+    /// Prints only the length, because a cursor may contain a secret claim id.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Cursor({} bytes)", self.0.len())
     }

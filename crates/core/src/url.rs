@@ -1,4 +1,4 @@
-//! Store URLs: one parser for every store, so that one mistake gets one message.
+//! Parses store URLs. All stores share this parser, so the same mistake gets the same message.
 
 mod scheme;
 mod settings;
@@ -10,18 +10,18 @@ use percent_encoding::percent_decode_str;
 pub use scheme::Scheme;
 use scheme::Shape;
 
-/// A text that is never printed.
+/// A string that is never printed, such as a password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {
-    /// Keeps a secret.
+    /// Wraps a secret.
     #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The secret itself, for the one who must send it.
+    /// Returns the secret, for sending to the server.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
@@ -37,9 +37,9 @@ impl fmt::Debug for Secret {
 /// One server in a URL.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Endpoint {
-    /// Its name or address, without the brackets of IPv6.
+    /// The host name or address, without IPv6 brackets.
     pub host: String,
-    /// Its port, if written.
+    /// The port, if given.
     pub port: Option<u16>,
 }
 
@@ -54,7 +54,7 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// The URL of a store, parsed. Printing it shows no password.
+/// A parsed store URL. Printing it masks the password.
 ///
 /// ```
 /// use leasehold_core::{Scheme, StoreUrl};
@@ -67,21 +67,21 @@ impl fmt::Display for Endpoint {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreUrl {
-    /// Which store.
+    /// The kind of store.
     pub scheme: Scheme,
-    /// The user, if written.
+    /// The user, if given.
     pub user: Option<String>,
-    /// The password, if written.
+    /// The password, if given.
     pub password: Option<Secret>,
-    /// The servers; empty for stores that have none.
+    /// The servers. Empty for stores that have none.
     pub hosts: Vec<Endpoint>,
-    /// The path, decoded; without its first `/` where servers stand before it.
+    /// The decoded path. Excludes the `/` that separates it from the servers.
     pub path: String,
-    /// The options behind `?`, decoded.
+    /// The decoded query options.
     pub options: BTreeMap<String, String>,
 }
 
-/// Why a text is not a store URL, and what to write instead.
+/// The error for an invalid store URL, with advice on correcting it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UrlError {
     message: String,
@@ -89,13 +89,13 @@ pub struct UrlError {
 }
 
 impl UrlError {
-    /// A store's own complaint about a URL that is well formed.
+    /// Creates an error, for example for a well-formed URL that a store cannot use.
     #[must_use]
     pub fn new(message: impl Into<String>, help: impl Into<String>) -> Self {
         Self { message: message.into(), help: help.into() }
     }
 
-    /// What to write instead.
+    /// Returns advice on correcting the URL.
     #[must_use]
     pub fn help(&self) -> &str {
         &self.help
@@ -110,9 +110,9 @@ impl fmt::Display for UrlError {
 
 impl std::error::Error for UrlError {}
 
-/// What is said where a part of the URL may be one of its password.
+/// The advice for errors where the offending part of the URL may belong to its password.
 const IN_PASSWORDS: &str =
-    "write / ? and @ in a password as %2F %3F %40, or use a password_file; @ elsewhere too";
+    "write / ? and @ in a password as %2F %3F %40, or use a password_file; write any other @ as %40 too";
 
 fn wrong<T>(message: impl Into<String>, help: impl Into<String>) -> Result<T, UrlError> {
     Err(UrlError::new(message, help))
@@ -126,13 +126,16 @@ impl std::str::FromStr for StoreUrl {
             let names: Vec<_> = Scheme::ALL.iter().map(|scheme| format!("{}:", scheme.as_str())).collect();
             format!("known: {}", names.join(" "))
         };
-        // The text itself may hold a password, so no message repeats more than its scheme.
+        // Config files and crontabs add spaces and carriage returns. In a path, these would name a different
+        // store.
+        let text = text.trim();
+        // The text may contain a password, so no message quotes more than its scheme.
         let Some((name, rest)) = text.split_once(':') else {
-            return wrong("this is not a store URL: it has no scheme", known());
+            return wrong("invalid store URL: it has no scheme", known());
         };
-        let Some(scheme) = Scheme::ALL.iter().copied().find(|scheme| scheme.as_str() == name) else {
+        let Some(scheme) = Scheme::named(name) else {
             let shown: String = name.chars().filter(|c| !c.is_control()).take(40).collect();
-            return wrong(format!("no store is called {shown:?}"), known());
+            return wrong(format!("unknown store type {shown:?}"), known());
         };
         let (rest, query) = rest.split_once('?').map_or((rest, None), |(rest, query)| (rest, Some(query)));
         let mut url = Self {
@@ -145,7 +148,12 @@ impl std::str::FromStr for StoreUrl {
         };
         match scheme.shape() {
             Shape::Bare if rest.is_empty() || rest == "//" => {}
-            Shape::Bare => return wrong(format!("{name}: takes nothing behind it"), format!("{name}:")),
+            Shape::Bare => {
+                return wrong(
+                    format!("invalid store URL: expected nothing after {name}:"),
+                    format!("{name}:"),
+                );
+            }
             Shape::Path => url.path = decode(scheme, rest.strip_prefix("//").unwrap_or(rest))?,
             Shape::Hosts => url.parse_hosts(rest)?,
         }
@@ -158,7 +166,7 @@ impl StoreUrl {
         let scheme = self.scheme;
         let example = || format!("for example {}://host1", scheme.as_str());
         let Some(rest) = rest.strip_prefix("//") else {
-            return wrong(format!("{}: needs // before its host", scheme.as_str()), example());
+            return wrong(format!("invalid store URL: expected // after {}:", scheme.as_str()), example());
         };
         let (place, path) = rest.split_once('/').unwrap_or((rest, ""));
         let (login, hosts) =
@@ -168,7 +176,8 @@ impl StoreUrl {
             self.user = (!user.is_empty()).then(|| decode(scheme, user)).transpose()?;
             self.password = password.map(|text| decode(scheme, text).map(Secret)).transpose()?;
         }
-        // It was cut at the `/` of a password, as a rule: what stands before it is no host, and what follows no path.
+        // This usually means that the URL was split at a `/` in the password, so the host and path are both
+        // wrong.
         if path.contains('@') {
             return wrong(format!("there is an @ in the path of the {} URL", scheme.as_str()), IN_PASSWORDS);
         }
@@ -185,7 +194,7 @@ fn parse_endpoint(scheme: Scheme, text: &str, example: &str) -> Result<Endpoint,
         Some(rest) => match rest.split_once(']') {
             Some((host, "")) => (host, None),
             Some((host, port)) if port.starts_with(':') => (host, port.strip_prefix(':')),
-            _ => return wrong("an IPv6 address is written in brackets: [::1]:6379", example),
+            _ => return wrong("invalid IPv6 address: expected brackets, as in [::1]:6379", example),
         },
         None => text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port))),
     };
@@ -198,11 +207,11 @@ fn parse_endpoint(scheme: Scheme, text: &str, example: &str) -> Result<Endpoint,
         None => None,
         Some(text) => match text.parse::<u16>() {
             Ok(port) if port > 0 => Some(port),
-            // Not what stands there: it may be a password that is cut off.
+            // Do not quote the port: it may be part of a password.
             _ => {
                 return wrong(
-                    format!("the port of host {host} is none"),
-                    "a port is a number from 1 to 65535",
+                    format!("invalid port for host {host}: expected 1 to 65535"),
+                    "write host:port, or omit the port to use the default",
                 );
             }
         },
@@ -216,7 +225,7 @@ fn parse_options(scheme: Scheme, query: &str) -> Result<BTreeMap<String, String>
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         if !scheme.options().contains(&name) {
             if query.contains('@') {
-                let message = format!("{}: has no such option as stands in the URL", scheme.as_str());
+                let message = format!("the {} URL has an unknown option", scheme.as_str());
                 return wrong(message, IN_PASSWORDS);
             }
             let help = match scheme.options() {
@@ -226,7 +235,7 @@ fn parse_options(scheme: Scheme, query: &str) -> Result<BTreeMap<String, String>
             return wrong(format!("{}: has no option {name:?}", scheme.as_str()), help);
         }
         if options.insert(name.to_owned(), decode(scheme, value)?).is_some() {
-            return wrong(format!("the option {name} stands twice in the URL"), "write it once");
+            return wrong(format!("the option {name} appears twice in the URL"), "write it once");
         }
     }
     Ok(options)
@@ -237,15 +246,15 @@ fn decode(scheme: Scheme, text: &str) -> Result<String, UrlError> {
     match decoded {
         Ok(text) if !text.contains('\0') => Ok(text),
         _ => wrong(
-            format!("a part of the {} URL is not UTF-8 text once its %.. are decoded", scheme.as_str()),
-            "write special characters as %.. of their UTF-8 bytes",
+            format!("the {} URL is not valid UTF-8 text after percent-decoding", scheme.as_str()),
+            "percent-encode special characters as UTF-8 bytes",
         ),
     }
 }
 
 impl fmt::Display for StoreUrl {
-    /// The URL without its password, for people and logs. It reads back as it is, so what would be read otherwise is
-    /// written as `%..`, and nothing else.
+    /// Prints the URL with its password masked. Percent-encodes only what is needed for it to parse back
+    /// unchanged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { scheme, user, password, hosts, path, options } = self;
         write!(f, "{}:", scheme.as_str())?;
@@ -266,7 +275,7 @@ impl fmt::Display for StoreUrl {
             }
             encode(f, path, "?@")?;
         } else {
-            // Two that belong to the path would be taken for those that may stand before it.
+            // Otherwise the parser would strip the path's own `//` as the optional prefix.
             f.write_str(if path.starts_with("//") { "//" } else { "" })?;
             encode(f, path, "?")?;
         }
@@ -278,10 +287,13 @@ impl fmt::Display for StoreUrl {
     }
 }
 
-/// The text, with these signs, `%` and what cannot be seen written as `%..`. [`decode`] reads it back.
+/// Writes `text`, percent-encoding `signs`, `%`, control characters and trailing whitespace. [`decode`]
+/// reverses it.
 fn encode(f: &mut fmt::Formatter<'_>, text: &str, signs: &str) -> fmt::Result {
-    for c in text.chars() {
-        if c == '%' || c.is_control() || signs.contains(c) {
+    for (index, c) in text.char_indices() {
+        // The parser would trim it from the end of the URL.
+        let trailing_blank = c.is_whitespace() && index + c.len_utf8() == text.len();
+        if c == '%' || c.is_control() || trailing_blank || signs.contains(c) {
             c.encode_utf8(&mut [0; 4]).bytes().try_for_each(|byte| write!(f, "%{byte:02X}"))?;
         } else {
             f.write_char(c)?;
@@ -310,6 +322,20 @@ mod tests {
             assert_eq!(parse(text).unwrap().path, path, "{text}");
         }
         assert_eq!(parse("sqlite:x.db?group=locks").unwrap().options["group"], "locks");
+    }
+
+    #[test]
+    fn surrounding_whitespace_does_not_name_another_store() {
+        for url in ["sqlite:/srv/x.db", "sqlite:", "redis://h?prefix=app:", "etcd://h/app"] {
+            for (before, after) in [("", " "), ("", "\r"), ("", "\r\n"), (" \t", "")] {
+                assert_eq!(parse(&format!("{before}{url}{after}")).unwrap(), parse(url).unwrap());
+            }
+        }
+    }
+
+    #[test]
+    fn postgresql_is_an_alias_of_postgres() {
+        assert_eq!(parse("postgresql://me@h/app").unwrap(), parse("postgres://me@h/app").unwrap());
     }
 
     #[test]
@@ -353,6 +379,7 @@ mod tests {
         for text in [
             "sqlite:/srv/a%3Fb%25.db",
             "sqlite:////srv/x.db",
+            "sqlite:/srv/x.db%20",
             "sqlite:/srv/a b.db?group=a%26b",
             "redis://a%3Ab%40c@h/a%3Fb",
             "etcd://[::1]:1,e2?ca=/run/a@b/ca.pem",

@@ -1,23 +1,25 @@
-//! Until when a lease holds, by the clock of whoever holds it.
+//! How long a lease is valid by its holder's clock.
 
 use std::time::Duration;
 
 use crate::BootTime;
 
-/// Given up besides one percent of the ttl: the grain of clocks and timers.
+/// The fixed part of the safety margin, for the resolution of clocks and timers.
 const GRAIN: Duration = Duration::from_millis(2);
 
-/// What is given up of a ttl for clocks that run at different rates: one percent and 2 ms, as Redlock's authors
-/// do. One percent is a hundred times what quartz is off; a host that stops its guest is not covered by any
-/// margin, which is what tokens are for.
+/// Returns the part of a TTL that is reserved for clock drift: 1% plus 2 ms, as in Redlock.
+///
+/// One percent is a hundred times the drift of a quartz clock. No margin covers a hypervisor that pauses its
+/// guest; that needs fencing tokens.
 #[must_use]
 pub fn margin(ttl: Duration) -> Duration {
     ttl / 100 + GRAIN
 }
 
-/// Until when a lease of this ttl holds that was asked for at `sent`.
+/// Returns when a lease with this TTL, requested at `sent`, stops being valid.
 ///
-/// `sent` is taken before the first byte of that very request: the store may have started counting right then.
+/// Read `sent` before sending the first byte of that same request, because the store may start counting
+/// immediately.
 #[must_use]
 pub fn valid_until(sent: BootTime, ttl: Duration) -> BootTime {
     sent.after(ttl.saturating_sub(margin(ttl)))
@@ -32,6 +34,6 @@ mod tests {
         let sent = BootTime::from_nanos(0);
         let end = valid_until(sent, Duration::from_secs(100));
         assert_eq!(end.since(sent), Duration::from_millis(98_998));
-        assert_eq!(valid_until(sent, Duration::from_millis(1)), sent, "nothing is left of a tiny ttl");
+        assert_eq!(valid_until(sent, Duration::from_millis(1)), sent, "a tiny TTL leaves no validity");
     }
 }

@@ -1,11 +1,13 @@
-//! How stores that keep texts write what is theirs: one line of words, which people can read and no text can break.
+//! The text encoding for stored values: one human-readable line of escaped fields.
 //!
-//! `lh1 run report%20daily web-1/77/ab ..`: the layout, then the words, with one blank between them. A blank, a control
-//! character or `%` in a word is written as `%` and two digits.
+//! A line such as `lh1 run report%20daily web-1/77/ab ..` has the format version and then the fields,
+//! separated by single spaces. Spaces, control characters, `%` and non-ASCII bytes in a field are
+//! percent-encoded.
 //!
-//! What every such store writes alike has its words here: [marks](Mark::to_words), [records](Record::to_words) and
-//! [closures](Closure::to_words). What a claim's own text says is each store's affair, since one has in the key, or knows
-//! by itself, what another must write down.
+//! This module defines the fields of the values that all text-based stores write alike:
+//! [markers](Mark::to_words), [records](Record::to_words) and [cooldowns](Closure::to_words). Each store
+//! defines its own fields for claims, because what one must write down, another has in the key or tracks
+//! natively.
 //!
 //! ```
 //! use leasehold_core::words;
@@ -22,12 +24,12 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_enco
 
 use crate::{Closure, LockName, Mark, MarkKind, Note, Owner, Record, RecordKind};
 
-/// What the first word says, so that a later layout can be told from this one.
+/// The format version, which is the first field of every line.
 const LAYOUT: &str = "lh1";
 
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
-/// These words as one line of text.
+/// Encodes the fields as one line.
 #[must_use]
 pub fn write(words: &[&str]) -> Vec<u8> {
     let mut line = LAYOUT.to_owned();
@@ -38,7 +40,7 @@ pub fn write(words: &[&str]) -> Vec<u8> {
     line.into_bytes()
 }
 
-/// The words of such a line; `None` for what others wrote, and for a layout that only a later version knows.
+/// Decodes a line into its fields. Returns `None` for third-party data or a format from a later version.
 #[must_use]
 pub fn read(line: &[u8]) -> Option<Vec<String>> {
     let mut words = std::str::from_utf8(line).ok()?.split(' ');
@@ -50,14 +52,15 @@ pub fn read(line: &[u8]) -> Option<Vec<String>> {
 }
 
 impl Mark {
-    /// Key, by whom, for how many milliseconds, and text: its kind and its name are for the store to keep beside it.
+    /// Encodes the key, owner, lifetime in milliseconds, and text. The store keeps the kind and name
+    /// separately.
     #[must_use]
     pub fn to_words(&self) -> Vec<u8> {
         let Self { kind: _, name: _, key, by, text, lasting, age: _ } = self;
         write(&[key, by, &lasting.as_millis().to_string(), text])
     }
 
-    /// A mark as it was made. How old it is, and so for how much longer it stands, only the store knows.
+    /// Decodes a marker as it was created. Only the store knows its age, and so its remaining time.
     #[must_use]
     pub fn from_words(kind: MarkKind, name: &LockName, line: &[u8]) -> Option<Self> {
         let [key, by, millis, text] = <[String; 4]>::try_from(read(line)?).ok()?;
@@ -67,14 +70,15 @@ impl Mark {
 }
 
 impl Record {
-    /// Kind, name, by whom, and text.
+    /// Encodes the kind, name, owner and text.
     #[must_use]
     pub fn to_words(&self) -> Vec<u8> {
         let Self { kind, name, by, text, age: _ } = self;
         write(&[kind.word(), name.as_str(), by, text])
     }
 
-    /// A record of this age; `None` also for a kind that only a later version knows.
+    /// Decodes a record and sets its age. Returns `None` if the line is invalid or its kind is from a later
+    /// version.
     #[must_use]
     pub fn from_words(line: &[u8], age: Duration) -> Option<Self> {
         let [word, name, by, text] = <[String; 4]>::try_from(read(line)?).ok()?;
@@ -83,7 +87,7 @@ impl Record {
 }
 
 impl Closure {
-    /// For how many milliseconds, by whom, and why.
+    /// Encodes the length in milliseconds, the owner and the note.
     #[must_use]
     pub fn to_words(&self) -> Vec<u8> {
         let Self { left, by, note } = self;
@@ -92,13 +96,14 @@ impl Closure {
         write(&[&millis, host, user, &pid, program, tag, note.text().unwrap_or("")])
     }
 
-    /// A closure as it was made. How long ago that was, only the store knows.
+    /// Decodes a cooldown as it was created. Only the store knows how much of it has elapsed.
     #[must_use]
     pub fn from_words(line: &[u8]) -> Option<Self> {
         Self::of_words(&read(line)?)
     }
 
-    /// The same of words that were read, for a store that writes more behind them.
+    /// Like [`from_words`](Self::from_words), but takes decoded fields, for stores that append fields of
+    /// their own.
     #[must_use]
     pub fn of_words(words: &[String]) -> Option<Self> {
         let [millis, host, user, pid, program, tag, note] = <&[String; 7]>::try_from(words).ok()?.clone();

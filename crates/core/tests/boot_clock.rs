@@ -1,17 +1,17 @@
-//! The clock counts on while the machine sleeps. A test cannot put the machine to sleep; but in a time namespace
-//! of its own the boot clock is ahead of the monotonic one, as it is after a sleep.
+//! The clock keeps counting during system suspend. A test cannot suspend the machine, so it uses a time
+//! namespace in which the boot clock is ahead of the monotonic clock, as after a suspend.
 #![cfg(target_os = "linux")]
 
 use std::process::Command;
 
 use leasehold_core::Clock;
 
-/// How long the machine of the namespace has slept.
+/// The simulated suspend time, in seconds.
 const SLEPT: &str = "100000";
-/// Set where the test runs again, inside the namespace.
+/// The environment variable that is set when the test reruns inside the namespace.
 const INSIDE: &str = "LEASEHOLD_TEST_INSIDE";
 
-/// Seconds since boot, sleep included, by the kernel's own account.
+/// Returns the kernel's seconds since boot, including suspend.
 fn uptime() -> f64 {
     let text = std::fs::read_to_string("/proc/uptime").unwrap_or_default();
     let first = text.split(' ').next().and_then(|seconds| seconds.parse().ok());
@@ -30,10 +30,10 @@ fn time_counts_on_while_the_machine_sleeps() {
             return;
         }
     }
-    eprintln!("skipped: no time namespace can be made here, so no sleep can be played");
+    eprintln!("skipped: cannot create a time namespace; run as root on Linux 5.6 or later");
 }
 
-/// Between two looks at what the kernel says; it says it in hundredths of a second.
+/// Asserts that the clock lies between two readings of the kernel's uptime, which has a resolution of 10 ms.
 fn counts_like_the_kernel() {
     let before = uptime();
     let now = Clock::system().now().as_nanos() as f64 / 1e9;
@@ -41,7 +41,7 @@ fn counts_like_the_kernel() {
     assert!(before - 0.01 <= now && now <= after + 0.02, "{now} is not between {before} and {after}");
 }
 
-/// Runs this test in a namespace, and says whether it passed; `None` where none can be made.
+/// Reruns this test in a time namespace and returns whether it passed, or `None` if none can be created.
 fn inside(rights: &[&str]) -> Option<bool> {
     let test = std::env::current_exe().ok()?;
     let unshare = || {

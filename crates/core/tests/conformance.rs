@@ -1,4 +1,4 @@
-//! The memory store, held to the contract by the suite that every store must pass.
+//! Runs the conformance suite against the memory store.
 
 use std::process::ExitCode;
 

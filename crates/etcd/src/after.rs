@@ -1,5 +1,8 @@
-//! What an unclean end leaves behind: keys beside that of a lease, which outlive it. While the lease's own key stands they
-//! say nothing; once it is gone they shut the name, until they run out themselves. A release takes them along.
+//! Deferred cooldowns, which implement the lock delay and `at_least` for a lease that ends without a release.
+//!
+//! They are keys next to the claim's key, with longer etcd leases. They have no effect while the claim's key
+//! exists, and block the lock from its removal until they expire. A release deletes them together with the
+//! claim's key.
 
 use std::time::Duration;
 
@@ -12,16 +15,16 @@ use crate::line::{Shut, View};
 use crate::proto::{Compare, RequestOp};
 use crate::store::{EtcdStore, Shared};
 
-/// The leases that such keys have, and the steps that put them.
+/// The operations that write a claim's deferred cooldown keys.
 #[derive(Debug, Default)]
 pub(crate) struct After {
     pub(crate) puts: Vec<RequestOp>,
-    /// In which terms they were prolonged.
+    /// The Raft terms in which their leases were refreshed.
     pub(crate) terms: Vec<Option<u64>>,
 }
 
 impl EtcdStore {
-    /// Makes what is left behind by a lease that is granted now and lives for `ttl`.
+    /// Prepares the deferred cooldowns for a new lease with this `ttl`.
     pub(crate) async fn leaves(
         &self,
         claim: &Claim,
@@ -43,7 +46,7 @@ impl EtcdStore {
             let leased = link.grant(id, ttl + delay).await?;
             after.put(&keys.after(own, "delay"), Shut::value(delay, &claim.owner, &Note::NONE), leased);
         }
-        // What ends before the lease does leaves nothing.
+        // An `at_least` that ends before the lease does needs no key.
         if at_least > ttl {
             let leased = link.grant(own.least, at_least).await?;
             after.put(&keys.after(own, "least"), Shut::value(at_least, &claim.owner, &Note::NONE), leased);
@@ -51,7 +54,8 @@ impl EtcdStore {
         Ok(after)
     }
 
-    /// The same for a lease that is renewed: the delay counts from its new end, the rest from its grant as before.
+    /// Prepares the deferred cooldown for a renewal. The lock delay moves with the new expiry, while
+    /// `at_least` still counts from the grant.
     pub(crate) async fn leaves_later(
         &self,
         claim: &Claim,
@@ -72,7 +76,8 @@ impl After {
     }
 }
 
-/// The name is as open as it was when this was read: nothing shuts it that came since, and all live on whose end would.
+/// Returns conditions that no cooldown has started since `view`: no cooldown key was created, and every claim
+/// with a deferred cooldown still exists.
 pub(crate) fn still_open(keys: &Keys, view: &View) -> Vec<Compare> {
     let (first, end) = keys.shutters();
     let mut compare = vec![none_since(&first, &end, view.revision)];

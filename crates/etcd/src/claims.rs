@@ -1,4 +1,5 @@
-//! How a claim is stated: read, judged by the one rule, and written under the condition that what was read still holds.
+//! Claims: read the queue, apply the admission rule, and write on the condition that what was read is still
+//! true.
 
 use std::time::Duration;
 
@@ -18,21 +19,23 @@ use crate::store::{EtcdStore, Shared};
 use crate::value::Value;
 use crate::wake::Turn;
 
-/// So often a claim is judged anew because the line has moved meanwhile. Whoever stands in it is overtaken by nobody, so
-/// that this many are enough for all but a try among many.
+/// How many times a claim is evaluated again after concurrent changes to the queue. Queued claims cannot be
+/// overtaken, so only a non-waiting claim under heavy contention can reach this limit.
 const ROUNDS: usize = 16;
-/// So often it is asked again where another leader was elected meanwhile.
+/// How many times to try confirming a lease when the leader changes in between.
 pub(crate) const PROOFS: usize = 3;
 
-/// A claim on its way, and what is known of it.
+/// The context of a claim request in progress.
 pub(crate) struct Stating<'a> {
     pub(crate) claim: &'a Claim,
     pub(crate) keys: Keys,
     pub(crate) own: Own,
-    /// Before the first of it was sent.
+    /// The time just before the first request was sent.
     pub(crate) asked: BootTime,
-    /// The highest revision that had been seen then.
+    /// The highest revision seen at that time.
     pub(crate) seen: i64,
+    /// The lifetime that a waiter on a slow link asks for its queue entry; zero on a fast link.
+    pub(crate) allowance: Duration,
 }
 
 impl<'a> Stating<'a> {
@@ -40,7 +43,7 @@ impl<'a> Stating<'a> {
         let keys = store.keys(&claim.name);
         let own = keys.own(claim.id);
         let Shared { clock, link, .. } = &*store.0;
-        Self { claim, keys, own, asked: clock.now(), seen: link.highest() }
+        Self { claim, keys, own, asked: clock.now(), seen: link.highest(), allowance: Duration::ZERO }
     }
 
     fn waits(&self) -> Standing {
@@ -52,18 +55,23 @@ pub(crate) fn stands(state: State, watch: Watch) -> Standing {
     Standing { state, cursor: watch.cursor(), server_time: None }
 }
 
-/// For how long an id must be remembered whose lease has this ttl: until well after that has run out.
+/// Returns how long the tombstone of a lease with this TTL must last, which is well beyond the lease's
+/// expiry.
 pub(crate) fn remembered(ttl: Duration) -> Duration {
     ttl.max(PLACE_LIFE) + TOMBSTONE_LIFE
 }
 
 impl EtcdStore {
-    /// One step of a claim.
-    pub(crate) async fn stand(&self, claim: &Claim) -> Result<Result<Standing, Overruled>> {
-        let on = Stating::new(self, claim);
+    /// Submits or resubmits a claim and returns its status.
+    pub(crate) async fn stand(
+        &self,
+        claim: &Claim,
+        allowance: Duration,
+    ) -> Result<Result<Standing, Overruled>> {
+        let on = Stating { allowance, ..Stating::new(self, claim) };
         let Shared { link, holds, .. } = &*self.0;
         let known = holds.get(claim.id);
-        // A place is refreshed by whoever restates its claim.
+        // Resubmitting a claim refreshes its queue entry.
         let mut fresh: Option<Leased> = None;
         let mut view = match self.shortcut(&on, known.as_ref()).await? {
             Some(Next::Stands(standing)) => return Ok(Ok(standing)),
@@ -102,7 +110,8 @@ impl EtcdStore {
             };
             if let Some(overruled) = view.disagrees(ahead, claim.share) {
                 if stood.is_some() {
-                    // It came in the moment before this one: what is refused leaves no place.
+                    // The conflicting claim arrived just before this one. A rejected claim must not stay in
+                    // the queue.
                     self.withdraw(&on).await?;
                 }
                 return Ok(Err(overruled));
@@ -133,10 +142,10 @@ impl EtcdStore {
                 }
             }
         }
-        Err(Fail::new(StoreErrorKind::Unavailable, "the line moved each time it was looked at").unknown())
+        Err(Fail::new(StoreErrorKind::Unavailable, "the queue changed on every attempt").unknown())
     }
 
-    /// It waits, or the name is shut.
+    /// Registers a waiter and returns its status: waiting or in cooldown.
     async fn wait(
         &self,
         on: &Stating<'_>,
@@ -154,13 +163,13 @@ impl EtcdStore {
         Ok(Standing { state, ..on.waits() })
     }
 
-    /// Takes a place in the line. Answers how the line is then.
+    /// Adds the claim to the queue and returns the resulting view.
     async fn join(&self, on: &Stating<'_>, fresh: &mut Option<Leased>) -> Result<Next> {
         let Stating { claim, keys, own, .. } = on;
         let Shared { link, holds, .. } = &*self.0;
-        // Before it may exist: whoever gives up from here on has it revoked.
+        // Record the lease before creating it, so that it is revoked even if the caller is cancelled.
         holds.note(claim.id, |hold| hold.place = true);
-        let leased = link.grant(own.place, PLACE_LIFE).await?;
+        let leased = link.grant(own.place, PLACE_LIFE.max(on.allowance)).await?;
         let looks = looks(keys, &own.spent);
         let put = puts(&own.key, Value::waiting(claim).to_bytes(), leased.id);
         let txn = TxnRequest {
@@ -180,30 +189,31 @@ impl EtcdStore {
         View::parse(keys, &mut done).map(|view| Next::Again(Some(view)))
     }
 
-    /// Takes a name that is free, in the very transaction that sees it free: nobody has come since it was read. (That
-    /// somebody has gone since makes it no less free.)
+    /// Acquires a free lock, on the condition that no key has been added since `view` was read. Removed keys
+    /// do not matter, because they cannot make the lock unavailable.
     async fn take(&self, on: &Stating<'_>, view: &View) -> Result<Next> {
         let Stating { claim, own, .. } = on;
         let Shared { link, holds, spent, clock, .. } = &*self.0;
         holds.note(claim.id, |hold| hold.lease = true);
-        // The second is kept for those who come next; the first claim of a client asks for both at once.
+        // The tombstone lease is cached for later claims. A client's first claim requests both leases
+        // concurrently.
         let (leased, spent) =
             tokio::join!(link.grant(own.lease, claim.ttl), spent.lease(link, clock, remembered(claim.ttl)));
         let (leased, _) = (leased?, spent?);
         self.take_under(on, view, leased).await
     }
 
-    /// The same, once it has its lease.
+    /// Like `take`, with the etcd lease already granted.
     pub(crate) async fn take_under(&self, on: &Stating<'_>, view: &View, leased: Leased) -> Result<Next> {
         let Stating { claim, keys, own, .. } = on;
         let Shared { link, holds, spent, clock, .. } = &*self.0;
-        let Leased { id: lease, mut ttl, term } = leased;
+        let Leased { id: lease, mut ttl, term, .. } = leased;
         let spent = spent.lease(link, clock, remembered(claim.ttl)).await?;
         let after = self.leaves(claim, keys, own, lease, ttl).await?;
         let value = Value::waiting(claim).granted();
         let txn = TxnRequest {
             compare: [
-                // Neither a key of its own nor a closure was there, and neither has come since.
+                // The view had neither this claim's key nor a cooldown, and no key has been created since.
                 none_since(&keys.line, &keys.end, view.revision),
                 absent(&own.spent),
             ]
@@ -229,7 +239,7 @@ impl EtcdStore {
         }
         let view = View::parse(keys, &mut done)?;
         if view.mine(own, claim.id)?.is_none() {
-            // It holds nothing: a try ends here, and a place has another lease.
+            // The lease is unused: a non-waiting claim ends here, and a queue entry uses a different lease.
             link.revoke(own.lease).await?;
             self.revoke_after(own, claim.id).await?;
             holds.note(claim.id, |hold| hold.lease = false);
@@ -237,9 +247,9 @@ impl EtcdStore {
         Ok(Next::Again(Some(view)))
     }
 
-    /// Takes a lease whose turn has come, under the condition that its place is still the one that was waited in. That
-    /// nobody is ahead of it is not proof enough: its own key may have gone while it waited. `unseen` is what it
-    /// has not read, and takes for granted.
+    /// Acquires the lock for a waiter whose turn has come, on the condition that its queue entry still
+    /// exists. Having no claim ahead is not enough, because its own key may have expired. `unseen` is an
+    /// extra condition for state that was assumed instead of read.
     pub(crate) async fn confirm(
         &self,
         on: &Stating<'_>,
@@ -249,35 +259,48 @@ impl EtcdStore {
         term: Option<u64>,
     ) -> Result<Next> {
         let Stating { claim, keys, own, .. } = on;
-        let Shared { link, spent, clock, .. } = &*self.0;
+        let Shared { link, holds, spent, clock, .. } = &*self.0;
         let value = Value::waiting(claim).granted();
         if fault!("etcd_turn_not_confirmed") {
             let granted = self.granted(on, created, SHORT_GRANT, true, value)?;
             return Ok(Next::Stands(stands(State::Granted(granted), Watch::Hold(claim.id))));
         }
-        let spent = spent.lease(link, clock, remembered(claim.ttl)).await?;
-        let after = self.leaves(claim, keys, own, own.place, PLACE_LIFE).await?;
+        // The waiter may die right after its grant, so it keeps the short lease until its first renewal. On a
+        // slow link that lease would expire before the renewal, so the grant gets the full TTL at once.
+        let short = on.allowance.is_zero();
+        let full = async {
+            if short {
+                return Ok(None);
+            }
+            holds.note(claim.id, |hold| hold.lease = true);
+            link.grant(own.lease, claim.ttl).await.map(Some)
+        };
+        let (spent, full) = tokio::join!(spent.lease(link, clock, remembered(claim.ttl)), full);
+        let spent = spent?;
+        let (lease, ttl, term) =
+            full?.map_or((own.place, PLACE_LIFE, term), |full| (full.id, full.ttl, full.term));
+        let after = self.leaves(claim, keys, own, lease, ttl).await?;
         let mut compare = vec![created_at(&own.key, created), absent(&own.spent)];
         compare.extend(still_open(keys, view).into_iter().chain(unseen));
-        // Its waiter may have died with its grant: it has the lease of its place until it is renewed.
-        let mut success =
-            vec![puts(&own.key, value.to_bytes(), own.place), puts(&own.spent, Vec::new(), spent)];
+        let mut success = vec![puts(&own.key, value.to_bytes(), lease), puts(&own.spent, Vec::new(), spent)];
         success.extend(after.puts);
         let txn = TxnRequest { compare, success, failure: looks(keys, &own.spent) };
         let Some(mut done) = self.0.spent.txn(link, txn).await? else { return Ok(Next::Again(None)) };
         if done.succeeded {
-            // Its place was refreshed after it was asked for.
-            if !counts(term, done.term) && self.prove(own, own.place, created).await?.is_none() {
+            // The lease was refreshed after the request started, so the TTL can count from that start.
+            if !counts(term, done.term) && self.prove(own, lease, created).await?.is_none() {
                 return Ok(Next::Again(None));
             }
-            let ttl = SHORT_GRANT.min(claim.ttl.max(Duration::from_millis(1)));
+            let ttl = if short { SHORT_GRANT.min(claim.ttl.max(Duration::from_millis(1))) } else { ttl };
             let granted = self.granted(on, created, ttl, true, value)?;
+            holds.note(claim.id, |hold| hold.granted.iter_mut().for_each(|granted| granted.short = short));
             return Ok(Next::Stands(stands(State::Granted(granted), Watch::Hold(claim.id))));
         }
         View::parse(keys, &mut done).map(|view| Next::Again(Some(view)))
     }
 
-    /// Keeps a lease alive, and proves that it counts. `None` when the key stands no more.
+    /// Refreshes an etcd lease and confirms it with a transaction in the same Raft term. Returns its TTL, or
+    /// `None` if the key is gone.
     pub(crate) async fn prove(&self, own: &Own, lease: i64, created: i64) -> Result<Option<Duration>> {
         for _ in 0..PROOFS {
             let Some(kept) = self.0.link.keep_alive(lease).await? else { return Ok(None) };
@@ -294,7 +317,7 @@ impl EtcdStore {
         Err(unproved())
     }
 
-    /// Notes what was granted.
+    /// Records a grant. Fails if the cluster's revision has gone backwards.
     pub(crate) fn granted(
         &self,
         on: &Stating<'_>,
@@ -303,16 +326,19 @@ impl EtcdStore {
         short: bool,
         value: Value,
     ) -> Result<Grant> {
-        let Stating { claim, keys, own, asked, seen } = on;
+        let Stating { claim, keys, own, asked, seen, .. } = on;
         let Shared { link, holds, wakes, .. } = &*self.0;
-        // What has stood in line since before may be older than what was seen, and yet in order.
+        // A waiter's token can legitimately be older than revisions seen since, so check the cluster's
+        // revision instead.
         let back = if short { link.revision() < link.highest() } else { created <= *seen };
         let Some(token) = token(created).filter(|_| !back) else {
             return Err(Fail::new(
                 StoreErrorKind::Protocol,
-                format!("its revision went back to {created} from {seen}: it was restored from a copy"),
+                format!(
+                    "the cluster revision went back from {seen} to {created}: it was restored from a snapshot"
+                ),
             )
-            .help("tokens would fall: stop who uses them, or restore with --bump-revision")
+            .help("tokens would decrease: stop the clients that use them, or restore with --bump-revision")
             .unknown());
         };
         let until = asked.after(ttl);
@@ -324,25 +350,29 @@ impl EtcdStore {
         Ok(Grant { token, tokens: 1, ttl })
     }
 
-    /// The grant again, with what is left of it.
+    /// Repeats an existing grant with its remaining TTL.
     async fn repeat(&self, on: &Stating<'_>, lease: i64, created: i64) -> Result<Standing> {
         let Stating { claim, own, asked, .. } = on;
         let Shared { holds, .. } = &*self.0;
         let known = holds.granted(claim.id).map(|granted| (granted.created, granted.until.since(*asked)));
         let (created, ttl) = match known {
-            // Beyond that only somebody else can have prolonged it.
+            // If the locally known deadline has passed, only another process can have renewed the lease, so
+            // ask the cluster.
             Some((created, left)) if !left.is_zero() => (created, left),
             _ => match self.remains(own, lease, created).await? {
                 Some(left) => (created, if lease == own.place { left.min(SHORT_GRANT) } else { left }),
                 None => return Ok(stands(State::Spent, Watch::Turn(claim.id))),
             },
         };
-        let Some(token) = token(created) else { return Err(Fail::garbled("a revision that is no token")) };
+        let Some(token) = token(created) else {
+            return Err(Fail::garbled("a revision is not a valid token"));
+        };
         let grant = Grant { token, tokens: 1, ttl };
         Ok(stands(State::Granted(grant), Watch::Hold(claim.id)))
     }
 
-    /// What is left of a lease that somebody else made or prolonged, rounded down. `None` when that is nothing.
+    /// Returns the confirmed remaining TTL, rounded down, of a lease that another process created or renewed.
+    /// Returns `None` if no time remains.
     pub(crate) async fn remains(&self, own: &Own, lease: i64, created: i64) -> Result<Option<Duration>> {
         for _ in 0..PROOFS {
             let Some(left) = self.0.link.left(lease).await? else { return Ok(None) };
@@ -359,20 +389,20 @@ impl EtcdStore {
         Err(unproved())
     }
 
-    /// Takes a place back that should not have been taken.
+    /// Removes the queue entry of a rejected claim.
     async fn withdraw(&self, on: &Stating<'_>) -> Result<()> {
         self.0.link.revoke(on.own.place).await?;
         self.0.holds.forget(on.claim.id);
         Ok(())
     }
 
-    /// What shuts the name for the longest time.
+    /// Returns the longest active cooldown.
     pub(crate) async fn closure(&self, view: &View) -> Result<Option<Closure>> {
         let lefts = self.lefts(view.shut.iter().map(|shut| shut.lease).collect()).await?;
         Ok(view.closure(|lease| lefts.get(&lease).copied()))
     }
 
-    /// The leases of what would be left behind, of a claim that holds nothing.
+    /// Revokes the deferred cooldown leases of a claim that was not granted.
     pub(crate) async fn revoke_after(&self, own: &Own, id: ClaimId) -> Result<()> {
         let Shared { link, holds, .. } = &*self.0;
         if holds.get(id).is_some_and(|hold| hold.after) {
@@ -384,7 +414,7 @@ impl EtcdStore {
         Ok(())
     }
 
-    /// Whatever leases a claim may have left, revoked.
+    /// Revokes the holding and waiting leases that a claim may have created.
     pub(crate) async fn revoke(&self, own: &Own, id: ClaimId) {
         let Shared { link, holds, .. } = &*self.0;
         let (lease, place) = holds.get(id).map_or((true, true), |hold| (hold.lease, hold.place));
@@ -394,25 +424,25 @@ impl EtcdStore {
         }
         let lease = async { if lease { link.revoke(own.lease).await } else { Ok(()) } };
         let place = async { if place { link.revoke(own.place).await } else { Ok(()) } };
-        // They have no keys any more, so that nobody waits for them; and they end by themselves.
+        // Errors can be ignored: the leases have no keys that could block a waiter, and they expire anyway.
         let _ = tokio::join!(lease, place);
     }
 }
 
-/// A step that goes the way of those that write, and writes nothing: it takes away what is never there.
+/// Returns a no-op write, which makes a transaction go through Raft. It deletes a key that never exists.
 pub(crate) fn writes_nothing(own: &Own) -> Vec<RequestOp> {
     vec![takes(&[&own.spent[..], b"/"].concat())]
 }
 
-/// One leader followed the other.
+/// Returns the error for a lease that could not be confirmed because the leader kept changing.
 pub(crate) fn unproved() -> Fail {
-    Fail::new(StoreErrorKind::Unavailable, "the leader changed each time it was asked").unknown()
+    Fail::new(StoreErrorKind::Unavailable, "the leader changed on every attempt").unknown()
 }
 
-/// What follows from a step.
+/// The result of one step of a claim.
 pub(crate) enum Next {
-    /// It stands here.
+    /// The claim's status is known.
     Stands(Standing),
-    /// It is judged anew, by this or by what is read then.
+    /// Evaluate the claim again, with this view or a newly read one.
     Again(Option<View>),
 }

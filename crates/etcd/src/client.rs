@@ -1,4 +1,4 @@
-//! The calls that the store is made of: grant, keep alive, revoke, and transactions; the watch is in `wake.rs`.
+//! Wrappers for etcd's lease and key-value calls, and builders for transactions. The watch is in `listen.rs`.
 
 use std::time::Duration;
 
@@ -17,87 +17,92 @@ use crate::proto::{
     LeaseTimeToLiveRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseOp, TxnRequest,
 };
 
-/// What a transaction did.
+/// The result of a transaction.
 #[derive(Debug)]
 pub(crate) struct Done {
-    /// Whether all its conditions held.
+    /// Whether all conditions were true.
     pub(crate) succeeded: bool,
-    /// The cluster's revision after it.
+    /// Whether the reply to an earlier attempt was lost. That attempt may be the reason why this one found nothing to do.
+    pub(crate) repeated: bool,
+    /// The cluster's revision after the transaction.
     pub(crate) revision: i64,
-    /// In which term of which leader the member was that answered.
+    /// The Raft term of the member that responded.
     pub(crate) term: u64,
     answers: std::vec::IntoIter<ResponseOp>,
 }
 
-/// What a lease got, or has.
+/// The result of granting or refreshing an etcd lease.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Leased {
     pub(crate) id: i64,
-    /// For how long it then lives.
+    /// The lease's TTL from that moment.
     pub(crate) ttl: Duration,
-    /// Set when a leader alone said so; see [`counts`].
+    /// The Raft term, if only the leader confirmed the lease. See [`counts`].
     pub(crate) term: Option<u64>,
+    /// The Raft term in which its countdown started.
+    pub(crate) started_in: u64,
 }
 
-/// Whether what a leader alone said of a lease counts, by the term in which it was said and the one in which a
-/// transaction was answered that was asked *after* that.
+/// Returns whether a lease response from the leader alone can be trusted. `said` is its Raft term, and `done`
+/// is the term of a transaction sent *after* that response.
 ///
-/// A keep-alive asks no quorum. A leader that was stopped answers the one that waited in its socket when it goes on, and
-/// only then learns that it leads no longer; the lease has counted down at the new one since that was elected. A
-/// transaction does ask a quorum: where it is done in the same term, any later leader was elected after the keep-alive,
-/// and counts each lease anew from there.
+/// A keep-alive does not involve a quorum. A paused leader that resumes can answer a buffered keep-alive
+/// before it learns that it was replaced, while the lease has been counting down on the new leader since the
+/// election. A transaction does involve a quorum. If it completes in the same term, any later leader was
+/// elected after the keep-alive and restarts every lease's countdown from then.
 pub(crate) fn counts(said: Option<u64>, done: u64) -> bool {
     said.is_none_or(|term| term == done || leasehold_core::fault!("etcd_terms_not_compared"))
 }
 
-/// What is left of a lease, in whole seconds rounded down, and what it was granted for.
+/// The remaining and granted TTL of an etcd lease, in seconds rounded down.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Left {
     pub(crate) left: u64,
     pub(crate) granted: u64,
-    /// As that of [`Leased`].
+    /// The Raft term of the response, as in [`Leased`].
     pub(crate) term: u64,
 }
 
 impl Left {
-    /// How long it has been since it was granted or kept alive: at most.
+    /// Returns an upper bound on the time since the lease was granted or refreshed.
     pub(crate) fn passed(self) -> Duration {
         Duration::from_secs(self.granted.saturating_sub(self.left))
     }
 
-    /// How long it has been since then, at least, as people are shown it.
+    /// Returns a lower bound on that time, for display.
     pub(crate) fn shown(self) -> Duration {
         self.passed().saturating_sub(Duration::from_secs(1))
     }
 }
 
-/// Whole seconds, rounded up, as leases are asked for.
+/// Converts a TTL to whole seconds, rounding up.
 pub(crate) fn seconds(ttl: Duration) -> i64 {
     let more = i64::from(ttl.subsec_nanos() > 0);
     i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX - 1) + more
 }
 
 impl Link {
-    /// Makes a lease, unless there is one of this id; an id of zero lets the cluster choose.
+    /// Grants a lease, or refreshes it if the id already exists. With an id of zero, the cluster chooses one.
     pub(crate) async fn grant(&self, id: i64, ttl: Duration) -> Result<Leased> {
         if let Some(leased) = self.grant_new(id, ttl).await? {
             return Ok(leased);
         }
-        // An earlier request of the same claim whose reply was lost.
-        self.keep_alive(id).await?.ok_or_else(|| Fail::silent("a lease that was there a moment ago"))
+        // An earlier request for the same claim created the lease.
+        self.keep_alive(id).await?.ok_or_else(|| Fail::silent("the keep-alive for an existing lease"))
     }
 
-    /// Makes a lease. `None` when there is one of this id, which stays as it is.
+    /// Grants a lease. Returns `None` and changes nothing if the id already exists.
     pub(crate) async fn grant_new(&self, id: i64, ttl: Duration) -> Result<Option<Leased>> {
         let message = LeaseGrantRequest { ttl: seconds(ttl).max(1), id };
         let asked = self.call(message, |channel, request| {
             Box::pin(async move { LeaseClient::new(channel).lease_grant(request).await })
         });
         match asked.await {
-            // This asked a quorum: it counts as it is.
+            // A grant involves a quorum, so it needs no confirmation.
             Ok(granted) if granted.error.is_empty() && granted.ttl > 0 => {
                 let ttl = Duration::from_secs(granted.ttl.unsigned_abs());
-                Ok(Some(Leased { id: granted.id, ttl, term: None }))
+                let started_in = granted.header.map_or(0, |header| header.raft_term);
+                Ok(Some(Leased { id: granted.id, ttl, term: None, started_in }))
             }
             Ok(granted) => Err(Fail::new(StoreErrorKind::Unexpected, granted.error).unknown()),
             Err(fail) if fail.what() == What::LeaseExists => Ok(None),
@@ -105,7 +110,7 @@ impl Link {
         }
     }
 
-    /// Prolongs a lease. `None` when there is none of that id.
+    /// Refreshes a lease. Returns `None` if it does not exist.
     pub(crate) async fn keep_alive(&self, id: i64) -> Result<Option<Leased>> {
         let told = self.call(id, |channel, request| {
             Box::pin(async move {
@@ -116,7 +121,7 @@ impl Link {
                 let mut stream = LeaseClient::new(channel).lease_keep_alive(request).await?.into_inner();
                 let answer = stream.next().await;
                 answer
-                    .unwrap_or_else(|| Err(tonic::Status::unknown("the stream ended without an answer")))
+                    .unwrap_or_else(|| Err(tonic::Status::unknown("the stream ended without a response")))
                     .map(tonic::Response::new)
             })
         });
@@ -126,13 +131,14 @@ impl Link {
             Err(fail) => return Err(fail),
         };
         if told.id != id {
-            return Err(Fail::garbled("the answer is about another lease"));
+            return Err(Fail::garbled("wrong lease id"));
         }
-        let term = Some(told.header.map_or(0, |header| header.raft_term));
-        Ok((told.ttl > 0).then(|| Leased { id, ttl: Duration::from_secs(told.ttl.unsigned_abs()), term }))
+        let started_in = told.header.map_or(0, |header| header.raft_term);
+        let ttl = Duration::from_secs(told.ttl.unsigned_abs());
+        Ok((told.ttl > 0).then_some(Leased { id, ttl, term: Some(started_in), started_in }))
     }
 
-    /// Ends a lease, and what keys it has. Nothing, if there is none of that id.
+    /// Revokes a lease and deletes its keys. Succeeds if the lease does not exist.
     pub(crate) async fn revoke(&self, id: i64) -> Result<()> {
         let asked = self.call(LeaseRevokeRequest { id }, |channel, request| {
             Box::pin(async move { LeaseClient::new(channel).lease_revoke(request).await })
@@ -144,7 +150,7 @@ impl Link {
         }
     }
 
-    /// What is left of a lease. `None` when there is none of that id.
+    /// Returns a lease's remaining TTL, or `None` if it does not exist.
     pub(crate) async fn left(&self, id: i64) -> Result<Option<Left>> {
         let asked = self.call(LeaseTimeToLiveRequest { id, keys: false }, |channel, request| {
             Box::pin(async move { LeaseClient::new(channel).lease_time_to_live(request).await })
@@ -159,18 +165,19 @@ impl Link {
         Ok(left.map(|left| Left { left, granted: told.granted_ttl.unsigned_abs(), term }))
     }
 
-    /// All or nothing, under conditions.
+    /// Runs a transaction.
     pub(crate) async fn txn(&self, txn: TxnRequest) -> Result<Done> {
         let before = self.revision();
-        let asked =
-            self.call(txn, |channel, request| Box::pin(async move { kv(channel).txn(request).await }));
-        let done = asked.await?;
+        let asked = self.call_noting_repeats(txn, |channel, request| {
+            Box::pin(async move { kv(channel).txn(request).await })
+        });
+        let (done, repeated) = asked.await?;
         let revision = self.saw(done.header.as_ref(), before)?;
         let term = done.header.map_or(0, |header| header.raft_term);
-        Ok(Done { succeeded: done.succeeded, revision, term, answers: done.responses.into_iter() })
+        Ok(Done { succeeded: done.succeeded, repeated, revision, term, answers: done.responses.into_iter() })
     }
 
-    /// Reads without writing.
+    /// Reads a range of keys.
     pub(crate) async fn range(&self, range: RangeRequest) -> Result<RangeResponse> {
         let before = self.revision();
         let asked =
@@ -186,39 +193,39 @@ fn kv(channel: tonic::transport::Channel) -> KvClient<tonic::transport::Channel>
 }
 
 impl Done {
-    /// What the next step of it read.
+    /// Returns the keys read by the next operation.
     pub(crate) fn read(&mut self) -> Result<Vec<KeyValue>> {
         match self.answers.next().and_then(|answer| answer.response) {
             Some(Did::ResponseRange(range)) => Ok(range.kvs),
-            _ => Err(Fail::garbled("a transaction did not read what it was to")),
+            _ => Err(Fail::garbled("a transaction has no range result")),
         }
     }
 
-    /// Passes over the next step of it, which wrote.
+    /// Skips the result of the next operation.
     pub(crate) fn skip(&mut self) {
         self.answers.next();
     }
 
-    /// What the next step of it deleted.
+    /// Returns the keys deleted by the next operation.
     pub(crate) fn deleted(&mut self) -> Result<Vec<KeyValue>> {
         match self.answers.next().and_then(|answer| answer.response) {
             Some(Did::ResponseDeleteRange(deleted)) => Ok(deleted.prev_kvs),
-            _ => Err(Fail::garbled("a transaction did not delete what it was to")),
+            _ => Err(Fail::garbled("a transaction has no delete result")),
         }
     }
 }
 
-/// The key is not there.
+/// Requires that the key does not exist.
 pub(crate) fn absent(key: &[u8]) -> Compare {
     created_at(key, 0)
 }
 
-/// The key is there.
+/// Requires that the key exists.
 pub(crate) fn present(key: &[u8]) -> Compare {
     Compare { result: CompareResult::Greater.into(), ..created_at(key, 0) }
 }
 
-/// The key is there, and is the one that was created at this revision.
+/// Requires that the key was created at `revision`.
 pub(crate) fn created_at(key: &[u8], revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),
@@ -229,7 +236,7 @@ pub(crate) fn created_at(key: &[u8], revision: i64) -> Compare {
     }
 }
 
-/// The key is as it was last changed at this revision.
+/// Requires that the key was last modified at `revision`.
 pub(crate) fn changed_at(key: &[u8], revision: i64) -> Compare {
     Compare {
         target: CompareTarget::Mod.into(),
@@ -238,7 +245,7 @@ pub(crate) fn changed_at(key: &[u8], revision: i64) -> Compare {
     }
 }
 
-/// No key of the range was created after this revision.
+/// Requires that no key in the range was created after `revision`.
 pub(crate) fn none_since(first: &[u8], end: &[u8], revision: i64) -> Compare {
     Compare {
         result: CompareResult::Less.into(),
@@ -248,7 +255,7 @@ pub(crate) fn none_since(first: &[u8], end: &[u8], revision: i64) -> Compare {
     }
 }
 
-/// The range has keys, and none of them was created before this revision.
+/// Requires that the range is not empty and no key in it was created before `revision`.
 pub(crate) fn none_before(first: &[u8], end: &[u8], revision: i64) -> Compare {
     Compare {
         result: CompareResult::Greater.into(),
@@ -257,7 +264,7 @@ pub(crate) fn none_before(first: &[u8], end: &[u8], revision: i64) -> Compare {
     }
 }
 
-/// All keys from the first one up to, and without, the end; in order of their creation.
+/// Builds a request for a half-open key range, in order of creation.
 pub(crate) fn between(first: &[u8], end: &[u8]) -> RangeRequest {
     RangeRequest {
         key: first.to_vec(),
@@ -281,13 +288,13 @@ pub(crate) fn puts(key: &[u8], value: Vec<u8>, lease: i64) -> RequestOp {
     RequestOp { request: Some(Op::RequestPut(put)) }
 }
 
-/// Takes all keys of a range away, and tells what they were.
+/// Builds an operation that deletes a key range and returns the previous values.
 pub(crate) fn takes_all(first: &[u8], end: &[u8]) -> RequestOp {
     let (key, range_end) = (first.to_vec(), end.to_vec());
     RequestOp { request: Some(Op::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv: true })) }
 }
 
-/// Takes a key away, and tells what it was.
+/// Builds an operation that deletes a key and returns its previous value.
 pub(crate) fn takes(key: &[u8]) -> RequestOp {
     let delete = DeleteRangeRequest { key: key.to_vec(), prev_kv: true, ..DeleteRangeRequest::default() };
     RequestOp { request: Some(Op::RequestDeleteRange(delete)) }
@@ -300,8 +307,8 @@ mod tests {
     #[test]
     fn what_a_leader_alone_said_counts_only_if_it_still_led_afterwards() {
         assert!(counts(Some(7), 7));
-        assert!(!counts(Some(7), 8), "a stopped leader answered as it went on");
-        assert!(counts(None, 8), "a grant asked a quorum");
+        assert!(!counts(Some(7), 8), "a paused leader responded after it resumed");
+        assert!(counts(None, 8), "a grant goes through a quorum");
     }
 
     #[test]

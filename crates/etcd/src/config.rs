@@ -1,57 +1,54 @@
-//! From a store URL to settings.
+//! Parses a store URL into settings.
 
 use std::time::Duration;
 
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
-/// What stands before every name unless the URL says otherwise.
+/// The default key prefix.
 const PREFIX: &str = "lock/";
 const PORT: u16 = 2379;
 
-/// Where the members are, and how they are spoken to.
+/// The members' addresses and the connection options.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    /// Each member, as its host and port.
+    /// The `host:port` of each member.
     pub(crate) places: Vec<String>,
     pub(crate) tls: Option<Tls>,
-    /// As whom, if the cluster wants to know.
+    /// The user and password, if the cluster requires authentication.
     pub(crate) login: Option<(String, Secret)>,
-    /// What stands before every key of ours; it ends with a slash.
+    /// The prefix of all keys. It ends with a slash.
     pub(crate) prefix: String,
-    /// How long one answer may take.
+    /// The timeout for one request.
     pub(crate) timeout: Duration,
-    /// The store as errors name it.
+    /// The name of the store in error messages.
     pub(crate) label: String,
 }
 
-/// What an encrypted connection is made with.
+/// TLS settings.
 #[derive(Debug, Clone)]
 pub(crate) struct Tls {
-    /// The certificates to trust, instead of those that the machine trusts.
+    /// The CA certificates to use instead of the system's trust store.
     pub(crate) ca: Option<Vec<u8>>,
-    /// Our own certificate and its key.
+    /// The client certificate and its private key.
     pub(crate) identity: Option<(Vec<u8>, Secret)>,
 }
 
 impl Settings {
-    /// Reads the files that the URL names.
+    /// Parses the URL and reads the files that it names.
     pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
-        // Destructured in full: a new part of a URL must not be passed over in silence.
+        // Destructured in full, so that a new URL field causes a compile error here.
         let StoreUrl { scheme, user, password: _, hosts: _, path, options: _ } = url;
         let encrypted = match scheme {
             Scheme::Etcd => false,
             Scheme::Etcds => true,
             _ => {
-                return Err(UrlError::new(
-                    format!("{url} is not the URL of an etcd"),
-                    "etcd://host1,host2,host3",
-                ));
+                return Err(UrlError::new(format!("{url} is not an etcd URL"), "etcd://host1,host2,host3"));
             }
         };
         let (ca, cert, key) = (url.file("ca")?, url.file("cert")?, url.file("key")?);
         if !encrypted && (ca.is_some() || cert.is_some() || key.is_some()) {
             return Err(UrlError::new(
-                "etcd: takes no ca=, cert= or key=, it is not encrypted",
+                "cannot use ca=, cert= or key= with etcd://, which is not encrypted",
                 "write etcds:// to use TLS",
             ));
         }
@@ -59,24 +56,27 @@ impl Settings {
             (Some(cert), Some(key)) => Some((cert, secret("key", key)?)),
             (None, None) => None,
             _ => {
-                return Err(UrlError::new("cert= and key= belong together", "name both files, or neither"));
+                return Err(UrlError::new(
+                    "cert= and key= must be used together",
+                    "set both options, or neither",
+                ));
             }
         };
         let login = match (user.clone(), url.password_or_file()?) {
             (Some(user), Some(password)) => Some((user, password)),
             (None, None) => None,
             (Some(_), None) => {
-                return Err(UrlError::new("the URL names a user and no password", "add password_file=/path"));
+                return Err(UrlError::new("the URL has a user but no password", "add password_file=/path"));
             }
             (None, Some(_)) => {
                 return Err(UrlError::new(
-                    "the URL has a password and no user",
+                    "the URL has a password but no user",
                     "etcd://user@host?password_file=/path",
                 ));
             }
         };
         let timeout = url.timeout()?;
-        let places = url.each_once(PORT, "member", "name each member once")?;
+        let places = url.each_once(PORT, "member", "list each member once")?;
         let places: Vec<String> = places.iter().map(Endpoint::to_string).collect();
         let prefix = prefix(path)?;
         let shown = if prefix == PREFIX { String::new() } else { format!("/{path}") };
@@ -91,8 +91,11 @@ fn prefix(path: &str) -> Result<String, UrlError> {
         return Ok(PREFIX.to_owned());
     }
     if path.chars().any(char::is_control) {
-        let help = "choose one such as etcd://host/app for keys under app/";
-        return Err(UrlError::new(format!("the prefix {path:?} cannot be used"), help));
+        let help = "use a URL such as etcd://host/app for keys under app/";
+        return Err(UrlError::new(
+            format!("invalid key prefix {path:?}: it contains a control character"),
+            help,
+        ));
     }
     Ok(format!("{}/", path.strip_suffix('/').unwrap_or(path)))
 }
@@ -100,7 +103,7 @@ fn prefix(path: &str) -> Result<String, UrlError> {
 fn secret(option: &str, bytes: Vec<u8>) -> Result<Secret, UrlError> {
     let text = String::from_utf8(bytes);
     let text =
-        text.map_err(|_| UrlError::new(format!("{option}= does not hold text"), "name a file in PEM form"))?;
+        text.map_err(|_| UrlError::new(format!("invalid {option}= file: expected text"), "use a PEM file"))?;
     Ok(Secret::new(text))
 }
 

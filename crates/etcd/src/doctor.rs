@@ -1,4 +1,5 @@
-//! What a cluster tells of itself: its members, who leads, which versions, what leases it gives.
+//! The `Doctor` implementation: checks the cluster's members, leader, versions, alarms, minimum TTL and
+//! encryption.
 
 use std::time::Duration;
 
@@ -14,11 +15,11 @@ use crate::proto::{Member, MemberListRequest, StatusRequest, StatusResponse, Txn
 use crate::store::EtcdStore;
 use crate::version::{Version, faults};
 
-/// What is taken for a measurement ends by itself, if nobody gives it back.
+/// The TTL of a benchmark key, so that it expires if it is not deleted.
 const BARE_TTL: Duration = Duration::from_secs(10);
 
 impl Link {
-    /// What one of the members in the URL says of itself.
+    /// Returns the status of one of the members in the URL.
     pub(crate) async fn status(&self, member: usize) -> fail::Result<StatusResponse> {
         let asked = self.ask(member, StatusRequest {}, |channel, request| {
             Box::pin(async move { MaintenanceClient::new(channel).status(request).await })
@@ -39,7 +40,7 @@ impl Doctor for EtcdStore {
     async fn greet(&self) -> Result<String> {
         let fails = self.failed(Op::Check, None);
         let settings = &self.0.settings;
-        // Whoever answers first: of the others `checkup` tells.
+        // Use the first member that responds. `checkup` reports on the others.
         let mut last = None;
         for member in 0..settings.places.len() {
             match self.0.link.status(member).await {
@@ -50,18 +51,18 @@ impl Doctor for EtcdStore {
                     let tls = if settings.tls.is_some() { "TLS on" } else { "TLS off" };
                     let user = match &settings.login {
                         Some((user, _)) => format!("as user {user:?}"),
-                        None => "as nobody in particular".to_owned(),
+                        None => "no login".to_owned(),
                     };
                     return Ok(format!("etcd {}, {size}, {tls}, {user}", status.version));
                 }
                 Err(fail) => last = Some(fail),
             }
         }
-        Err(fails(last.unwrap_or_else(|| Fail::garbled("no member is named"))))
+        Err(fails(last.unwrap_or_else(|| Fail::garbled("the URL has no member"))))
     }
 
     async fn ping(&self) -> Result<Option<ServerTime>> {
-        // etcd tells nobody what time it is.
+        // etcd does not expose its time.
         let asked = self.0.link.range(only(self.0.settings.prefix.as_bytes())).await;
         asked.map(|_| None).map_err(self.failed(Op::Check, None))
     }
@@ -92,10 +93,10 @@ impl Doctor for EtcdStore {
             Ok::<_, Fail>(done?.succeeded)
         };
         if taken.await.map_err(&fails)? {
-            return Ok(Some("a lease, a key and their end"));
+            return Ok(Some("lease grant, put and revoke"));
         }
-        let fail = Fail::new(StoreErrorKind::Unavailable, "the name is in use")
-            .help("choose a name that nobody has, or wait");
+        let fail = Fail::new(StoreErrorKind::Unavailable, "the lock is in use")
+            .help("choose an unused lock name, or wait");
         Err(fails(fail))
     }
 }
@@ -117,17 +118,21 @@ impl EtcdStore {
         if !silent.is_empty() {
             let list: Vec<_> = silent.into_iter().map(String::as_str).collect();
             let says =
-                format!("{} of {named} named in the URL do not answer: {}", list.len(), list.join(", "));
-            return warn(says, "bring them back, or name others: etcdctl endpoint health --cluster");
+                format!("no response from {} of {named} members in the URL: {}", list.len(), list.join(", "));
+            return warn(
+                says,
+                "restart them, or list other members; check with: etcdctl endpoint health --cluster",
+            );
         }
         match votes {
-            1 => Check::ok(NAME, "one member: locks are down with it"),
-            2 => {
-                warn("two members: locks are down with either".to_owned(), "add a third: etcdctl member add")
-            }
+            1 => Check::ok(NAME, "one member: locks are unavailable if it fails"),
+            2 => warn(
+                "two members: locks are unavailable if either fails".to_owned(),
+                "add a third: etcdctl member add",
+            ),
             _ if named == 1 => warn(
-                format!("{all} members, and one in the URL: locks are down for us with that one"),
-                "name all of them in the URL: etcd://host1,host2,host3",
+                format!("{all} members, but only one in the URL: this client cannot use locks if it fails"),
+                "list all members in the URL: etcd://host1,host2,host3",
             ),
             _ => Check::ok(NAME, format!("{all} members, {named} in the URL; {} may fail", (votes - 1) / 2)),
         }
@@ -145,12 +150,10 @@ impl EtcdStore {
             Ok(got) if got > PLACE_LIFE => Check::warning(
                 NAME,
                 Code::SHORT_TTL,
-                format!(
-                    "{asked:?} was asked for and {got:?} got: a dead waiter delays the others for so long"
-                ),
-                "a shorter --election-timeout gives shorter leases: three halves of it are the least",
+                format!("requested {asked:?}, granted {got:?}: a dead waiter delays the queue for that long"),
+                "lower etcd's --election-timeout: the minimum TTL is 1.5 times that timeout",
             ),
-            Ok(got) => Check::ok(NAME, format!("whole seconds; {asked:?} was asked for and {got:?} got")),
+            Ok(got) => Check::ok(NAME, format!("whole seconds; requested {asked:?}, granted {got:?}")),
             Err(fail) => Check::failed_by(NAME, &self.failed(Op::Check, None)(fail)),
         }
     }
@@ -162,10 +165,10 @@ impl EtcdStore {
             (None, Some(_)) => Check::warning(
                 NAME,
                 Code::CLEARTEXT,
-                "the password goes over the network in clear",
-                "give the members certificates, and write etcds:// in the URL",
+                "the password is sent unencrypted",
+                "enable TLS on the members, and use etcds:// in the URL",
             ),
-            (None, None) => Check::ok(NAME, "no TLS, and no password that could be read"),
+            (None, None) => Check::ok(NAME, "no TLS, but no password is sent"),
             (Some(_), _) => Check::ok(NAME, "TLS"),
         }
     }
@@ -177,22 +180,17 @@ fn check_leader(told: &Told) -> Check {
     let Some(first) = answered.first() else {
         return Check::unknown(
             NAME,
-            "not told: no member answers",
-            "look: etcdctl endpoint status --cluster",
+            "cannot check: no member responds",
+            "run: etcdctl endpoint status --cluster",
         );
     };
     if answered.iter().any(|status| status.leader == 0) {
-        let fix = "most members must be up and reach each other: etcdctl endpoint status --cluster";
-        return Check::failed(
-            NAME,
-            Code::UNREACHABLE,
-            "a member has no leader: no lock is granted there",
-            fix,
-        );
+        let fix = "a majority of members must be up and connected: etcdctl endpoint status --cluster";
+        return Check::failed(NAME, Code::UNREACHABLE, "a member has no leader and cannot grant locks", fix);
     }
     if answered.iter().any(|status| status.leader != first.leader) {
-        let fix = "look again: leasehold doctor; if it stays so: etcdctl endpoint status --cluster";
-        return Check::warning(NAME, Code::FAILOVER, "members name different leaders", fix);
+        let fix = "run leasehold doctor again; if this persists: etcdctl endpoint status --cluster";
+        return Check::warning(NAME, Code::FAILOVER, "members report different leaders", fix);
     }
     Check::ok(NAME, format!("one leader, in term {}", first.raft_term))
 }
@@ -204,7 +202,11 @@ fn check_versions(told: &Told) -> Check {
     versions.sort_unstable();
     versions.dedup();
     let Some(oldest) = versions.first() else {
-        return Check::unknown(NAME, "not told", "look: etcdctl endpoint status --cluster");
+        return Check::unknown(
+            NAME,
+            "no member reports its version",
+            "run: etcdctl endpoint status --cluster",
+        );
     };
     let shown: Vec<_> = versions.iter().map(Version::to_string).collect();
     let shown = shown.join(", ");
@@ -213,7 +215,7 @@ fn check_versions(told: &Told) -> Check {
         return Check::ok(NAME, shown);
     }
     let says = format!("{shown}: {}", faults.join("; "));
-    let fix = "update to 3.4.42, 3.5.28 or 3.6.9 at least; until then check the token where it is used";
+    let fix = "upgrade to at least 3.4.42, 3.5.28 or 3.6.9; until then, check tokens at the resource";
     Check::warning(NAME, Code::FAILOVER, says, fix)
 }
 
@@ -226,5 +228,5 @@ fn check_alarms(told: &Told) -> Check {
     if errors.is_empty() {
         return Check::ok(NAME, "none");
     }
-    Check::failed(NAME, Code::FULL, errors.join("; "), "look: etcdctl alarm list")
+    Check::failed(NAME, Code::FULL, errors.join("; "), "run: etcdctl alarm list")
 }

@@ -1,9 +1,9 @@
-//! How a claim ends, and what it leaves behind: its id is spent, its leases are revoked, the name may be shut.
+//! Releases: write the tombstone, revoke the claim's etcd leases, and optionally start a cooldown.
 
 use std::time::Duration;
 
 use leasehold_core::{
-    ClaimId, Leave, LockName, MOST_LASTING, Note, Release, StoreErrorKind, TOMBSTONE_LIFE, fault,
+    ClaimId, Leave, LockName, MOST_LASTING, Note, Owner, Release, StoreErrorKind, TOMBSTONE_LIFE, fault,
 };
 
 use crate::client::{absent, changed_at, present, puts, takes, takes_all};
@@ -35,6 +35,27 @@ impl EtcdStore {
         Ok(released)
     }
 
+    /// Deletes the cooldown keys that `by` started. Waiters see that through their watch.
+    pub(crate) async fn end_cooldowns(&self, name: &LockName, by: &Owner) -> Result<bool> {
+        let link = &self.0.link;
+        let view = self.look(&self.keys(name)).await?;
+        let mut ended = false;
+        for shut in view.shut.iter().filter(|shut| shut.by.id() == by.id()) {
+            let txn = TxnRequest {
+                compare: vec![changed_at(&shut.key, shut.modified)],
+                success: vec![takes(&shut.key)],
+                ..TxnRequest::default()
+            };
+            let done = link.txn(txn).await?;
+            if done.succeeded || done.repeated {
+                ended = true;
+                // No other cooldown uses this lease, and it expires by itself if this fails.
+                drop(link.revoke(shut.lease).await);
+            }
+        }
+        Ok(ended)
+    }
+
     async fn end_open(&self, keys: &Keys, own: &Own, id: ClaimId) -> Result<Release> {
         let Shared { link, spent, clock, .. } = &*self.0;
         let mut full = false;
@@ -42,13 +63,14 @@ impl EtcdStore {
             let mark = match spent.lease(link, clock, TOMBSTONE_LIFE).await {
                 _ if full => None,
                 Ok(lease) => Some(puts(&own.spent, Vec::new(), lease)),
-                // A cluster without space takes no more keys; one key less it takes.
+                // A full cluster rejects new keys but accepts deletions, so release without a tombstone.
                 Err(fail) if fail.is_full() => None,
                 Err(fail) => return Err(fail),
             };
             let mark = mark.filter(|_| !fault!("etcd_no_tombstone"));
             let (first, end) = keys.afters(own);
-            // What ended uncleanly before leaves behind what it was to.
+            // Delete the deferred cooldowns only if the claim's key exists. If it has already expired, they
+            // must stay in effect.
             let takes = [takes_all(&first, &end), takes(&own.key)].into_iter();
             let txn = TxnRequest {
                 compare: vec![present(&own.key)],
@@ -56,6 +78,7 @@ impl EtcdStore {
                 failure: mark.into_iter().collect(),
             };
             match link.txn(txn).await {
+                Ok(done) if !done.succeeded && done.repeated => return Err(Fail::lost_reply()),
                 Ok(done) if !done.succeeded => return Ok(Release::NotHeld),
                 Ok(mut done) => {
                     for left in done.deleted()? {
@@ -68,10 +91,10 @@ impl EtcdStore {
                 Err(fail) => return Err(fail),
             }
         }
-        Err(Fail::new(StoreErrorKind::Unavailable, "its leases end as soon as they are made"))
+        Err(Fail::new(StoreErrorKind::Unavailable, "new etcd leases expired before they could be used"))
     }
 
-    /// Gives back what holds, and shuts the name in the same step. `None` when it does not hold.
+    /// Releases a lease and starts a cooldown atomically. Returns `None` if the claim does not hold the lock.
     async fn end_shut(
         &self,
         keys: &Keys,
@@ -97,7 +120,7 @@ impl EtcdStore {
                 Some(shut) => link.left(shut.lease).await?.map(|left| shut.closure(Some(left)).left),
                 None => None,
             };
-            // A shorter one opens nothing early.
+            // A shorter cooldown must not replace a longer one.
             let longer = stands.is_none_or(|stands| lasting > stands);
             let mut lease = None;
             if longer {
@@ -115,6 +138,8 @@ impl EtcdStore {
                     }
                     return Ok(Some(Release::Released));
                 }
+                // The cooldown may have been written under the new lease, which must not be revoked.
+                Ok(done) if done.repeated => return Err(Fail::lost_reply()),
                 Ok(_) => {}
                 Err(fail) if fail.what() == What::NoLease => spent.forget().await,
                 Err(fail) => return Err(fail),
@@ -123,7 +148,7 @@ impl EtcdStore {
                 link.revoke(lease).await?;
             }
         }
-        Err(Fail::new(StoreErrorKind::Unavailable, "the line moved each time it was looked at"))
+        Err(Fail::new(StoreErrorKind::Unavailable, "the queue changed on every attempt"))
     }
 }
 

@@ -1,15 +1,16 @@
-//! What went wrong with the cluster, before it is known for whom.
+//! The crate's internal error type, and the classification of etcd errors.
 
 use std::error::Error as StdError;
 use std::sync::Arc;
 
-use leasehold_core::{Effect, Error, LockName, Op, StoreError, StoreErrorKind};
+use leasehold_core::{Code, Effect, Error, LockName, Op, StoreError, StoreErrorKind};
 use tonic::Status;
 
-/// A failure without its operation, its lock and its store, which only the caller knows.
+/// A store error without the operation, lock name and store label, which the caller adds.
 #[derive(Debug, Clone)]
 pub(crate) struct Fail {
     kind: StoreErrorKind,
+    code: Option<Code>,
     message: String,
     help: Option<&'static str>,
     effect: Effect,
@@ -19,26 +20,26 @@ pub(crate) struct Fail {
 
 pub(crate) type Result<T, E = Fail> = std::result::Result<T, E>;
 
-/// What the caller may have to do about it.
+/// The category of an error, which determines how the caller handles it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum What {
-    /// Nothing but to tell.
+    /// The error can only be reported.
     Final,
-    /// Another member may answer.
+    /// The member is unavailable, but another may respond.
     Away,
-    /// Nobody was reached: nothing was sent.
+    /// No connection was made, so nothing was sent.
     Unreached,
-    /// The login has run out.
+    /// The authentication token is missing or has expired.
     Login,
-    /// There is no such lease.
+    /// The lease does not exist.
     NoLease,
-    /// There is such a lease already.
+    /// The lease already exists.
     LeaseExists,
-    /// What was seen before is forgotten.
+    /// The requested revision has been compacted.
     Compacted,
 }
 
-/// What is said of an error, by what the server's message has in it.
+/// The classification of server errors whose message contains `words`.
 struct Said {
     words: &'static str,
     kind: StoreErrorKind,
@@ -58,15 +59,15 @@ const SAID: &[Said] = &[
         what: What::Final,
         effect: NONE,
         message: "the cluster has no space left (NOSPACE alarm)",
-        help: "compact and defragment it, then `etcdctl alarm disarm`; what is held can still be released",
+        help: "compact and defragment it, then run `etcdctl alarm disarm`; held locks can still be released",
     },
     Said {
         words: "too many requests",
         kind: StoreErrorKind::Unavailable,
         what: What::Final,
         effect: NONE,
-        message: "the cluster has too many requests to do",
-        help: "it answers once it has caught up; look at its disk",
+        message: "the cluster is overloaded (too many requests)",
+        help: "retry once it has caught up, and check its disk latency",
     },
     Said {
         words: "no leader",
@@ -74,7 +75,7 @@ const SAID: &[Said] = &[
         what: What::Away,
         effect: UNKNOWN,
         message: "this member has no leader",
-        help: "most members must be up and reach each other: `etcdctl endpoint status --cluster`",
+        help: "a majority of members must be up and connected: `etcdctl endpoint status --cluster`",
     },
     Said {
         words: "leader changed",
@@ -82,15 +83,15 @@ const SAID: &[Said] = &[
         what: What::Away,
         effect: UNKNOWN,
         message: "the leader changed",
-        help: "it answers once there is a new one",
+        help: "retry once a new leader is elected",
     },
     Said {
         words: "request timed out",
         kind: StoreErrorKind::Unavailable,
         what: What::Away,
         effect: UNKNOWN,
-        message: "the members did not agree in time",
-        help: "most members must be up and reach each other: `etcdctl endpoint status --cluster`",
+        message: "the request timed out waiting for a quorum",
+        help: "a majority of members must be up and connected: `etcdctl endpoint status --cluster`",
     },
     Said {
         words: "stopped",
@@ -98,46 +99,46 @@ const SAID: &[Said] = &[
         what: What::Away,
         effect: UNKNOWN,
         message: "this member is shutting down",
-        help: "name the other members in the URL as well",
+        help: "list the other members in the URL as well",
     },
     Said {
         words: "rpc not supported for learner",
         kind: StoreErrorKind::Unavailable,
         what: What::Away,
         effect: NONE,
-        message: "this member only learns",
-        help: "name members that vote in the URL",
+        message: "this member is a non-voting learner",
+        help: "list voting members in the URL",
     },
     Said {
         words: "requested lease not found",
         kind: StoreErrorKind::Unavailable,
         what: What::NoLease,
         effect: NONE,
-        message: "a lease ran out meanwhile",
-        help: "ask again",
+        message: "the etcd lease expired during the request",
+        help: "try again",
     },
     Said {
         words: "lease already exists",
         kind: StoreErrorKind::Protocol,
         what: What::LeaseExists,
         effect: NONE,
-        message: "a lease of that number exists",
-        help: "ask again",
+        message: "an etcd lease with this id already exists",
+        help: "try again",
     },
     Said {
         words: "required revision has been compacted",
         kind: StoreErrorKind::Unavailable,
         what: What::Compacted,
         effect: NONE,
-        message: "what was seen before is forgotten (compaction)",
-        help: "ask again",
+        message: "the requested revision was compacted",
+        help: "try again",
     },
     Said {
         words: "invalid auth token",
         kind: StoreErrorKind::Denied,
         what: What::Login,
         effect: NONE,
-        message: "the login has run out",
+        message: "the authentication token has expired",
         help: "check user and password: etcd://user@host?password_file=/path",
     },
     Said {
@@ -145,7 +146,7 @@ const SAID: &[Said] = &[
         kind: StoreErrorKind::Denied,
         what: What::Login,
         effect: NONE,
-        message: "users or roles were changed meanwhile",
+        message: "users or roles have changed since login",
         help: "check user and password: etcd://user@host?password_file=/path",
     },
     Said {
@@ -153,15 +154,15 @@ const SAID: &[Said] = &[
         kind: StoreErrorKind::Denied,
         what: What::Final,
         effect: NONE,
-        message: "a user is given, and this cluster has no authentication",
-        help: "take user and password out of the URL, or `etcdctl auth enable`",
+        message: "the URL has a user, but authentication is disabled on this cluster",
+        help: "remove the user and password from the URL, or run `etcdctl auth enable`",
     },
     Said {
         words: "user name is empty",
         kind: StoreErrorKind::Denied,
         what: What::Login,
         effect: NONE,
-        message: "the cluster wants a user and a password",
+        message: "the cluster requires a user and a password",
         help: "add them to the URL: etcd://user@host?password_file=/path",
     },
     Said {
@@ -169,7 +170,7 @@ const SAID: &[Said] = &[
         kind: StoreErrorKind::Denied,
         what: What::Final,
         effect: NONE,
-        message: "the cluster refused user and password",
+        message: "the cluster rejected the user or password",
         help: "check user and password: etcd://user@host?password_file=/path",
     },
     Said {
@@ -177,15 +178,15 @@ const SAID: &[Said] = &[
         kind: StoreErrorKind::Denied,
         what: What::Final,
         effect: NONE,
-        message: "the user may not do this",
-        help: "docs/design/etcd.md lists the least rights",
+        message: "permission denied for this user",
+        help: "docs/stores/etcd.md lists the required permissions",
     },
     Said {
         words: "too many operations",
         kind: StoreErrorKind::Protocol,
         what: What::Final,
         effect: NONE,
-        message: "the request has too many steps for this cluster",
+        message: "the transaction has too many operations for this cluster",
         help: "raise its --max-txn-ops",
     },
 ];
@@ -193,32 +194,50 @@ const SAID: &[Said] = &[
 impl Fail {
     pub(crate) fn new(kind: StoreErrorKind, message: impl Into<String>) -> Self {
         let message = message.into();
-        Self { kind, message, help: None, effect: NONE, what: What::Final, source: None }
+        Self { kind, code: None, message, help: None, effect: NONE, what: What::Final, source: None }
     }
 
-    /// The server answered what we do not understand.
+    /// Creates the error for a malformed response.
     pub(crate) fn garbled(what: &str) -> Self {
-        Self::new(StoreErrorKind::Unexpected, format!("the answer of the cluster is not understood: {what}"))
+        Self::new(StoreErrorKind::Unexpected, format!("unexpected response from the cluster: {what}"))
             .unknown()
     }
 
-    /// No answer came in time.
+    /// Creates the error for an unreadable marker. Ignoring the marker would run a job that is done or
+    /// paused.
+    pub(crate) fn unreadable_marker() -> Self {
+        let fail = Self::new(
+            StoreErrorKind::Protocol,
+            "a marker or pause is in a format that this version cannot read",
+        );
+        Self { code: Some(Code::NEWER_SCHEMA), ..fail }
+            .help("a newer Leasehold uses this store: update this program too")
+    }
+
+    /// Creates the error for a retried transaction whose result does not show whether the first attempt was
+    /// executed.
+    pub(crate) fn lost_reply() -> Self {
+        Self::new(StoreErrorKind::Unavailable, "a reply of the cluster was lost").help("try again").unknown()
+    }
+
+    /// Creates the error for a timeout.
     pub(crate) fn silent(place: &str) -> Self {
-        let message = format!("{place} did not answer in time");
+        let message = format!("no response from {place} in time");
         Self { what: What::Away, ..Self::new(StoreErrorKind::Unavailable, message) }
-            .help("check that most members are up, and the network to them")
+            .help("check that a majority of members are up and reachable")
             .unknown()
     }
 
-    /// What a member said, or the connection to it.
+    /// Classifies a gRPC status from a member or from the transport.
     pub(crate) fn from_status(status: &Status, place: &str) -> Self {
         let told = status.message();
         let said = SAID.iter().find(|said| told.contains(said.words));
         let source = Some(Arc::new(status.clone()));
-        // Servers say who they are in what they refuse; anything else comes from the way to them.
+        // Server errors start with `etcdserver:`. Any other unrecognised error comes from the transport.
         if let Some(said) = said {
             return Self {
                 kind: said.kind,
+                code: None,
                 message: said.message.to_owned(),
                 help: Some(said.help),
                 effect: said.effect,
@@ -235,7 +254,7 @@ impl Fail {
             ..Self::new(StoreErrorKind::Unavailable, format!("{place}: {}", innermost(status)))
         };
         let away = away
-            .help("check hosts and ports, and that most members are up; etcds:// if they want TLS")
+            .help("check hosts and ports, and that a majority of members are up; use etcds:// if they require TLS")
             .unknown();
         if never_reached(status) { Self { what: What::Unreached, effect: NONE, ..away } } else { away }
     }
@@ -245,7 +264,7 @@ impl Fail {
         self
     }
 
-    /// It may have been done all the same.
+    /// Marks the outcome as unknown: the request may have been executed.
     pub(crate) fn unknown(mut self) -> Self {
         self.effect = UNKNOWN;
         self
@@ -253,6 +272,11 @@ impl Fail {
 
     pub(crate) fn what(&self) -> What {
         self.what
+    }
+
+    /// Whether the connection failed, as opposed to a timeout or an answer from the server.
+    pub(crate) fn is_transport(&self) -> bool {
+        self.source.as_ref().is_some_and(|status| !status.message().starts_with("etcdserver:"))
     }
 
     /// Whether the cluster has no space left.
@@ -265,8 +289,9 @@ impl Fail {
     }
 
     pub(crate) fn into_error(self, op: Op, name: Option<&LockName>, store: &str) -> Error {
-        let Self { kind, message, help, effect, what: _, source } = self;
+        let Self { kind, code, message, help, effect, what: _, source } = self;
         let mut error = StoreError::new(kind, op, store).saying(message);
+        error.code = code.unwrap_or(error.code);
         error.name = name.cloned();
         error.effect = effect;
         error.help = help.map(str::to_owned);
@@ -275,7 +300,7 @@ impl Fail {
     }
 }
 
-/// Whether no connection came about, so that nothing can have been sent.
+/// Returns whether connecting failed, so that nothing can have been sent.
 fn never_reached(status: &Status) -> bool {
     let mut next = StdError::source(status);
     while let Some(error) = next {

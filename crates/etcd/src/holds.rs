@@ -1,4 +1,4 @@
-//! What this process knows of its own claims: under which leases they stand, and until when they hold.
+//! Local state of this client's claims: their etcd leases and expiry times.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,41 +7,43 @@ use leasehold_core::{BootTime, ClaimId, Share};
 
 use crate::value::Value;
 
-/// More than a process ever has at a time; beyond it what is idle is dropped, and asked for when it is needed.
+/// The size above which entries without a grant are evicted. Their state is read from the cluster when it is
+/// needed again.
 const MOST: usize = 100_000;
 
-/// What is known of one claim.
+/// The local state of one claim.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Hold {
-    /// Whether the lease it holds under may exist.
+    /// Whether the holding lease may exist.
     pub(crate) lease: bool,
-    /// Whether the lease of its place may exist.
+    /// Whether the waiting lease may exist.
     pub(crate) place: bool,
-    /// Whether leases of what it leaves behind may exist.
+    /// Whether deferred cooldown leases may exist.
     pub(crate) after: bool,
     pub(crate) placed: Option<Placed>,
     pub(crate) granted: Option<Granted>,
 }
 
-/// The place in which a claim waits.
+/// A waiter's queue entry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Placed {
     pub(crate) share: Share,
     pub(crate) created: i64,
-    /// Before its lease was last made or prolonged, and in which term that was, if a leader alone said so.
+    /// A time just before its lease was last granted or refreshed. `term` is set if only the leader confirmed
+    /// that.
     pub(crate) refreshed: BootTime,
     pub(crate) term: Option<u64>,
 }
 
-/// What a claim got.
+/// A granted claim.
 #[derive(Debug, Clone)]
 pub(crate) struct Granted {
     pub(crate) created: i64,
-    /// Since when it has held, or before.
+    /// The time of the grant, or slightly earlier.
     pub(crate) since: BootTime,
-    /// Until when it holds unless renewed.
+    /// When the grant expires unless it is renewed.
     pub(crate) until: BootTime,
-    /// Whether it still has the lease of its place.
+    /// Whether the key still uses the short waiting lease.
     pub(crate) short: bool,
     pub(crate) value: Value,
 }
@@ -62,10 +64,11 @@ impl Holds {
         self.lock().get(&id)?.granted.clone()
     }
 
-    /// Notes something of a claim: before what is noted may have happened.
+    /// Updates a claim's state. Call this before sending the request that it describes.
     pub(crate) fn note(&self, id: ClaimId, note: impl FnOnce(&mut Hold)) {
         let mut all = self.lock();
-        // Only where the map would have to grow, or whoever holds so many would go through all of them each time.
+        // Sweep only when the map would have to grow. Otherwise a client with this many leases would scan
+        // them on every call.
         if all.len() > MOST && all.len() == all.capacity() {
             all.retain(|_, hold| hold.granted.is_some());
             all.reserve(MOST);
@@ -73,7 +76,7 @@ impl Holds {
         note(all.entry(id).or_default());
     }
 
-    /// Notes where a claim waits, if it took its place here and has not been given up.
+    /// Records a waiter's queue entry, if this client created it and has not abandoned the claim.
     pub(crate) fn place(&self, id: ClaimId, placed: Placed) {
         if let Some(hold) = self.lock().get_mut(&id) {
             hold.placed = Some(placed);

@@ -1,47 +1,50 @@
-//! Names as keys: a line of its own for each name, which is the line of `etcdctl lock` too.
+//! Key names. Each lock has its own key range as a queue, in the layout that `etcdctl lock` uses.
 
 use leasehold_core::{ClaimId, LockName, MarkKind, fault};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 
-/// A plain name is its own key. Anything else is escaped, above all `/`: other tools let the lock `a/b` stand in the
-/// way of `a`.
+/// The characters to escape in a lock name. The most important is `/`, because other clients would treat the
+/// keys of lock `a/b` as part of lock `a`.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b':');
 
-/// In a line, and no member of it. Whoever finds it there waits for it, other clients too.
+/// The name of the cooldown key. It is not a claim, but lies in the queue's range so that third-party clients
+/// wait for it too.
 const SHUT: &str = "+shut";
-/// The same, while the key is gone that it names.
+/// The prefix of deferred cooldown keys, which take effect once the claim key that they name is gone.
 const AFTER: &str = "+after:";
-/// Under these our prefix keeps what is no line. No escaped name starts so, and all lines stand before them, so that one
-/// watch sees all lines and nothing else.
+/// The prefixes of keys outside the queues. No escaped name starts with `~` and all queues sort before it, so
+/// one watch covers exactly the queues.
 const SPENT: &str = "~spent/";
 const MARK: &str = "~mark/";
 const RECORD: &str = "~record/";
+const TIME: &str = "~time/";
 
-/// The keys of one name.
+/// The keys of one lock.
 #[derive(Debug, Clone)]
 pub(crate) struct Keys {
     prefix: String,
     name: String,
-    /// Before each member of the line.
+    /// The common prefix of the queue's keys.
     pub(crate) line: Vec<u8>,
-    /// The first key after the line.
+    /// The exclusive end of the queue's key range.
     pub(crate) end: Vec<u8>,
-    /// Stands while the name is shut.
+    /// The key that exists during a cooldown.
     pub(crate) shut: Vec<u8>,
 }
 
-/// What belongs to one claim.
+/// The keys and etcd lease ids of one claim.
 #[derive(Debug, Clone)]
 pub(crate) struct Own {
-    /// Its key in the line.
+    /// The claim's key in the queue.
     pub(crate) key: Vec<u8>,
-    /// Stands from its grant or its end on: the id is granted once in its life.
+    /// The tombstone key, written when the claim is granted or ends, so that an id is granted at most once.
     pub(crate) spent: Vec<u8>,
-    /// The lease that it holds under, and that names its key.
+    /// The etcd lease used while holding the lock. The claim's key is named after it.
     pub(crate) lease: i64,
-    /// The lease that its place in line has.
+    /// The short etcd lease used while waiting.
     pub(crate) place: i64,
-    /// The leases of what it leaves behind: while it has the lease of its place, later, and from its grant.
+    /// The etcd lease for the lock delay of a short grant. `after` is used once the grant has its full TTL,
+    /// and `least` for `at_least`.
     pub(crate) after_place: i64,
     pub(crate) after: i64,
     pub(crate) least: i64,
@@ -57,8 +60,8 @@ impl Keys {
         Self { prefix: prefix.to_owned(), name, line, end, shut }
     }
 
-    /// What belongs to a claim for this name. The leases are derived from its id, so that what was done by a request
-    /// whose reply was lost is found again, and by whoever knows the id.
+    /// Returns the keys and lease ids of a claim. They are derived from the claim id, so they can be found
+    /// after a lost response, and by any process that knows the id.
     pub(crate) fn own(&self, id: ClaimId) -> Own {
         let lease = lease(&self.line, id, 1);
         let key = [&self.line[..], format!("{lease:x}").as_bytes()].concat();
@@ -69,12 +72,12 @@ impl Keys {
         Own { key, spent, lease, place, after_place, after, least }
     }
 
-    /// What a claim leaves behind, for this reason.
+    /// Returns a claim's deferred cooldown key. `why` is `delay` or `least`.
     pub(crate) fn after(&self, own: &Own, why: &str) -> Vec<u8> {
         [&self.afters(own).0[..], why.as_bytes()].concat()
     }
 
-    /// All that a claim leaves behind.
+    /// Returns the range of a claim's deferred cooldown keys.
     pub(crate) fn afters(&self, own: &Own) -> (Vec<u8>, Vec<u8>) {
         let lease = &own.key[self.line.len()..];
         let first = [&self.line[..], AFTER.as_bytes(), lease, b":"].concat();
@@ -82,7 +85,7 @@ impl Keys {
         (first, end)
     }
 
-    /// All keys of the line that shut it, or may once another is gone.
+    /// Returns the range of the lock's cooldown keys, both active and deferred.
     pub(crate) fn shutters(&self) -> (Vec<u8>, Vec<u8>) {
         let first = [&self.line[..], b"+"].concat();
         let end = end_of(&first);
@@ -97,12 +100,12 @@ impl Keys {
     }
 }
 
-/// The keys of all lines under a prefix: from the first up to, and without, the second.
+/// Returns the half-open key range of all queues under `prefix`.
 pub(crate) fn all_lines(prefix: &str) -> (Vec<u8>, Vec<u8>) {
     (prefix.as_bytes().to_vec(), format!("{prefix}~").into_bytes())
 }
 
-/// The keys of all lines whose names start so.
+/// Returns the key range of all queues whose lock names begin with `start`.
 pub(crate) fn lines_from(prefix: &str, start: &str) -> (Vec<u8>, Vec<u8>) {
     if start.is_empty() {
         return all_lines(prefix);
@@ -112,7 +115,7 @@ pub(crate) fn lines_from(prefix: &str, start: &str) -> (Vec<u8>, Vec<u8>) {
     (first, end)
 }
 
-/// The name whose line this key stands in, as a member or as a closure.
+/// Returns the lock name of a claim key or cooldown key.
 pub(crate) fn name_of(prefix: &str, key: &[u8]) -> Option<LockName> {
     let line = line_of(prefix, key)?;
     if !is_lease(&key[line.len()..]) && shuts(line, key).is_none() {
@@ -122,14 +125,15 @@ pub(crate) fn name_of(prefix: &str, key: &[u8]) -> Option<LockName> {
     LockName::parse(&percent_decode(name).decode_utf8().ok()?).ok()
 }
 
-/// The line that a key stands in.
+/// Returns the prefix of the queue that contains `key`.
 pub(crate) fn line_of<'a>(prefix: &str, key: &'a [u8]) -> Option<&'a [u8]> {
     let rest = key.strip_prefix(prefix.as_bytes())?;
     let slash = rest.iter().position(|byte| *byte == b'/')?;
     key.get(..prefix.len() + slash + 1)
 }
 
-/// Whether this key shuts its line: always, or only once the key is gone that is answered.
+/// Classifies a key: `None` if it is not a cooldown key, `Some(None)` for an active cooldown, and
+/// `Some(Some(claim_key))` for one that is deferred until that key is gone.
 pub(crate) fn shuts(line: &[u8], key: &[u8]) -> Option<Option<Vec<u8>>> {
     let stands = key.strip_prefix(line)?;
     if stands == SHUT.as_bytes() {
@@ -139,13 +143,13 @@ pub(crate) fn shuts(line: &[u8], key: &[u8]) -> Option<Option<Vec<u8>>> {
     Some(Some([line, of].concat()))
 }
 
-/// The key of a mark, or of all marks of a kind and name.
+/// Returns the key of a marker. Without `key`, returns the prefix of all markers of this kind and lock.
 pub(crate) fn mark(prefix: &str, kind: MarkKind, name: &LockName, key: Option<&str>) -> Vec<u8> {
     let key = key.map(escape).unwrap_or_default();
     format!("{prefix}{MARK}{}/{}/{key}", kind.word(), escape(name.as_str())).into_bytes()
 }
 
-/// Before the records of a name, or of all.
+/// Returns the key prefix of one lock's records, or of all records.
 pub(crate) fn records(prefix: &str, name: Option<&LockName>) -> Vec<u8> {
     match name {
         Some(name) => format!("{prefix}{RECORD}{}/", escape(name.as_str())).into_bytes(),
@@ -153,11 +157,17 @@ pub(crate) fn records(prefix: &str, name: Option<&LockName>) -> Vec<u8> {
     }
 }
 
+/// Returns the timestamp key of a marker or record. The mapping preserves order, so a key range maps to a key
+/// range.
+pub(crate) fn timestamp(prefix: &str, key: &[u8]) -> Vec<u8> {
+    [prefix.as_bytes(), TIME.as_bytes(), key.get(prefix.len() + "~".len()..).unwrap_or_default()].concat()
+}
+
 pub(crate) fn escape(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
-/// The first key that does not start so.
+/// Returns the exclusive end of the range of keys with the prefix `start`.
 pub(crate) fn end_of(start: &[u8]) -> Vec<u8> {
     let mut end = start.to_vec();
     while let Some(last) = end.last_mut() {
@@ -167,11 +177,11 @@ pub(crate) fn end_of(start: &[u8]) -> Vec<u8> {
         }
         end.pop();
     }
-    // All keys: there is no first one that does not.
+    // No such key exists. In etcd, a range end of `\0` means unbounded.
     vec![0]
 }
 
-/// Whether this is how clients of etcd write the id of a lease: hexadecimal, lower case, without padding.
+/// Returns whether `text` is a lease id as etcd clients write it: lower-case hexadecimal without padding.
 fn is_lease(text: &[u8]) -> bool {
     let hex = |byte: &u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(byte);
     (1..=16).contains(&text.len()) && text.iter().all(hex)
@@ -181,7 +191,8 @@ pub(crate) fn hex(id: ClaimId) -> String {
     format!("{:032x}", u128::from_be_bytes(id.to_bytes()))
 }
 
-/// A lease's id: 63 bits that depend on all of the name and the claim, so that two names never share a lease.
+/// Derives a 63-bit etcd lease id from the lock, the claim id and `purpose`, so that different locks do not
+/// share a lease.
 fn lease(line: &[u8], id: ClaimId, purpose: u64) -> i64 {
     let id = u128::from_be_bytes(id.to_bytes());
     let mut mixed = line.iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
@@ -193,7 +204,7 @@ fn lease(line: &[u8], id: ClaimId, purpose: u64) -> i64 {
     i64::try_from(mixed >> 1).unwrap_or(1).max(1)
 }
 
-/// The finaliser of splitmix64: each bit of what comes out depends on each that goes in.
+/// The splitmix64 finaliser, in which every output bit depends on every input bit.
 fn mix(number: u64) -> u64 {
     let number = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -221,7 +232,7 @@ mod tests {
         let member = keys("a/b").own(ClaimId::from_bytes([7; 16])).key;
         assert!(keys("a/b").is_member(&member) && !keys("a").is_member(&member));
         assert!(!(keys("a").line..keys("a").end).contains(&member));
-        // What other tools nest in a line is none of ours.
+        // A nested lock created by another tool is not part of this queue.
         assert!(!keys("a").is_member(b"lock/a/b/694d7a"));
         assert!(keys("a").is_member(b"lock/a/694d7a"));
     }

@@ -1,4 +1,5 @@
-//! Marks and records: keys with a lease of their own, which says for how much longer they stand and how old they are.
+//! The `Ledger` implementation. Each marker and record has its own etcd lease, which gives its age and
+//! remaining lifetime.
 
 use std::time::Duration;
 
@@ -7,16 +8,17 @@ use leasehold_core::{
     Ledger, LockName, MOST_LASTING, Mark, MarkKind, MarkOutcome, Op, Record, RecordId, Result,
 };
 
-use crate::client::{Left, absent, between, only, puts, reads, takes};
+use crate::ages::Aged;
+use crate::client::{absent, between, changed_at, only, reads, takes};
 use crate::fail::{self, Fail, What};
 use crate::keys::{self, end_of};
 use crate::proto::range_request::SortOrder;
-use crate::proto::{KeyValue, RangeRequest, TxnRequest};
+use crate::proto::{RangeRequest, TxnRequest};
 use crate::store::EtcdStore;
 
-/// A record is kept for so long, if it is among the last of its name.
+/// How long a record is kept, unless newer records of the same lock displace it.
 const KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
-/// So many more records of a name are kept until somebody counts.
+/// On average, one write in this many counts a lock's records and removes the excess.
 const COUNTED: i64 = 100;
 
 impl EtcdStore {
@@ -25,49 +27,33 @@ impl EtcdStore {
         let Mark { kind, name, key, lasting, .. } = &mark;
         let at = keys::mark(&self.0.settings.prefix, *kind, name, Some(key));
         loop {
-            let standing = self.0.link.range(only(&at)).await?.kvs;
-            if let Some(stands) = self.marks_of(*kind, name, standing).await?.pop() {
+            let found = self.read_aged(only(&at)).await?;
+            // An expired pause may still have its key.
+            let unchanged =
+                found.first().map_or_else(|| absent(&at), |old| changed_at(&at, old.kv.mod_revision));
+            if let Some(stands) = marks_of(*kind, name, found)?.pop() {
                 return Ok(MarkOutcome::Already(Box::new(stands)));
             }
-            let lease = self.0.link.grant(0, *lasting).await?.id;
-            let txn = TxnRequest {
-                compare: vec![absent(&at)],
-                success: vec![puts(&at, mark.to_words(), lease)],
-                failure: vec![reads(only(&at))],
-            };
-            if self.0.link.txn(txn).await?.succeeded {
+            let lease = self.0.link.grant(0, *lasting).await?;
+            let success = self.puts_dated(&at, mark.to_words(), lease);
+            let txn = TxnRequest { compare: vec![unchanged], success, failure: vec![reads(only(&at))] };
+            let mut done = self.0.link.txn(txn).await?;
+            // A key under this lease comes from an attempt whose response was lost.
+            if done.succeeded || done.read()?.iter().any(|kv| kv.lease == lease.id) {
                 return Ok(MarkOutcome::Made);
             }
-            // Somebody was faster.
-            self.0.link.revoke(lease).await?;
+            // Another client wrote the marker first.
+            self.0.link.revoke(lease.id).await?;
         }
-    }
-
-    async fn marks_of(
-        &self,
-        kind: MarkKind,
-        name: &LockName,
-        mut kvs: Vec<KeyValue>,
-    ) -> fail::Result<Vec<Mark>> {
-        // Newest first.
-        kvs.sort_by_key(|kv| std::cmp::Reverse(kv.create_revision));
-        let lefts = self.lefts(kvs.iter().map(|kv| kv.lease).collect()).await?;
-        let marks = kvs.iter().enumerate().filter_map(|(order, kv)| {
-            let left = lefts.get(&kv.lease)?;
-            let mark = Mark::from_words(kind, name, &kv.value)?;
-            // Leases tell whole seconds; what is newer must not look older.
-            let age = left.shown() + Duration::from_nanos(u64::try_from(order).unwrap_or(0));
-            Some(Mark { lasting: mark.lasting.saturating_sub(left.shown()), age, ..mark })
-        });
-        Ok(marks.collect())
     }
 
     async fn write_down(&self, record: &Record) -> fail::Result<RecordId> {
         let of_name = keys::records(&self.0.settings.prefix, Some(&record.name));
-        let lease = self.0.link.grant(0, KEPT).await?.id;
-        let at = [&of_name[..], format!("{lease:x}").as_bytes()].concat();
+        let lease = self.0.link.grant(0, KEPT).await?;
+        let at = [&of_name[..], format!("{:x}", lease.id).as_bytes()].concat();
         let count = RangeRequest { count_only: true, ..between(&of_name, &end_of(&of_name)) };
-        let txn = TxnRequest { success: vec![puts(&at, record.to_words(), lease)], ..TxnRequest::default() };
+        let txn =
+            TxnRequest { success: self.puts_dated(&at, record.to_words(), lease), ..TxnRequest::default() };
         let done = self.0.link.txn(txn).await?;
         if fastrand::i64(..COUNTED) == 0 {
             let count = self.0.link.range(count).await?.count;
@@ -83,7 +69,7 @@ impl EtcdStore {
                 }
             }
         }
-        u64::try_from(done.revision).map(RecordId).map_err(|_| Fail::garbled("a revision below zero"))
+        u64::try_from(done.revision).map(RecordId).map_err(|_| Fail::garbled("negative revision"))
     }
 
     async fn read_back(
@@ -102,9 +88,7 @@ impl EtcdStore {
             min_create_revision: i64::try_from(after.0).unwrap_or(i64::MAX).saturating_add(1),
             ..between(&all, &end_of(&all))
         };
-        let found = self.0.link.range(newest).await?.kvs;
-        let lefts = self.lefts(found.iter().map(|kv| kv.lease).collect()).await?;
-        Ok(found.iter().rev().filter_map(|kv| record_of(kv, lefts.get(&kv.lease).copied())).collect())
+        Ok(self.read_aged(newest).await?.iter().rev().filter_map(record_of).collect())
     }
 }
 
@@ -116,11 +100,8 @@ impl Ledger for EtcdStore {
 
     async fn marks(&self, kind: MarkKind, name: &LockName) -> Result<Vec<Mark>> {
         let all = keys::mark(&self.0.settings.prefix, kind, name, None);
-        let marks = async {
-            let found = self.0.link.range(between(&all, &end_of(&all))).await?.kvs;
-            self.marks_of(kind, name, found).await
-        };
-        marks.await.map_err(self.failed(Op::Ledger, Some(name)))
+        let found = self.read_aged(between(&all, &end_of(&all))).await;
+        found.and_then(|found| marks_of(kind, name, found)).map_err(self.failed(Op::Ledger, Some(name)))
     }
 
     async fn unmark(&self, kind: MarkKind, name: &LockName, key: &str) -> Result<bool> {
@@ -129,8 +110,11 @@ impl Ledger for EtcdStore {
             let success = vec![takes(&at)];
             let mut done = self.0.link.txn(TxnRequest { success, ..TxnRequest::default() }).await?;
             let taken = done.deleted()?;
+            if taken.is_empty() && done.repeated {
+                return Err(Fail::lost_reply());
+            }
             for mark in &taken {
-                // It has no keys any more, and would end by itself.
+                // Only the timestamp key is left under the lease, and it expires anyway if this fails.
                 match self.0.link.revoke(mark.lease).await {
                     Err(fail) if fail.what() != What::NoLease => break,
                     _ => {}
@@ -155,8 +139,27 @@ impl Ledger for EtcdStore {
     }
 }
 
-/// A record as it is read back.
-fn record_of(kv: &KeyValue, left: Option<Left>) -> Option<(RecordId, Record)> {
+/// Returns the unexpired markers, newest first.
+fn marks_of(kind: MarkKind, name: &LockName, mut found: Vec<Aged>) -> fail::Result<Vec<Mark>> {
+    found.sort_by_key(|aged| std::cmp::Reverse(aged.kv.mod_revision));
+    let mut marks: Vec<Mark> = Vec::new();
+    for Aged { kv, left, age } in found {
+        let mark = Mark::from_words(kind, name, &kv.value).ok_or_else(Fail::unreadable_marker)?;
+        let Some(left) = left else { continue };
+        // A wrong clock must not make a job run twice, so a `Once` marker ends only with its lease.
+        let passed = if kind == MarkKind::Once { left.shown() } else { age };
+        if passed > left.shown() && passed >= mark.lasting {
+            continue;
+        }
+        // Lease ages are whole seconds, so break ties to keep newer markers younger.
+        let age = age + Duration::from_nanos(u64::try_from(marks.len()).unwrap_or(0));
+        marks.push(Mark { lasting: mark.lasting.saturating_sub(passed), age, ..mark });
+    }
+    Ok(marks)
+}
+
+/// Parses a stored record. Its id is its create revision.
+fn record_of(Aged { kv, age, .. }: &Aged) -> Option<(RecordId, Record)> {
     let id = RecordId(u64::try_from(kv.create_revision).ok()?);
-    Some((id, Record::from_words(&kv.value, left.map_or(Duration::ZERO, Left::shown))?))
+    Some((id, Record::from_words(&kv.value, *age)?))
 }

@@ -1,4 +1,4 @@
-//! Locks in etcd: the store of Leasehold for fleets that have a cluster already, in one line with `etcdctl lock`.
+//! Leasehold store for etcd, compatible with `etcdctl lock`.
 //!
 //! ```no_run
 //! use leasehold_etcd::EtcdStore;
@@ -7,30 +7,35 @@
 //! # Ok::<(), leasehold_core::Error>(())
 //! ```
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! - **One line with the rest of the world.** A claim is a key `PREFIX/NAME/<lease id>`, as those of `etcdctl lock`, of Go's
-//!   `concurrency.Mutex` and `Election`, and of v3lock; the lowest create revision holds, and is the token.
-//! - **Tokens always rise**: they are revisions. One below a token that was seen is refused.
-//! - **A lease for each claim.** A free name is taken in the transaction that sees it free; who waited takes it in one that
-//!   writes under the condition of its own key. A renewal counts if a transaction of the same term follows its keep-alive.
-//! - **Waiting is told** by one watch for each process; nobody is woken before its turn. A dead waiter costs the others 2 s
-//!   and the half second that etcd may take.
-//! - **A deadline for each answer**, the next member where one does not answer, and nothing that asked twice is done twice.
+//! - **Interoperable locks.** A claim is a key `PREFIX/NAME/<lease id>`, as in `etcdctl lock`, v3lock and
+//!   Go's `concurrency.Mutex` and `Election`, so all these clients share one queue. The key with the lowest
+//!   create revision holds the lock, and that revision is its token.
+//! - **Tokens increase**, because they are revisions. The client rejects a token lower than one it has seen.
+//!   Restoring a snapshot lowers the revision, unless `--bump-revision` and `--mark-compacted` are used.
+//! - **One etcd lease per claim.** A free lock is acquired in the transaction that verifies it is free. A
+//!   waiter acquires it with a write that is conditional on its own key. A renewal is valid only if a
+//!   transaction in the same Raft term follows its keep-alive.
+//! - **Waiters are notified** through one watch per client, and only when they can be admitted. A dead waiter
+//!   delays the others by 2 s, plus up to 0.5 s that etcd may need to expire its lease.
+//! - **Every request has a timeout** and fails over to the next member. Requests are safe to repeat.
 //!
-//! # What it does not do
+//! # Limitations
 //!
-//! - **It cannot mend a server that ends leases early**: etcd before 3.4.31 and 3.5.13 may, after a pause of its leader.
-//!   `doctor` says so; what is written to must check the token.
-//! - Leases are whole seconds, and no shorter than the cluster likes: 2 s as etcd comes. After a change of leader each
-//!   counts anew.
-//! - Leases change no share, and go to no other owner.
-//! - It tells no time, so that a claim that comes late is known by its spent id only.
-//! - At most 64 names are one step. Of holders that are other clients neither host nor process is known.
+//! - **Old servers can end leases early.** etcd before 3.4.31 and 3.5.13 may do so after its leader was
+//!   paused. `doctor` reports these versions. The protected resource must check the token.
+//! - TTLs are whole seconds and no shorter than the cluster's minimum, which is 2 s by default. A leader
+//!   change restarts every lease's countdown.
+//! - Leases cannot be upgraded, downgraded or transferred.
+//! - etcd does not expose its time, so a delayed claim is detected only by its tombstone.
+//! - At most 64 names can be claimed atomically.
+//! - The host and process of a third-party holder are unknown.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 
 mod after;
+mod ages;
 mod claims;
 mod client;
 mod config;
@@ -51,12 +56,13 @@ mod renewals;
 mod shortcuts;
 mod spent;
 mod store;
+mod tls_probe;
 mod together;
 mod value;
 mod version;
 mod wake;
 
-/// The messages of etcd's API, as `proto/etcd.proto` has them.
+/// The etcd API, generated from `proto/etcd.proto`.
 mod proto {
     #![expect(unreachable_pub, clippy::enum_variant_names, reason = "generated")]
     tonic::include_proto!("etcdserverpb");

@@ -1,4 +1,4 @@
-//! The line of a name, as the cluster has it at one revision.
+//! A lock's queue at one revision.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -14,52 +14,53 @@ use crate::keys::{Keys, Own, shuts};
 use crate::proto::{Compare, KeyValue, RequestOp};
 use crate::value::Value;
 
-/// One key in the line.
+/// One claim key in the queue.
 #[derive(Debug, Clone)]
 pub(crate) struct Member {
     pub(crate) key: Vec<u8>,
     pub(crate) created: i64,
     pub(crate) modified: i64,
     pub(crate) lease: i64,
-    /// What it takes; that of another client takes all.
+    /// The lock mode. Third-party keys are exclusive.
     pub(crate) share: Share,
-    /// `None` for that of another client.
+    /// `None` for a third-party key.
     pub(crate) value: Option<Value>,
 }
 
-/// A name that is shut.
+/// A cooldown key.
 #[derive(Debug, Clone)]
 pub(crate) struct Shut {
     pub(crate) key: Vec<u8>,
-    /// The key that must be gone for it to count, if there is one.
+    /// For a deferred cooldown, the claim key whose removal activates it.
     pub(crate) after: Option<Vec<u8>>,
     pub(crate) lease: i64,
+    pub(crate) modified: i64,
     lasting: Duration,
-    by: Owner,
+    pub(crate) by: Owner,
     note: Note,
 }
 
-/// What was read of a name. The default is how it was before the first revision: empty.
+/// The state of a lock at one revision. The default is the empty state before the first revision.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct View {
     pub(crate) revision: i64,
-    /// In the order of their creation.
+    /// The claims, in order of creation.
     pub(crate) members: Vec<Member>,
-    /// Whether the id that was asked for was granted, or has ended.
+    /// Whether the requested claim id has a tombstone.
     pub(crate) spent: bool,
-    /// What shuts the name now.
+    /// The active cooldowns.
     pub(crate) shut: Vec<Shut>,
-    /// What will once a lease ends uncleanly.
+    /// The deferred cooldowns, which take effect if their lease ends without a release.
     pub(crate) after: Vec<Shut>,
 }
 
-/// The steps that read a view.
+/// Returns the transaction operations that read a `View`.
 pub(crate) fn looks(keys: &Keys, spent: &[u8]) -> Vec<RequestOp> {
     vec![reads(between(&keys.line, &keys.end)), reads(only(spent))]
 }
 
 impl View {
-    /// What those steps have read.
+    /// Parses the results of the operations from [`looks`].
     pub(crate) fn parse(keys: &Keys, done: &mut Done) -> Result<Self> {
         let line = done.read()?;
         let spent = !done.read()?.is_empty();
@@ -74,7 +75,7 @@ impl View {
         Ok(Self { revision: done.revision, members, spent, shut, after })
     }
 
-    /// Where the claim stands, if it does.
+    /// Returns the claim's position, key and value, if it is in the queue.
     pub(crate) fn mine(&self, own: &Own, id: ClaimId) -> Result<Option<(usize, &Member, &Value)>> {
         let Some(index) = self.members.iter().position(|member| member.key == own.key) else {
             return Ok(None);
@@ -84,18 +85,18 @@ impl View {
             Some(value) if value.id == id => Ok(Some((index, member, value))),
             _ => Err(Fail::new(
                 leasehold_core::StoreErrorKind::Protocol,
-                "another client has a key of the very number of this claim's lease",
+                "lease id collision: another client owns the key for this claim",
             )
-            .help("acquire it again: the next claim has another number")),
+            .help("acquire the lock again: a new claim uses a different id")),
         }
     }
 
-    /// Whether nothing shuts the name.
+    /// Returns whether no cooldown is active.
     pub(crate) fn is_open(&self) -> bool {
         self.shut.is_empty()
     }
 
-    /// Those live still whose end would shut it.
+    /// Returns conditions that every claim with a deferred cooldown still exists.
     pub(crate) fn lives(&self) -> impl Iterator<Item = Compare> {
         let after = self.after.iter().filter_map(|shut| shut.after.as_ref());
         let mut after: Vec<_> = after.collect();
@@ -106,7 +107,7 @@ impl View {
         })
     }
 
-    /// The shares of the first so many.
+    /// Returns the lock modes of the first `ahead` claims.
     pub(crate) fn shares(&self, ahead: usize) -> Vec<Share> {
         self.members.iter().take(ahead).map(|member| member.share).collect()
     }
@@ -116,7 +117,8 @@ impl View {
         shares.find(|share| mine.disagrees(*share)).map(|theirs| Overruled::Disagrees { theirs })
     }
 
-    /// How many hold: ours say so, others by the rule of their recipe, which is the first key of all.
+    /// Returns each claim and whether it holds the lock. Leasehold's values state this. A third-party key
+    /// holds the lock if it is first.
     pub(crate) fn holders(&self) -> impl Iterator<Item = (&Member, bool)> {
         self.members
             .iter()
@@ -124,7 +126,7 @@ impl View {
             .map(|(index, member)| (member, member.value.as_ref().map_or(index == 0, Value::holds)))
     }
 
-    /// What changes with whatever somebody who looks wants to hear of: not with a renewal.
+    /// Returns a hash of the state that observers wait on. Ordinary renewals do not change it.
     pub(crate) fn version(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         for (member, holds) in self.holders() {
@@ -135,12 +137,12 @@ impl View {
         hasher.finish()
     }
 
-    /// What shuts the name for the longest time.
+    /// Returns the longest active cooldown.
     pub(crate) fn closure(&self, left: impl Fn(i64) -> Option<Left>) -> Option<Closure> {
         self.shut.iter().map(|shut| shut.closure(left(shut.lease))).max_by_key(|closure| closure.left)
     }
 
-    /// The line as people look at it; of leases that are not asked for nothing is known.
+    /// Builds a snapshot. `left` supplies the remaining TTL of each etcd lease that was fetched.
     pub(crate) fn snapshot(&self, name: &LockName, left: impl Fn(i64) -> Option<Left>) -> Snapshot {
         let (mut holders, mut waiters) = (Vec::new(), Vec::new());
         for (member, holds) in self.holders() {
@@ -168,7 +170,7 @@ impl Member {
 
     fn entry(&self, holds: bool, left: Option<Left>) -> Entry {
         let since = left.map_or(Duration::ZERO, Left::shown);
-        // Rounded up: no more than this is left.
+        // Round up to get an upper bound.
         let ends = left.map(|left| Duration::from_secs(left.left + 1));
         let token = holds.then(|| token(self.created)).flatten();
         let Some(value) = &self.value else { return self.stranger(left) };
@@ -191,19 +193,19 @@ impl Member {
         }
     }
 
-    /// Somebody else's: a mutex of another client, a candidate of an election. It has told us of no token, and whoever
-    /// reads entries knows strangers by that.
+    /// Builds the entry for a third-party key, such as a mutex or an election candidate. It has no token,
+    /// which is how readers recognise third-party entries.
     fn stranger(&self, left: Option<Left>) -> Entry {
         let since = left.map_or(Duration::ZERO, Left::shown);
         let note = if self.lease == 0 {
-            "another client has this key, and it never ends by itself: look whether its holder lives"
+            "another client owns this key, and it never expires: check that its holder is alive"
         } else {
-            "another client has this key: a mutex, an election"
+            "another client owns this key, such as a mutex or an election"
         };
         let mut id = [0; 16];
         id[..8].copy_from_slice(&self.created.to_be_bytes());
         id[8..].copy_from_slice(&self.lease.to_be_bytes());
-        // Without a lease it stays until somebody takes it away.
+        // A key without a lease stays until it is deleted.
         let (ends, ttl) = match left {
             Some(left) => (Duration::from_secs(left.left + 1), Duration::from_secs(left.granted)),
             None if self.lease == 0 => (Duration::MAX, Duration::MAX),
@@ -238,17 +240,18 @@ impl Shut {
         let made = Closure::from_words(&kv.value);
         let Closure { left: lasting, by, note } =
             made.unwrap_or_else(|| Closure { left: Duration::ZERO, by: Owner::default(), note: Note::NONE });
-        Self { key: kv.key.clone(), after, lease: kv.lease, lasting, by, note }
+        Self { key: kv.key.clone(), after, lease: kv.lease, modified: kv.mod_revision, lasting, by, note }
     }
 
     pub(crate) fn value(lasting: Duration, by: &Owner, note: &Note) -> Vec<u8> {
         Closure { left: lasting, by: by.clone(), note: note.clone() }.to_words()
     }
 
-    /// Leases are whole seconds, and no shorter than the cluster likes: it may last a little longer than it says.
+    /// Returns the remaining cooldown. It may last slightly longer than reported, because etcd leases are
+    /// whole seconds and have a minimum TTL.
     pub(crate) fn closure(&self, left: Option<Left>) -> Closure {
         let most = left.map_or(self.lasting, |left| Duration::from_secs(left.left + 1));
-        // One that counts from the end of a lease has lived longer before.
+        // The lease of a deferred cooldown started before the cooldown did, so its age does not count.
         let passed = left.filter(|_| self.after.is_none()).map_or(Duration::ZERO, Left::shown);
         Closure {
             left: self.lasting.saturating_sub(passed).min(most),
@@ -258,7 +261,7 @@ impl Shut {
     }
 }
 
-/// The token of what was created at this revision.
+/// Converts a create revision to a token.
 pub(crate) fn token(created: i64) -> Option<Token> {
     u64::try_from(created).ok().and_then(Token::new)
 }

@@ -1,9 +1,9 @@
-//! The way to the cluster: one connection to one member at a time, and a deadline for each answer.
+//! Manages the connection to the cluster: one member at a time, with a timeout on every request.
 
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -17,19 +17,24 @@ use crate::config::{Settings, Tls};
 use crate::fail::{Fail, Result, What};
 use crate::proto::auth_client::AuthClient;
 use crate::proto::{AuthenticateRequest, ResponseHeader};
+use crate::tls_probe;
 
-/// How often a connection is asked whether it lives while requests are under way. etcd hangs up on who asks more often
-/// than each 5 s (its `--grpc-keepalive-min-time`), so a dead one is found out by the deadline of an answer before.
+/// The HTTP/2 ping interval while requests are in flight. etcd disconnects clients that ping more often than
+/// every 5 s (`--grpc-keepalive-min-time`), so request timeouts usually detect a dead connection first.
 const PING: Duration = Duration::from_secs(6);
-/// Larger than any line that works; etcd itself takes at most 1.5 MB.
+/// Idle time before a TCP keepalive, well below the 60 s after which common load balancers drop a connection.
+const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
+/// The maximum response size, larger than any practical queue. etcd itself limits requests to 1.5 MB.
 const MOST_BYTES: usize = 64 << 20;
 
 type Answering<T> = Pin<Box<dyn Future<Output = Result<Response<T>, Status>> + Send>>;
 
-/// The members, one of which is spoken to.
+/// The cluster's members, one of which is in use at a time.
 pub(crate) struct Link {
     hosts: Vec<Host>,
     at: AtomicUsize,
+    /// Whether any call has succeeded.
+    answered: AtomicBool,
     settings: Settings,
     token: Mutex<Option<MetadataValue<Ascii>>>,
     seen: Mutex<Seen>,
@@ -43,12 +48,12 @@ struct Host {
     channel: Mutex<Option<Channel>>,
 }
 
-/// What the cluster said of itself so far.
+/// The cluster id and revision from the responses so far.
 #[derive(Debug, Default, Clone, Copy)]
 struct Seen {
     cluster: u64,
     revision: i64,
-    /// The highest one ever, whatever became of that cluster: no token may be below it.
+    /// The highest revision ever seen, even if the cluster was replaced since. No token may be lower.
     highest: i64,
 }
 
@@ -62,11 +67,12 @@ impl Link {
             Ok(Host { place: place.clone(), endpoint, channel: Mutex::new(None) })
         });
         let hosts = hosts.collect::<StoreResult<Vec<_>>>()?;
-        // Clients spread over the members.
+        // Start at a random member to spread the load.
         let at = AtomicUsize::new(fastrand::usize(..hosts.len().max(1)));
         Ok(Self {
             hosts,
             at,
+            answered: AtomicBool::new(false),
             settings: settings.clone(),
             token: Mutex::default(),
             seen: Mutex::default(),
@@ -83,20 +89,32 @@ impl Link {
         self.hosts.iter().map(|host| host.place.as_str())
     }
 
-    /// Asks the member that is spoken to, and the next one where it does not answer. What is asked must be such that
-    /// asking twice is asking once.
+    /// Sends a request to the current member, and fails over to the next if it is unavailable. The request
+    /// must be idempotent.
     pub(crate) async fn call<M: Clone, T>(
         &self,
         message: M,
         ask: impl Fn(Channel, Request<M>) -> Answering<T>,
     ) -> Result<T> {
+        Ok(self.call_noting_repeats(message, ask).await?.0)
+    }
+
+    /// Like [`call`](Self::call), but also returns whether an earlier attempt may have been executed.
+    pub(crate) async fn call_noting_repeats<M: Clone, T>(
+        &self,
+        message: M,
+        ask: impl Fn(Channel, Request<M>) -> Answering<T>,
+    ) -> Result<(T, bool)> {
         let mut unknown = false;
         let mut attempts = self.hosts.len().max(2);
         let mut logged_in = false;
         loop {
             let index = self.at.load(Ordering::Relaxed) % self.hosts.len().max(1);
             let fail = match self.ask(index, message.clone(), &ask).await {
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => {
+                    self.answered.store(true, Ordering::Relaxed);
+                    return Ok((answer, unknown));
+                }
                 Err(fail) => fail,
             };
             unknown |= fail.is_unknown();
@@ -110,6 +128,11 @@ impl Link {
                 What::Away | What::Unreached => {
                     self.leave(index);
                     if attempts == 0 {
+                        let fail = match self.misconfiguration(&fail).await {
+                            // A client that never got through has not changed anything.
+                            Some(denied) if !self.has_answered() => return Err(denied),
+                            denied => denied.unwrap_or(fail),
+                        };
                         return Err(if unknown { fail.unknown() } else { fail });
                     }
                 }
@@ -118,14 +141,27 @@ impl Link {
         }
     }
 
-    /// Asks one member once.
+    fn has_answered(&self) -> bool {
+        self.answered.load(Ordering::Relaxed)
+    }
+
+    /// Checks whether connections fail because of the URL's TLS settings. Certificates can expire at any time, but a
+    /// cluster that has answered in plain text does not need TLS.
+    async fn misconfiguration(&self, fail: &Fail) -> Option<Fail> {
+        if !fail.is_transport() || (self.settings.tls.is_none() && self.has_answered()) {
+            return None;
+        }
+        Box::pin(tls_probe::misconfiguration(&self.settings)).await
+    }
+
+    /// Sends a request to one member, without retrying.
     pub(crate) async fn ask<M, T>(
         &self,
         index: usize,
         message: M,
         ask: impl Fn(Channel, Request<M>) -> Answering<T>,
     ) -> Result<T> {
-        let Some(host) = self.hosts.get(index) else { return Err(Fail::garbled("no member is named")) };
+        let Some(host) = self.hosts.get(index) else { return Err(Fail::garbled("the URL has no member")) };
         let answer = async {
             let channel = host.channel();
             let request = self.request(&channel, &host.place, message).await?;
@@ -134,17 +170,18 @@ impl Link {
         match tokio::time::timeout(self.settings.timeout, answer).await {
             Ok(answer) => answer.map(Response::into_inner),
             Err(_) => {
-                // What is silent now would be silent to the next request, too.
+                // A silent connection would time out again, so close it.
                 host.hang_up();
                 Err(Fail::silent(&host.place))
             }
         }
     }
 
-    /// A channel to whichever member is spoken to, a request that it takes, and which member that is: for a stream.
+    /// Prepares a streaming call. Returns the current member's channel, the authenticated request and the
+    /// member's index.
     pub(crate) async fn open<M>(&self, message: M) -> Result<(Channel, Request<M>, usize)> {
         let index = self.at.load(Ordering::Relaxed) % self.hosts.len().max(1);
-        let Some(host) = self.hosts.get(index) else { return Err(Fail::garbled("no member is named")) };
+        let Some(host) = self.hosts.get(index) else { return Err(Fail::garbled("the URL has no member")) };
         let channel = host.channel();
         let asked = tokio::time::timeout(self.settings.timeout, self.request(&channel, &host.place, message));
         match asked.await {
@@ -156,7 +193,7 @@ impl Link {
         }
     }
 
-    /// What a member said that ended a stream.
+    /// Converts the status that ended a stream to an error. `None` means that the member went silent.
     pub(crate) fn failed(&self, index: usize, status: Option<&Status>) -> Fail {
         let place = self.hosts.get(index).map_or("", |host| &host.place);
         let fail = status.map_or_else(|| Fail::silent(place), |status| Fail::from_status(status, place));
@@ -166,7 +203,7 @@ impl Link {
         fail
     }
 
-    /// Goes on to the next member, unless somebody else has already.
+    /// Fails over to the next member, unless another task already has.
     pub(crate) fn leave(&self, index: usize) {
         if let Some(host) = self.hosts.get(index) {
             host.hang_up();
@@ -195,7 +232,7 @@ impl Link {
                         .into_inner()
                         .token
                         .parse()
-                        .map_err(|_| Fail::garbled("a token of a login that is no text"))?;
+                        .map_err(|_| Fail::garbled("the authentication token is not valid text"))?;
                     token.set_sensitive(true);
                     *lock(&self.token) = Some(token.clone());
                     token
@@ -206,28 +243,28 @@ impl Link {
         Ok(request)
     }
 
-    /// The highest revision that this cluster was seen at.
+    /// Returns the highest revision seen since the cluster was last replaced or restored.
     pub(crate) fn revision(&self) -> i64 {
         lock(&self.seen).revision
     }
 
-    /// The highest that was ever seen.
+    /// Returns the highest revision ever seen.
     pub(crate) fn highest(&self) -> i64 {
         lock(&self.seen).highest
     }
 
-    /// Notes the revision of an answer to what was asked when `before` was the highest one seen. One that is lower
-    /// comes from a cluster that was restored from a copy, or from another one.
+    /// Records the revision of a response. `before` is the highest revision seen when the request was sent. A
+    /// lower one means that the cluster was restored from a snapshot or replaced.
     pub(crate) fn saw(&self, header: Option<&ResponseHeader>, before: i64) -> Result<i64> {
         let Some(ResponseHeader { cluster_id, revision, .. }) = header else {
-            return Err(Fail::garbled("an answer without a revision"));
+            return Err(Fail::garbled("missing revision"));
         };
         let mut seen = lock(&self.seen);
         let other = seen.cluster != 0 && *cluster_id != 0 && seen.cluster != *cluster_id;
         if *cluster_id != 0 {
             seen.cluster = *cluster_id;
         }
-        // What was asked before somebody noticed is no news.
+        // Do not report a rollback again for requests that were sent before it was detected.
         let back = *revision < before && *revision < seen.revision;
         seen.revision = if other || back { *revision } else { seen.revision.max(*revision) };
         seen.highest = seen.highest.max(*revision);
@@ -258,7 +295,7 @@ impl Link {
 }
 
 impl Host {
-    /// Made when it is first asked for, and made anew after it was left.
+    /// Returns the channel, creating it on first use or after a disconnect.
     fn channel(&self) -> Channel {
         lock(&self.channel).get_or_insert_with(|| self.endpoint.connect_lazy()).clone()
     }
@@ -274,7 +311,7 @@ impl fmt::Debug for Link {
     }
 }
 
-/// No client of ours refuses an answer for its size.
+/// Returns the maximum response size for the gRPC clients.
 pub(crate) const fn most_bytes() -> usize {
     MOST_BYTES
 }
@@ -283,7 +320,7 @@ fn endpoint(place: &str, settings: &Settings) -> Result<Endpoint> {
     let scheme = if settings.tls.is_some() { "https" } else { "http" };
     let wrong = |error: &dyn std::error::Error| {
         let why = error.source().map_or_else(|| error.to_string(), ToString::to_string);
-        Fail::new(leasehold_core::StoreErrorKind::Denied, format!("{place} cannot be spoken to: {why}"))
+        Fail::new(leasehold_core::StoreErrorKind::Denied, format!("cannot connect to {place}: {why}"))
             .help("check hosts and ports, and ca=, cert= and key=")
     };
     let endpoint = Endpoint::from_shared(format!("{scheme}://{place}")).map_err(|error| wrong(&error))?;
@@ -291,6 +328,7 @@ fn endpoint(place: &str, settings: &Settings) -> Result<Endpoint> {
         .connect_timeout(settings.timeout)
         .http2_keep_alive_interval(PING)
         .keep_alive_timeout(settings.timeout)
+        .tcp_keepalive(Some(TCP_KEEPALIVE))
         .tcp_nodelay(true);
     let Some(Tls { ca, identity }) = &settings.tls else { return Ok(endpoint) };
     let mut tls = match ca {

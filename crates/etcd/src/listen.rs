@@ -1,4 +1,4 @@
-//! The watch itself: opened, read with a deadline, and opened again from where it ended.
+//! Runs the watch stream: opens it, detects when it goes silent, and resumes it from the last revision.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,12 +18,12 @@ use crate::proto::{WatchCreateRequest, WatchProgressRequest, WatchRequest, Watch
 use crate::version::{Version, faults};
 use crate::wake::{Heard, Wakes};
 
-/// After so long without a word the member is asked for one.
+/// After this long without a message, the client requests a progress notification.
 const SILENCE: Duration = Duration::from_secs(2);
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const MOST_PAUSE: Duration = Duration::from_secs(1);
 
-/// Listens until it is aborted.
+/// Runs the watch until the task is aborted.
 pub(crate) async fn listen(link: Arc<Link>, wakes: Arc<Wakes>) {
     tokio::join!(warn(&link), hear(&link, &wakes));
 }
@@ -39,7 +39,7 @@ async fn hear(link: &Link, wakes: &Wakes) {
             ended = session(link, wakes, filter, &mut next) => ended,
             _ = all.changed() => continue,
         };
-        // Nothing was missed that is still there to be told, unless it has been compacted away.
+        // Resume from the last revision, unless it has been compacted.
         if fail.what() == What::Compacted {
             next = None;
         }
@@ -48,7 +48,8 @@ async fn hear(link: &Link, wakes: &Wakes) {
     }
 }
 
-/// Once in the life of a client, on the first lock that it holds or waits for.
+/// Logs a warning if a member runs a version with known lease bugs. Runs once, when the client first holds or
+/// waits for a lock.
 async fn warn(link: &Link) {
     for (member, place) in link.places().enumerate() {
         let Ok(status) = link.status(member).await else { continue };
@@ -85,7 +86,7 @@ async fn session(
         Some((request, asked))
     });
     let (channel, mut request, member) = link.open(requests).await?;
-    // A member that lost its leader ends the stream then, instead of saying nothing.
+    // With this header, a member that loses its leader closes the stream instead of going silent.
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
     let mut client = WatchClient::new(channel).max_decoding_message_size(most_bytes());
     let ends = |status: Option<&tonic::Status>| {
@@ -145,11 +146,12 @@ fn take(link: &Link, wakes: &Wakes, next: &mut Option<i64>, message: WatchRespon
     let revision = header.map_or(0, |header| header.revision);
     if created {
         match *next {
-            // It would wait for a revision that this cluster reaches some day, and say nothing until then.
+            // The revision went backwards. The watch would stay silent until the cluster reached `from`
+            // again.
             Some(from) if revision < from - 1 => {
                 *next = None;
                 link.doubt(Doubt::Replaced);
-                return Err(Fail::garbled("its revision went back"));
+                return Err(Fail::garbled("the revision decreased"));
             }
             Some(_) => {}
             None => {

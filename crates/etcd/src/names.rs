@@ -1,4 +1,4 @@
-//! Which names there are.
+//! Lists lock names.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::keys::{lines_from, name_of};
 use crate::proto::RangeRequest;
 use crate::store::EtcdStore;
 
-/// So many names are answered at a time, and so many keys are read.
+/// The maximum number of names per page. `KEYS` is the number of keys per range request.
 const PAGE: usize = 1000;
 const KEYS: i64 = 10_000;
 
@@ -17,7 +17,7 @@ impl EtcdStore {
     pub(crate) async fn names(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
         let of = &self.0.settings.prefix;
         let mut names = BTreeSet::new();
-        // Keys are in another order than names where a name is escaped, so all are read.
+        // Escaping changes the sort order, so read all keys before paginating.
         let (mut first, end) = lines_from(of, prefix);
         loop {
             let range = RangeRequest {

@@ -1,5 +1,5 @@
-//! What holds of keys and values whatever comes in. Each function panics where it does not hold; fuzzing calls them, and so
-//! do the tests below.
+//! Properties of keys and values that must hold for any input. Each function panics on a violation. The fuzz
+//! targets and the tests below call them.
 
 use std::collections::HashMap;
 
@@ -11,7 +11,8 @@ use crate::version::{Version, faults};
 
 const PREFIX: &str = "lock/";
 
-/// The line of each name leads back to it, is seen by who watches all, and has no key of another name in it.
+/// Treats each input line as a lock name. Checks that its keys map back to it, lie in the watched range, and
+/// are outside every other lock's queue.
 pub fn names(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let names = text.split('\n').filter_map(|text| LockName::parse(text).ok());
@@ -35,7 +36,8 @@ pub fn names(input: &[u8]) {
     }
 }
 
-/// A key is some name's or nobody's; a value is a claim's, which comes back as it was, or somebody else's.
+/// Checks that any input can be parsed as a key, claim value or version without panicking, and that values
+/// and versions round-trip.
 pub fn values(input: &[u8]) {
     if let Some(name) = name_of(PREFIX, input) {
         assert!(input.starts_with(&Keys::of(PREFIX, &name).line[..PREFIX.len()]));

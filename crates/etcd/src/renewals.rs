@@ -1,7 +1,8 @@
-//! How a lease is prolonged: its own lease is kept alive, and then a transaction that writes says whether its key stands.
+//! Renewals: a keep-alive for the etcd lease, then a write transaction that checks that the claim's key
+//! exists.
 //!
-//! Neither is enough alone. etcd before 3.4.38, 3.5.23 and 3.6.5 may say that it kept a lease alive which it has revoked;
-//! and the transaction prolongs nothing. Nor are both together, unless they are said in one term of one leader.
+//! Neither is sufficient alone. etcd before 3.4.38, 3.5.23 and 3.6.5 may acknowledge a keep-alive for a
+//! revoked lease, and the transaction extends nothing. The two must also complete in the same Raft term.
 
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ impl EtcdStore {
             let held = self.0.holds.granted(claim.id).is_some_and(|granted| is(&granted, tenure));
             if held {
                 self.0.wakes.forget(&keys.line, &own.key, claim.id);
-                // Its key may have been taken away without its lease.
+                // The key may have been deleted while its lease still exists.
                 self.revoke(&own, claim.id).await;
             }
             return Ok(Renewal::Lost);
@@ -36,14 +37,14 @@ impl EtcdStore {
         Ok(Renewal::Kept { ttl, server_time: None })
     }
 
-    /// For how long it then holds. `None` when it holds nothing.
+    /// Renews a lease and returns its new TTL, or `None` if it is lost.
     async fn prolong(&self, renew: &Renew, own: &Own) -> Result<Option<Duration>> {
         let Renew { claim, tenure, .. } = renew;
         let Shared { link, holds, clock, .. } = &*self.0;
         let sent = clock.now();
         let known = match holds.granted(claim.id) {
             Some(known) => known,
-            // Somebody else has claimed it.
+            // Another process acquired this lease.
             None => match self.find(renew, own).await? {
                 Some(found) => found,
                 None => return Ok(None),
@@ -59,7 +60,7 @@ impl EtcdStore {
         let granted = Granted { until: sent.after(ttl), short: false, value, ..known };
         holds.note(claim.id, |hold| hold.granted = Some(granted));
         if known_short {
-            // A key that is put again under another lease keeps its revision, and the old lease has no keys.
+            // The key has moved to the full lease and kept its create revision, so the old lease has no keys.
             link.revoke(own.place).await?;
             if claim.aftermath != Aftermath::NONE {
                 link.revoke(own.after_place).await?;
@@ -69,17 +70,18 @@ impl EtcdStore {
         Ok(Some(ttl))
     }
 
-    /// Keeps its lease alive and then asks whether its key stands, until both are said in one term of one leader.
+    /// Sends the keep-alive and the confirming transaction, and retries until both complete in the same Raft
+    /// term.
     async fn keep(&self, renew: &Renew, own: &Own, short: bool, value: &Value) -> Result<Option<Duration>> {
         let Renew { claim, .. } = renew;
         let Shared { link, holds, .. } = &*self.0;
         let keys = self.keys(&claim.name);
         for _ in 0..PROOFS {
-            // What is left behind outlives the lease, whatever becomes of this.
+            // Extend the lock delay first, so that it outlives the lease even if a later step fails.
             let most = claim.ttl.max(PLACE_LIFE);
             let after = self.leaves_later(claim, &keys, own, most).await?;
             let kept = if short {
-                // From now on it has a lease of its whole ttl.
+                // The first renewal replaces the short lease with one that has the full TTL.
                 holds.note(claim.id, |hold| hold.lease = true);
                 Some(link.grant(own.lease, claim.ttl).await?)
             } else {
@@ -101,7 +103,7 @@ impl EtcdStore {
         Err(unproved())
     }
 
-    /// What stands for a claim that this process knows nothing of.
+    /// Reads the state of a grant that this client has no record of.
     async fn find(&self, renew: &Renew, own: &Own) -> Result<Option<Granted>> {
         let Shared { clock, .. } = &*self.0;
         let now = clock.now();
@@ -115,7 +117,8 @@ impl EtcdStore {
         Ok(Some(Granted { created: member.created, since, until: now, short, value: value.clone() }))
     }
 
-    /// Whether the key of this very tenure stands; writes, since old versions may answer from the past what only reads.
+    /// Checks that this tenure's key exists and updates its value. Always writes, because old etcd versions
+    /// may serve stale reads.
     async fn owns(&self, renew: &Renew, own: &Own, value: Vec<u8>, after: Vec<RequestOp>) -> Result<Done> {
         let Shared { link, spent, clock, .. } = &*self.0;
         let Renew { claim, tenure, .. } = renew;
@@ -140,25 +143,25 @@ impl EtcdStore {
                 }
                 let success = writes_nothing(own);
                 let done = link.txn(TxnRequest { compare, success, ..TxnRequest::default() }).await?;
-                // It stands, but not under the lease that is kept alive.
+                // The key exists, but may not be attached to the lease that was refreshed.
                 if done.succeeded && fail.what() == What::NoLease { Err(fail.unknown()) } else { Ok(done) }
             }
             Err(fail) => Err(fail),
         }
     }
 
-    /// Its lease is gone; so is its key then, or will be.
+    /// Confirms that the key is gone after its etcd lease was not found.
     async fn gone(&self, renew: &Renew, own: &Own) -> Result<Option<Duration>> {
         let compare = vec![created_at(&own.key, renew.tenure.token.as_i64())];
         let txn = TxnRequest { compare, success: writes_nothing(own), ..TxnRequest::default() };
         if self.0.link.txn(txn).await?.succeeded {
-            return Err(Fail::garbled("a key stands whose lease is gone"));
+            return Err(Fail::garbled("a key still exists although its lease is gone"));
         }
         Ok(None)
     }
 }
 
-/// Whether this is the tenure that was granted.
+/// Returns whether `tenure` belongs to this grant.
 fn is(granted: &Granted, tenure: &Tenure) -> bool {
     token(granted.created) == Some(tenure.token)
 }

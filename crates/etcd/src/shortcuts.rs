@@ -1,5 +1,5 @@
-//! Claims that write without having read: where it is likely what a look would show, the transaction has that as its
-//! condition. A wrong guess costs time and nothing else, since a transaction that fails reads the line.
+//! Optimistic claims that skip the initial read and make the expected state a condition of the write. A wrong
+//! guess only costs time, because a failed transaction reads the queue.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,14 +14,14 @@ use crate::line::View;
 use crate::store::{EtcdStore, Shared};
 use crate::wake::Stage;
 
-/// After so many claims in a row that found their line empty the next one is expected to. To be right spares a read; to be
-/// wrong costs two writes.
+/// After this many consecutive claims found an empty queue, the next one assumes the same. A correct guess
+/// saves a read, and a wrong one costs two writes.
 const IN_A_ROW: usize = 8;
-/// A place that was refreshed no longer ago than this outlives a short grant as it is.
+/// A queue entry refreshed within this time outlives a short grant without another refresh.
 const FRESH: Duration = PLACE_LIFE.saturating_sub(SHORT_GRANT).checked_div(2).unwrap();
 
 impl EtcdStore {
-    /// What comes of a claim without a look first; `None` where it has to look.
+    /// Tries a claim without reading first. Returns `None` if no shortcut applies.
     pub(crate) async fn shortcut(&self, on: &Stating<'_>, known: Option<&Hold>) -> Result<Option<Next>> {
         if on.claim.aftermath != Aftermath::NONE {
             return Ok(None);
@@ -33,7 +33,7 @@ impl EtcdStore {
         }
     }
 
-    /// Learns from what a new claim has found.
+    /// Updates the count of consecutive empty queues with what a new claim found.
     pub(crate) fn found(&self, view: &View) {
         if view.members.is_empty() && view.is_open() {
             self.0.empty.fetch_add(1, Ordering::Relaxed);
@@ -48,12 +48,13 @@ impl EtcdStore {
             return Ok(None);
         }
         holds.note(on.claim.id, |hold| hold.lease = true);
-        // One that is there already is of another client that stated this claim, and must not be prolonged.
+        // If the lease already exists, another client submitted this claim, and its lease must not be
+        // extended.
         let Some(leased) = link.grant_new(on.own.lease, on.claim.ttl).await? else { return Ok(None) };
         self.take_under(on, &View::default(), leased).await.map(Some)
     }
 
-    /// The watch has told that its turn has come.
+    /// Acquires the lock without reading, if the watch has reported that the waiter is first.
     async fn confirm_unseen(&self, on: &Stating<'_>, placed: Placed) -> Result<Option<Next>> {
         let Stating { claim, keys, asked, .. } = on;
         let told = matches!(self.0.wakes.turn(&keys.line, claim.id), Some(Stage::Ready { first: true }));

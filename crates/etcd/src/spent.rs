@@ -1,4 +1,4 @@
-//! The leases under which it is remembered that an id was granted, or has ended: a few for all claims of a process.
+//! Shared etcd leases for tombstones, which record that a claim id was granted or has ended.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,21 +11,21 @@ use crate::fail::{Result, What};
 use crate::link::Link;
 use crate::proto::TxnRequest;
 
-/// Nothing is remembered for less.
+/// The minimum lifetime of a tombstone, in seconds.
 const LEAST: u64 = 16;
 
-/// One lease for each span of time, made anew once what is left of it is less than the span. A lease of its own for each
-/// mark would double what the cluster has to do for a lock.
+/// One etcd lease per lifetime (a power of two), replaced once less than that lifetime remains. A lease per
+/// tombstone would double the cluster's work per lock.
 #[derive(Debug, Default)]
 pub(crate) struct Spent {
     leases: Mutex<BTreeMap<u64, (i64, BootTime)>>,
 }
 
 impl Spent {
-    /// A lease that lives on for at least `life`.
+    /// Returns a lease with at least `life` remaining.
     pub(crate) async fn lease(&self, link: &Link, clock: &Clock, life: Duration) -> Result<i64> {
         let span = u64::try_from(seconds(life)).unwrap_or(LEAST).max(LEAST).next_power_of_two();
-        // Whoever else wants one waits for the same.
+        // Hold the mutex during the grant, so that concurrent callers share the new lease.
         let mut leases = self.leases.lock().await;
         let now = clock.now();
         if let Some((id, until)) = leases.get(&span)
@@ -38,8 +38,8 @@ impl Spent {
         Ok(id)
     }
 
-    /// Does this, which puts keys under one of them. `None` when a lease that it names has ended meanwhile: nothing was
-    /// done, and whoever does it again gets another.
+    /// Runs a transaction that writes tombstones. Returns `None` if one of its leases no longer exists.
+    /// Nothing was written in that case, and a retry gets a new tombstone lease.
     pub(crate) async fn txn(&self, link: &Link, txn: TxnRequest) -> Result<Option<Done>> {
         match link.txn(txn).await {
             Ok(done) => Ok(Some(done)),
@@ -51,7 +51,7 @@ impl Spent {
         }
     }
 
-    /// One of them is gone: whoever wants one gets another.
+    /// Clears the cached leases after one turned out to be gone.
     pub(crate) async fn forget(&self) {
         self.leases.lock().await.clear();
     }

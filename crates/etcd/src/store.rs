@@ -1,4 +1,4 @@
-//! The store: the trait's verbs as transactions, and the waits.
+//! The `Store` implementation for etcd.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -11,8 +11,8 @@ use async_trait::async_trait;
 use futures_util::StreamExt;
 use leasehold_core::{
     Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Error, Expiry, Fencing, Leave, Ledger,
-    LockName, Minting, Op, PLACE_LIFE, Queueing, Reach, Release, Renew, Renewal, Result, Shares, Snapshot,
-    Standing, Store, StoreUrl, Together, Verdict, Wake, Watch, admit,
+    LockName, Minting, Op, Owner, PLACE_LIFE, Queueing, Reach, Release, Renew, Renewal, Result, Shares,
+    Snapshot, Standing, Store, StoreUrl, Together, Verdict, Wake, Watch, admit,
 };
 
 use crate::client::Left;
@@ -27,16 +27,16 @@ use crate::spent::Spent;
 use crate::value::Value;
 use crate::wake::{Stage, Turn, Wakes};
 
-/// What is waited for is looked at so often, whatever the watch says.
+/// The poll interval for holders and observers, as a fallback for the watch.
 const POLL: Duration = Duration::from_secs(5);
-/// So many waiters are asked what is left of their places; of more nobody reads it.
+/// `inspect` fetches the remaining TTL of at most this many waiters.
 const SHOWN: usize = 32;
-/// So many leases are asked for at a time.
+/// The maximum number of concurrent lease TTL requests.
 const AT_ONCE: usize = 32;
 
-/// Locks in an etcd cluster. Clones share one connection.
+/// A lock store backed by an etcd cluster. Clones share one connection.
 ///
-/// See the [crate] for what it promises and what it cannot.
+/// See the [crate] documentation for guarantees and limitations.
 #[derive(Clone)]
 pub struct EtcdStore(pub(crate) Arc<Shared>);
 
@@ -46,27 +46,27 @@ pub(crate) struct Shared {
     pub(crate) wakes: Arc<Wakes>,
     pub(crate) holds: Holds,
     pub(crate) spent: Spent,
-    /// How many claims in a row have found their line empty.
+    /// The number of consecutive claims that found an empty queue.
     pub(crate) empty: AtomicUsize,
     pub(crate) clock: Clock,
 }
 
 impl EtcdStore {
-    /// Prepares to speak to the members that a URL names: `etcd:`, or `etcds:` over TLS. Reads the files that the URL
-    /// names; connects with the first call, not here.
+    /// Creates a store from a URL: `etcd:`, or `etcds:` for TLS. Reads the files that the URL names, but does
+    /// not connect until the first request.
     ///
     /// # Errors
     ///
-    /// A URL that cannot be used, or a file in it that cannot be read.
+    /// Returns an error if the URL is invalid or a file that it names cannot be read.
     pub fn open(url: &StoreUrl) -> Result<Self> {
         Self::open_with(url, Clock::system())
     }
 
-    /// As [`open`](Self::open), by this clock. Leases are judged by the cluster alone.
+    /// Like [`open`](Self::open), but uses `clock`. Lease expiry still depends only on the cluster.
     ///
     /// # Errors
     ///
-    /// As [`open`](Self::open).
+    /// Same as [`open`](Self::open).
     pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<Self> {
         let settings = Settings::parse(url)?;
         let link = Arc::new(Link::new(&settings)?);
@@ -83,21 +83,21 @@ impl EtcdStore {
         move |fail| fail.into_error(op, name, &self.0.settings.label)
     }
 
-    /// What stands for a name, and whether this claim's id is spent.
+    /// Reads a lock's queue and the claim's tombstone.
     pub(crate) async fn view(&self, keys: &Keys, own: &Own) -> fail::Result<View> {
         let txn = TxnRequest { success: looks(keys, &own.spent), ..TxnRequest::default() };
         View::parse(keys, &mut self.0.link.txn(txn).await?)
     }
 
-    /// The same for somebody who has no claim.
+    /// Reads a lock's queue without a claim.
     pub(crate) async fn look(&self, keys: &Keys) -> fail::Result<View> {
         self.view(keys, &keys.own(ClaimId::from_bytes([0; 16]))).await
     }
 
-    /// Waits for the turn of a claim.
+    /// Waits until a claim may be admitted, or must be refreshed.
     async fn await_turn(&self, keys: &Keys, id: ClaimId) -> fail::Result<()> {
         let Shared { wakes, link, clock, .. } = &*self.0;
-        // Who does not restate its claim by then has no place any more.
+        // The queue entry expires unless the caller resubmits its claim by then.
         let last = clock.now().after(PLACE_LIFE);
         wakes.open(link).await?;
         loop {
@@ -126,7 +126,7 @@ impl EtcdStore {
         }
     }
 
-    /// Waits until a claim holds no longer.
+    /// Waits until a claim no longer holds the lock.
     async fn await_end(&self, keys: &Keys, id: ClaimId) -> fail::Result<()> {
         let Shared { wakes, link, .. } = &*self.0;
         let own = keys.own(id);
@@ -141,7 +141,7 @@ impl EtcdStore {
         }
     }
 
-    /// Waits until what was seen of a name is out of date.
+    /// Waits until the lock's state differs from `version`.
     async fn await_change(&self, keys: &Keys, version: u64) -> fail::Result<()> {
         let Shared { wakes, link, .. } = &*self.0;
         wakes.hear_all();
@@ -153,7 +153,7 @@ impl EtcdStore {
         Ok(())
     }
 
-    /// What is left of these leases.
+    /// Fetches the remaining TTLs of etcd leases, omitting those that no longer exist.
     pub(crate) async fn lefts(&self, leases: Vec<i64>) -> fail::Result<HashMap<i64, Left>> {
         let asked = leases.into_iter().filter(|lease| *lease != 0).map(|lease| async move {
             Ok::<_, Fail>(self.0.link.left(lease).await?.map(|left| (lease, left)))
@@ -184,7 +184,11 @@ impl Store for EtcdStore {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<Standing> {
-        let stood = self.stand(claim).await.map_err(self.failed(Op::Claim, Some(&claim.name)))?;
+        self.claim_with_allowance(claim, Duration::ZERO).await
+    }
+
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+        let stood = self.stand(claim, allowance).await.map_err(self.failed(Op::Claim, Some(&claim.name)))?;
         stood.map_err(|overruled| overruled.into_error(&self.0.settings.label, claim))
     }
 
@@ -210,6 +214,10 @@ impl Store for EtcdStore {
 
     async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
         self.end(name, id, &leave).await.map_err(self.failed(Op::Release, Some(name)))
+    }
+
+    async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
+        self.end_cooldowns(name, by).await.map_err(self.failed(Op::Release, Some(name)))
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {

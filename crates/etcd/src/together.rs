@@ -1,4 +1,4 @@
-//! Several claims as one step: one transaction, which puts all keys or none.
+//! Claims several locks atomically, in one transaction that writes all keys or none.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -19,16 +19,17 @@ use crate::value::Value;
 use crate::wake::Turn;
 
 const ROUNDS: usize = 8;
-/// Two reads, two conditions and two writes for each; etcd takes 128 of each kind unless it is told otherwise.
+/// The maximum number of locks. Each needs two reads, two conditions and two writes, and by default etcd
+/// allows 128 of each.
 const MOST: usize = 64;
 
-/// How one of the claims stands before the step.
+/// The state of one claim before the write.
 enum Stage {
-    /// It holds already.
+    /// The claim already holds the lock.
     Holds { created: i64, left: Duration },
-    /// It stands in line, and its turn has come.
+    /// The claim is queued and can be admitted.
     Stands { created: i64 },
-    /// The name is free for it.
+    /// The claim is not queued and can be admitted.
     Free,
 }
 
@@ -51,10 +52,10 @@ impl EtcdStore {
                 return Ok(together);
             }
         }
-        Err(fails(Fail::new(StoreErrorKind::Unavailable, "the lines moved each time they were looked at")))
+        Err(fails(Fail::new(StoreErrorKind::Unavailable, "the queues changed on every attempt")))
     }
 
-    /// One attempt. `None` when a line has moved meanwhile.
+    /// Makes one attempt. Returns `None` if a queue changed concurrently.
     async fn round(&self, claims: &[Claim]) -> StoreResult<Option<Together>> {
         let fails = self.failed(Op::Claim, None);
         let ons: Vec<Stating<'_>> = claims.iter().map(|claim| Stating::new(self, claim)).collect();
@@ -85,7 +86,7 @@ impl EtcdStore {
         overruled.into_error(&self.0.settings.label, claim)
     }
 
-    /// How one of them stands; or why it cannot have the name now.
+    /// Returns the state of one claim, or the reason why it cannot be granted now.
     async fn stage(&self, on: &Stating<'_>, view: &View) -> Result<Result<Result<Stage, State>, Overruled>> {
         let Stating { claim, own, .. } = on;
         let (ahead, stage) = match view.mine(own, claim.id)? {
@@ -150,10 +151,10 @@ impl EtcdStore {
                     compare.extend([created_at(&own.key, *created), absent(&own.spent)]);
                     compare.extend(open.clone());
                 }
-                // Neither a key of its own nor a closure was there, and neither has come since.
+                // The view had neither this claim's key nor a cooldown, and no key has been created since.
                 Stage::Free => {
                     compare.extend([absent(&own.spent), none_since(&keys.line, &keys.end, *revision)]);
-                    // The first of these is part of that.
+                    // The condition above already covers the first one in `open`.
                     compare.extend(open.iter().skip(1).cloned());
                 }
             }
@@ -178,7 +179,9 @@ impl EtcdStore {
             let claim = on.claim;
             let grant = match (stage, granted) {
                 (Stage::Holds { created, left }, _) => {
-                    let Some(token) = token(*created) else { return Err(Fail::garbled("a revision")) };
+                    let Some(token) = token(*created) else {
+                        return Err(Fail::garbled("a revision is not a valid token"));
+                    };
                     Grant { token, tokens: 1, ttl: *left }
                 }
                 (Stage::Stands { created }, Some(leased)) => {
@@ -187,7 +190,7 @@ impl EtcdStore {
                     };
                     link.revoke(on.own.place).await?;
                     let grant = self.granted(on, *created, ttl, true, Value::waiting(claim).granted())?;
-                    // It has a lease of its whole ttl already.
+                    // The grant already has a lease with the full TTL.
                     holds.note(claim.id, |hold| hold.granted.iter_mut().for_each(|got| got.short = false));
                     grant
                 }
@@ -196,14 +199,14 @@ impl EtcdStore {
                     let Some(ttl) = lasts else { return Ok(None) };
                     self.granted(on, done.revision, ttl, false, Value::waiting(claim).granted())?
                 }
-                (_, None) => return Err(Fail::garbled("a lease that was not granted")),
+                (_, None) => return Err(Fail::garbled("a lease was not granted")),
             };
             standings.push(stands(State::Granted(grant), Watch::Hold(claim.id)));
         }
         Ok(Some(Together::All(standings)))
     }
 
-    /// For how long what was written holds, once that is proved.
+    /// Returns the TTL of a new grant, confirming its lease first if necessary.
     async fn lasts(
         &self,
         on: &Stating<'_>,

@@ -1,4 +1,4 @@
-//! A claim as the value of its key: one line of [words].
+//! Encodes a claim as the value of its key, in the [words] format.
 
 use std::time::Duration;
 
@@ -6,15 +6,16 @@ use leasehold_core::{Claim, ClaimId, Note, Owner, Share, Tenure, words};
 
 use crate::keys::hex;
 
-/// What the value of a claim's key says.
+/// The contents of a claim key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Value {
     pub(crate) id: ClaimId,
-    /// The how-manieth tenure; none while it waits.
+    /// The tenure count, or 0 while the claim waits.
     pub(crate) tenure: u32,
     pub(crate) share: Share,
     pub(crate) ttl: Duration,
-    /// How long it had held when this was written: instants never cross the wire.
+    /// How long the lock had been held when this was written. It is a duration because clocks are not
+    /// comparable between hosts.
     pub(crate) held: Duration,
     pub(crate) renewals: u32,
     pub(crate) note: Note,
@@ -22,19 +23,19 @@ pub(crate) struct Value {
 }
 
 impl Value {
-    /// A claim that waits.
+    /// Creates the value of a waiting claim.
     pub(crate) fn waiting(claim: &Claim) -> Self {
         let (held, renewals, tenure) = (Duration::ZERO, 0, 0);
         let (note, owner) = (claim.note.clone(), Owner::clone(&claim.owner));
         Self { id: claim.id, tenure, share: claim.share, ttl: claim.ttl, held, renewals, note, owner }
     }
 
-    /// The same, when it got what it waited for.
+    /// Marks the claim as granted.
     pub(crate) fn granted(self) -> Self {
         Self { tenure: 1, ..self }
     }
 
-    /// The same, once it was renewed.
+    /// Updates the value for a renewal.
     pub(crate) fn renewed(self, tenure: &Tenure, held: Duration) -> Self {
         let Tenure { count, token: _, note } = tenure;
         let renewals = self.renewals.saturating_add(1);
@@ -46,7 +47,7 @@ impl Value {
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        // No `..`: what is new must be kept as well.
+        // Destructured in full, so that a new field cannot be left out by accident.
         let Self { id, tenure, share, ttl, held, renewals, note, owner } = self;
         let Owner { host, user, pid, program, tag } = owner;
         let id = hex(*id);
@@ -57,7 +58,8 @@ impl Value {
         words::write(&[&id, tenure, take, of, &ttl, &held, renewals, pid, host, user, program, tag, note])
     }
 
-    /// `None` when it is not ours: empty as that of a mutex, or whatever somebody proposed in an election.
+    /// Parses a value. Returns `None` for a third-party value, such as a mutex's empty value or an election
+    /// proposal.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let mut words = words::read(bytes)?.into_iter();
         let mut next = || words.next();

@@ -1,8 +1,8 @@
-//! Versions of etcd, and which are known to break leases.
+//! etcd versions and their known lease bugs.
 
 use std::fmt;
 
-/// A version, as far as it matters here.
+/// A version number: major, minor and patch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version(u32, u32, u32);
 
@@ -13,10 +13,11 @@ impl Version {
         Some(Self(parts.next()??, parts.next()??, parts.next().flatten().unwrap_or(0)))
     }
 
-    /// Whether what was mended in these versions, one for each line of them, is not mended here.
+    /// Returns whether this version lacks a fix. `mended` lists the first fixed version of each release
+    /// series, in ascending order.
     fn before(self, mended: &[Self]) -> bool {
         let line = mended.iter().find(|mended| (mended.0, mended.1) == (self.0, self.1));
-        // Older lines never got it, younger ones have it from their start.
+        // Older series never got the fix, and newer ones have always had it.
         let (last, first) = (mended.last(), mended.first());
         line.or(if last.is_some_and(|last| self > *last) { last } else { first })
             .is_some_and(|mended| self < *mended)
@@ -29,7 +30,7 @@ impl fmt::Display for Version {
     }
 }
 
-/// What is known to be wrong with leases in this version.
+/// Returns the known bugs of this version that affect leases.
 pub(crate) fn faults(version: Version) -> Vec<&'static str> {
     const KNOWN: [(&[Version], &str); 3] = [
         (
@@ -38,11 +39,11 @@ pub(crate) fn faults(version: Version) -> Vec<&'static str> {
         ),
         (
             &[Version(3, 4, 38), Version(3, 5, 23), Version(3, 6, 5)],
-            "a keep-alive may be answered for a lease that is gone",
+            "a keep-alive may succeed for a lease that no longer exists",
         ),
         (
             &[Version(3, 4, 42), Version(3, 5, 28), Version(3, 6, 9)],
-            "a member that was paused may answer reads from the past",
+            "a member that was paused may serve stale reads",
         ),
     ];
     KNOWN.iter().filter(|(mended, _)| version.before(mended)).map(|(_, fault)| *fault).collect()

@@ -1,7 +1,8 @@
-//! Who waits for what, and the one watch that tells them: lines and closures under our prefix, from now on.
+//! Tracks this client's waiters and wakes them from a single watch on all queues under the prefix.
 //!
-//! A watch that starts in the past is served by etcd on a loop of 100 ms, which made ten turns a second of a waiter the
-//! most there could be. So there is one watch from the present, and what was read before it opened is read again.
+//! etcd serves a watch that starts at a past revision from a 100 ms loop, which would limit a lock to ten
+//! handoffs per second. The watch therefore starts at the current revision, and anything read before it
+//! opened is read again.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,26 +17,27 @@ use crate::keys::{line_of, shuts};
 use crate::line::View;
 use crate::link::Link;
 
-/// So many changes are remembered, for those whose reading was overtaken by them.
+/// How many recent events are kept, so that events between a read and the start of a wait can be replayed.
 const REMEMBERED: usize = 8192;
 
-/// Tries stand in no line, and nobody takes them back: so many are remembered, in case they wait.
+/// How many unqueued claims stay registered in case their callers wait. They are never released, so the
+/// number must be bounded.
 const TRIES: usize = 256;
 
-/// Somebody whose turn has not come.
+/// A waiter's local copy of what blocks it.
 #[derive(Debug, Clone)]
 pub(crate) struct Turn {
-    /// At which revision this was so.
+    /// The revision at which the queue was read.
     revision: i64,
-    /// Its key, unless it stands nowhere.
+    /// The waiter's key, if it is queued.
     own: Option<Vec<u8>>,
     share: Share,
-    /// Who must go first, or some of them.
+    /// The claims ahead of it.
     ahead: Vec<(Vec<u8>, Share)>,
-    /// What shuts the name: always, or once this key is gone.
+    /// The cooldown keys. A deferred one comes with the claim key whose removal activates it.
     shut: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     ready: bool,
-    /// Whether what was read may be older than what was heard.
+    /// Whether events since the read may have been missed.
     stale: bool,
     notify: Arc<Notify>,
 }
@@ -67,13 +69,13 @@ impl Turn {
             None if *gone => {
                 self.ready |= self.own.as_ref() == Some(key);
                 self.ahead.retain(|(ahead, _)| ahead != key);
-                // What it left behind counts from now on.
+                // The removed claim's deferred cooldowns are now active.
                 let left = self.shut.iter_mut().filter(|(_, after)| after.as_ref() == Some(key));
                 left.for_each(|(_, after)| *after = None);
             }
             None => {}
         }
-        // Nobody is woken before its turn, however many stand before it, and whoever of them goes.
+        // Apply the admission rule locally, so that a waiter wakes only when it can be admitted.
         if *gone && self.shut.iter().all(|(_, after)| after.is_some()) {
             let ahead: Vec<Share> = self.ahead.iter().map(|(_, share)| *share).collect();
             self.ready |= admit(&ahead, self.share) == Verdict::Admit;
@@ -81,7 +83,7 @@ impl Turn {
     }
 }
 
-/// A change of one key.
+/// A watch event for one key.
 #[derive(Debug, Clone)]
 pub(crate) struct Heard {
     pub(crate) key: Vec<u8>,
@@ -91,21 +93,21 @@ pub(crate) struct Heard {
 
 #[derive(Debug, Default)]
 struct Waits {
-    /// By line and claim.
+    /// The waiters, by queue prefix and claim id.
     turns: HashMap<Vec<u8>, HashMap<ClaimId, Turn>>,
-    /// Those of them that stand in no line, the oldest first.
+    /// The waiters that are not queued, oldest first.
     tries: VecDeque<(Vec<u8>, ClaimId)>,
-    /// Who wants to hear of a line or key, whatever happens to it.
+    /// The subscribers to all events of a queue or key.
     interests: HashMap<Vec<u8>, Vec<Arc<Notify>>>,
-    /// The keys under which this process holds.
+    /// The keys of the claims that this client holds.
     held: HashSet<Vec<u8>>,
     recent: VecDeque<Heard>,
-    /// What was heard up to this revision may be forgotten.
+    /// Events up to this revision may be missing from `recent`.
     forgotten: i64,
 }
 
 impl Waits {
-    /// Whoever waits for it nevertheless is told to look again.
+    /// Unregisters a waiter and wakes any task that is still waiting on it.
     fn remove(&mut self, line: &[u8], id: ClaimId) {
         if let Some(turns) = self.turns.get_mut(line) {
             if let Some(turn) = turns.remove(&id) {
@@ -118,14 +120,14 @@ impl Waits {
     }
 }
 
-/// Who waits for what.
+/// The waiter registry of one store.
 #[derive(Debug)]
 pub(crate) struct Wakes {
     pub(crate) prefix: String,
     waits: Mutex<Waits>,
-    /// Since which revision nothing was missed.
+    /// The revision since which the watch has missed no event.
     since: watch::Sender<Option<i64>>,
-    /// Whether keys that are put are heard of, too.
+    /// Whether the watch includes puts as well as deletions.
     pub(crate) all: watch::Sender<bool>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -140,7 +142,7 @@ impl Wakes {
         self.waits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts to listen, if nobody has.
+    /// Starts the watch task, unless it is already running.
     pub(crate) fn start(self: &Arc<Self>, link: &Arc<Link>) {
         let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
         if task.as_ref().is_none_or(JoinHandle::is_finished) {
@@ -149,20 +151,20 @@ impl Wakes {
         }
     }
 
-    /// Hears of keys that are put as well, from now on. Those who hold or wait need to hear only of keys that go: each claim and
-    /// each renewal of everybody else would wake their process.
+    /// Makes the watch include puts from now on. Holders and waiters need only deletions; with puts, every
+    /// claim and renewal of every client wakes this process.
     pub(crate) fn hear_all(&self) {
         self.all.send_if_modified(|all| !std::mem::replace(all, true));
     }
 
-    /// Listens; returns once it does.
+    /// Starts the watch and waits until it is established.
     pub(crate) async fn open(self: &Arc<Self>, link: &Arc<Link>) -> Result<()> {
         self.start(link);
         let mut since = self.since.subscribe();
         let opened = tokio::time::timeout(2 * link.timeout(), since.wait_for(Option::is_some)).await;
         match opened {
             Ok(Ok(_)) => Ok(()),
-            _ => Err(Fail::silent("a watch")),
+            _ => Err(Fail::silent("the watch stream")),
         }
     }
 
@@ -172,12 +174,12 @@ impl Wakes {
         }
     }
 
-    /// Whether everything after this revision is heard.
+    /// Returns whether every event after `revision` is available.
     fn covers(&self, waits: &Waits, revision: i64) -> bool {
         self.since.borrow().is_some_and(|since| since <= revision) && waits.forgotten <= revision
     }
 
-    /// Notes that a claim waits: what happened since it was read counts as well.
+    /// Registers a waiter and replays the events since its read.
     pub(crate) fn expect(&self, line: &[u8], id: ClaimId, mut turn: Turn) {
         let mut waits = self.lock();
         turn.stale = !self.covers(&waits, turn.revision) && !fault!("etcd_gap_not_read");
@@ -204,7 +206,7 @@ impl Wakes {
         }
     }
 
-    /// Where the wait of a claim stands, if it is known.
+    /// Returns a waiter's state, if it is registered.
     pub(crate) fn turn(&self, line: &[u8], id: ClaimId) -> Option<Stage> {
         let waits = self.lock();
         let turn = waits.turns.get(line)?.get(&id)?;
@@ -221,19 +223,19 @@ impl Wakes {
         waits.held.remove(key);
     }
 
-    /// Notes that a claim holds under this key: that the key goes is news then.
+    /// Records that this client holds `key`, so that its deletion is reported as a possible loss.
     pub(crate) fn holds(&self, key: &[u8]) {
         self.lock().held.insert(key.to_vec());
     }
 
-    /// Is told of whatever happens to a line, or to one key of it, from now on.
+    /// Subscribes to all future events of a queue or of one key.
     pub(crate) fn interest(self: &Arc<Self>, of: &[u8]) -> Interest {
         let notify = Arc::new(Notify::new());
         self.lock().interests.entry(of.to_vec()).or_default().push(notify.clone());
         Interest { wakes: self.clone(), of: of.to_vec(), notify }
     }
 
-    /// The watch opened at this revision: what was read before is out of date.
+    /// Handles the watch opening at `revision`, which makes all earlier reads stale.
     pub(crate) fn opened(&self, revision: i64) {
         let mut waits = self.lock();
         waits.recent.clear();
@@ -247,7 +249,7 @@ impl Wakes {
         self.since.send_replace(Some(revision));
     }
 
-    /// What happened.
+    /// Dispatches a watch event to holders, subscribers and waiters.
     pub(crate) fn hear(&self, link: &Link, heard: Heard) {
         let mut waits = self.lock();
         let Waits { turns, tries: _, interests, held, recent, forgotten } = &mut *waits;
@@ -278,17 +280,17 @@ impl Wakes {
     }
 }
 
-/// Where a wait stands.
+/// The state of a waiter.
 pub(crate) enum Stage {
-    /// It is over; all who were ahead may have gone.
+    /// The wait is over. `first` is true if no claim is left ahead.
     Ready { first: bool },
-    /// The line must be read again.
+    /// The queue must be read again.
     Stale { own: Option<Vec<u8>>, share: Share },
-    /// It goes on; this is told when it may be over.
+    /// The wait continues. The `Notify` fires when it may be over.
     Waits(Arc<Notify>),
 }
 
-/// Somebody who is told of whatever happens, until dropped.
+/// A subscription to a queue or key, which ends when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Interest {
     wakes: Arc<Wakes>,
@@ -297,7 +299,7 @@ pub(crate) struct Interest {
 }
 
 impl Interest {
-    /// Something happened, or enough time has passed to look anyway.
+    /// Waits for an event, or for at most `most`.
     pub(crate) async fn told(&self, most: Duration) {
         let _ = tokio::time::timeout(most, self.notify.notified()).await;
     }
@@ -363,7 +365,7 @@ mod tests {
         assert_eq!(stage(&wakes), "stale", "it may have gone between 5 and 10");
         expect(&wakes, turn(10, &["lock/a/1"], Share::EXCLUSIVE));
         assert_eq!(stage(&wakes), "waits");
-        // It opens again from now: what was compacted away was missed.
+        // The watch reopens at the current revision, and compacted events were missed.
         wakes.opened(20);
         assert_eq!(stage(&wakes), "stale");
         expect(&wakes, turn(20, &["lock/a/1"], Share::EXCLUSIVE));
@@ -378,7 +380,7 @@ mod tests {
         wakes.hear(&link, gone("lock/a/1", 12));
         expect(&wakes, turn(11, &["lock/a/1"], Share::EXCLUSIVE));
         assert_eq!(stage(&wakes), "ready");
-        // Of what was read later it was no part.
+        // An event from before the read does not apply.
         expect(&wakes, turn(13, &["lock/a/1"], Share::EXCLUSIVE));
         assert_eq!(stage(&wakes), "waits");
     }
@@ -406,7 +408,7 @@ mod tests {
             wakes.expect(b"lock/a/", id, Turn { own: None, notify, ..stands.clone() });
         }
         let kept = wakes.lock().turns.values().map(HashMap::len).sum::<usize>();
-        assert_eq!(kept, TRIES + 1, "and who stands in line is");
+        assert_eq!(kept, TRIES + 1, "queued waiters must be kept");
         assert_ne!(stage(&wakes), "unknown");
     }
 
@@ -420,7 +422,7 @@ mod tests {
         wakes.hear(&link, gone("lock/a/9", 11));
         wakes.holds(b"lock/a/9");
         let doubted = tokio::time::timeout(Duration::from_millis(10), link.doubted()).await;
-        assert!(doubted.is_err(), "it was given back");
+        assert!(doubted.is_err(), "the lock was released");
         wakes.hear(&link, gone("lock/a/9", 12));
         assert_eq!(link.doubted().await, Doubt::Cut);
     }

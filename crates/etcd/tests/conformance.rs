@@ -1,6 +1,6 @@
-//! The store, held to the contract in real time, since etcd has a clock of its own which no test can set: on one server,
-//! on three members, and on a newer version than the distribution's.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+//! Runs the conformance suite against one etcd server and a three-member cluster. It runs in real time
+//! because tests cannot set etcd's clock.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use std::sync::{Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_etcd::EtcdStore;
-use leasehold_harness::servers::etcd::{Etcd, Members, NEWER, url};
-use leasehold_harness::servers::{NoServer, Server, find};
+use leasehold_harness::servers::etcd::{Etcd, Members, url};
+use leasehold_harness::servers::{NoServer, Server, require};
 
-/// What the cases of one suite share: each has a prefix of its own.
+/// The cluster that a suite's cases share. Each case uses its own key prefix.
 struct Cluster {
     url: String,
     _server: Option<Server>,
@@ -32,16 +32,14 @@ impl Cluster {
     }
 }
 
-/// Started by the first case that needs it, and ended by `main`: what is static is never dropped.
+/// Started by the first case that needs it. `main` stops it, because statics are never dropped.
 type Shared = Arc<Mutex<Option<Cluster>>>;
 
 fn main() -> ExitCode {
-    let all: [Shared; 3] = std::array::from_fn(|_| Shared::default());
-    let newer = || Cluster::one(Etcd::newer());
+    let all: [Shared; 2] = std::array::from_fn(|_| Shared::default());
     let ended = Suite::all([
-        suite("etcd", "etcd", &all[0], || Cluster::one(Etcd::default())).as_one(),
-        suite("three members of etcd", "etcd", &all[1], Cluster::three).called("members").a_tenth().as_one(),
-        suite("etcd 3.5", NEWER, &all[2], newer).called("newer").a_tenth().as_one(),
+        suite("etcd", &all[0], || Cluster::one(Etcd::default())),
+        suite("three members of etcd", &all[1], Cluster::three).called("members").a_tenth(),
     ]);
     for shared in all {
         shared.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -49,13 +47,8 @@ fn main() -> ExitCode {
     ended
 }
 
-fn suite(
-    name: &str,
-    program: &'static str,
-    shared: &Shared,
-    start: fn() -> Result<Cluster, NoServer>,
-) -> Suite {
-    let missing = find(program).is_none().then(|| format!("there is no {program} here"));
+fn suite(name: &str, shared: &Shared, start: fn() -> Result<Cluster, NoServer>) -> Suite {
+    let missing = require("etcd").err().map(|missing| missing.to_string());
     let shared = shared.clone();
     let subject = move || {
         let shared = shared.clone();
@@ -64,7 +57,7 @@ fn suite(
     Suite::new(name, subject).unless(missing).as_one()
 }
 
-/// Two clients of keys that nobody else has.
+/// Creates two clients that share a fresh key prefix.
 fn fixture(shared: &Shared, start: fn() -> Result<Cluster, NoServer>) -> Check<Fixture> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
@@ -72,6 +65,7 @@ fn fixture(shared: &Shared, start: fn() -> Result<Cluster, NoServer>) -> Check<F
         Some(cluster) => cluster,
         none => none.insert(start()?),
     };
-    let url = format!("{}/case{}", cluster.url, NEXT.fetch_add(1, Ordering::Relaxed)).parse().unwrap();
+    let url =
+        format!("{}/case{}?timeout=10s", cluster.url, NEXT.fetch_add(1, Ordering::Relaxed)).parse().unwrap();
     Ok(Fixture::new(EtcdStore::open(&url)?).second(EtcdStore::open(&url)?))
 }

@@ -1,47 +1,50 @@
-//! Refuses whoever writes too late: fencing tokens, checked where the data is.
+//! Checks fencing tokens at the protected resource, to reject writes from stale lock holders.
 //!
-//! No lock can stop a holder that was frozen in the middle of a write and wakes up when its lease is long over. What it
-//! writes to can. Each lease has a [`Token`](leasehold_core::Token), which rises with each grant of the lock: the
-//! resource remembers the highest that it was shown, and refuses a lower one.
+//! No lock can stop a holder that pauses in the middle of a write and resumes after its lease has expired.
+//! The resource that it writes to can. Each lease has a [`Token`](leasehold_core::Token), which increases
+//! with every grant of the lock. The resource stores the highest token that it has seen and rejects lower
+//! ones. That stored token is the *fence*.
 //!
-//! | the data is in | use |
+//! | Resource | Use |
 //! |---|---|
 //! | PostgreSQL | [`postgres::SHOW_TOKEN`], in your own transaction |
 //! | MySQL, MariaDB | [`mysql::SHOW_TOKEN`] and [`mysql::HIGHEST_TOKEN`], in your own transaction |
 //! | SQLite | [`sqlite::SHOW_TOKEN`], in your own transaction |
-//! | Redis, Valkey | [`redis::SCRIPT`], which does one command |
-//! | a service behind HTTP | [`http::FenceLayer`], and headers that `curl` can send |
+//! | Redis, Valkey | [`redis::SCRIPT`], which runs one command |
+//! | An HTTP service | [`http::FenceLayer`], with headers that any client can send |
 //!
-//! Where the lock is kept in the very database that is written to, a transaction can do better than refuse: by
-//! [`postgres::KEEP_LEASE`] or [`mysql::KEEP_LEASE`] nobody is granted the lock until it has ended.
+//! If the lock is stored in the same database as the data, [`postgres::KEEP_LEASE`] and [`mysql::KEEP_LEASE`]
+//! give a stronger guarantee: the lock is not granted to another client until the transaction ends.
 //!
-//! This crate talks to no database: it has the words, and you have the connection. From other languages, take the table
-//! from `leasehold init --print fence.sql`, and the statements from here.
+//! This crate does not connect to a database. It provides statements to run on your own connection. In other
+//! languages, get the table from `leasehold init --print fence.sql` and copy the statements from here.
 //!
 //! # Three rules
 //!
-//! 1. **Show the token before you read what you go on from**, not only before you write. Between a read that was not
-//!    shown to the fence and your write, the holder before you may still write: your token would be the first higher one
-//!    that the fence sees, and his write would be overwritten.
-//! 2. **Read and write in one transaction with it**, or show it in each: a holder that was frozen between the two is
-//!    refused by the second.
-//! 3. **One name, one fence**: everybody who writes to the data shows the token of the same lock. Tokens of different
-//!    locks say nothing about each other.
+//! 1. **Check the token before you read the data that your write depends on**, not only before you write.
+//!    Until the fence has seen your token, the previous holder can still write, and you would overwrite that
+//!    change based on an outdated read.
+//! 2. **Read and write in the same transaction as the check**, or check in each transaction. The second check
+//!    then rejects a holder that paused between the two.
+//! 3. **Use one lock per resource.** All writers of the data must present tokens of the same lock. Tokens of
+//!    different locks are not comparable.
 //!
-//! # What it does not do
+//! # Limitations
 //!
-//! - It keeps out holders of before, not strangers: who shows no token, or makes one up, is not stopped by it.
-//! - It does not tell two tasks apart that write under one lease: they have the same token.
-//! - It does not undo. What a late holder did elsewhere, such as an e-mail, is done.
-//! - Nothing is swept: a lock that was fenced once has a row for good. To remove the row of a lock that no longer exists
-//!   is up to you; while somebody may still write under it, it would let in whoever is late.
-//! - A move to a store whose tokens are lower, such as from Redis to etcd, needs the fences emptied, while nobody writes.
+//! - A fence stops stale holders and is not access control. It does not stop a client that skips the check or
+//!   invents a token.
+//! - It cannot distinguish two tasks that write under the same lease, because they have the same token.
+//! - It cannot undo a stale holder's other side effects, such as a sent email.
+//! - Rows are never removed automatically. You can delete the row of a lock that is no longer used, but only
+//!   once no stale holder can still write, because its token would be accepted again.
+//! - Before moving to a store with lower tokens, such as from Redis to etcd, stop all writers and clear the
+//!   fences.
 //!
 //! # Features
 //!
-//! | feature | adds |
+//! | Feature | Adds |
 //! |---|---|
-//! | `http` | [`http`]: headers for a lease, and a layer for tower that checks them |
+//! | `http` | [`http`]: lease headers, and a tower layer that checks them |
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 

@@ -1,17 +1,17 @@
-//! The fence in Redis, and in what speaks like it.
+//! Fencing for data in Redis and compatible servers.
 
-/// The script that does one command, unless a later holder has been here. Reads are shown to the fence by it as well.
+/// A Lua script that checks a token and then runs one command. Use it for reads as well as writes.
 ///
-/// | | |
+/// | Argument | Value |
 /// |---|---|
-/// | `KEYS[1]` | the fence: [`fence_key`] |
-/// | `KEYS[2]` | the key that the command works on |
+/// | `KEYS[1]` | the fence key, from [`fence_key`] |
+/// | `KEYS[2]` | the key that the command operates on |
 /// | `ARGV[1]` | the token |
 /// | `ARGV[2]` | the command, such as `SET` |
-/// | `ARGV[3]` .. | its words behind the key |
+/// | `ARGV[3]` .. | the command's arguments after the key |
 ///
-/// It answers what the command answers. A token that comes too late gets an error that begins with [`STALE_TOKEN`], and
-/// nothing is done.
+/// It returns the command's response. For a stale token, it does nothing and returns an error that starts
+/// with [`STALE_TOKEN`].
 ///
 /// ```no_run
 /// # async fn pay(db: &mut redis::aio::MultiplexedConnection, lease: leasehold_core::Token) -> redis::RedisResult<()> {
@@ -24,13 +24,13 @@
 /// ```
 pub const SCRIPT: &str = include_str!("redis.lua");
 
-/// How the error begins that says: a later holder has been here, so stop.
+/// The error code for a stale token. A newer holder has used the resource, so the caller must stop.
 pub const STALE_TOKEN: &str = "STALETOKEN";
 
-/// The key that remembers the highest token of a lock.
+/// Returns the key that stores a lock's highest token.
 ///
-/// In a Redis Cluster it lies in one slot with the key that is called as the lock is, and with all that have the lock's
-/// name or its hash tag in braces.
+/// In Redis Cluster, it maps to the same slot as a key named after the lock, and as any key whose hash tag is
+/// the lock's name or the lock's own hash tag.
 ///
 /// ```
 /// use leasehold_fence::redis::fence_key;
@@ -44,7 +44,7 @@ pub fn fence_key(name: &str) -> String {
     match tag.filter(|tag| !tag.is_empty()) {
         Some(tag) => format!("leasehold:fence:{{{tag}}}{name}"),
         None if !name.contains('}') => format!("leasehold:fence:{{{name}}}"),
-        // Nothing in braces falls into the slot of such a name: a cluster refuses the call, and any other Redis takes it.
+        // This name cannot be used as a hash tag. A cluster rejects the call, but any other Redis accepts it.
         None => format!("leasehold:fence:{name}"),
     }
 }

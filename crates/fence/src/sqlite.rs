@@ -1,15 +1,17 @@
-//! The fence in SQLite.
+//! Fencing for data in SQLite.
 
-/// The table, to be made once in the file that has the data. `leasehold init --print fence.sql` prints it.
+/// Creates the fence table. Run it once in the database file that holds the data.
+/// `leasehold init --print fence.sql` prints it.
 pub const TABLE: &str = include_str!("sql/sqlite.sql");
 
-/// Shows a token to the fence. The first `?` is the lock's name, the second the token.
+/// Checks and records a token. The first `?` is the lock name and the second is the token.
 ///
-/// **One row changed: go on. None: a later holder has been here, so roll back and stop.** An equal token passes: it is
-/// the same holder's.
+/// **If one row changed, continue. If none did, a newer holder has used the resource: roll back and stop.**
+/// An equal token passes, because it belongs to the same holder.
 ///
-/// Best as the first statement after `BEGIN IMMEDIATE`, from where on nobody else writes to the file. It has to come
-/// before the transaction reads what it goes on from: see [the crate](crate#three-rules). Needs SQLite 3.24 or later.
+/// It is best run as the first statement after `BEGIN IMMEDIATE`, which blocks other writers. It must run
+/// before the transaction reads the data that it depends on; see [the three rules](crate#three-rules).
+/// Requires SQLite 3.24 or later.
 ///
 /// ```
 /// use leasehold_fence::sqlite;
@@ -17,14 +19,14 @@ pub const TABLE: &str = include_str!("sql/sqlite.sql");
 /// let mut db = rusqlite::Connection::open_in_memory()?;
 /// db.execute_batch(sqlite::TABLE)?;
 /// let mut passes = |token: i64| -> rusqlite::Result<bool> {
-///     let round = db.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate)?;
-///     let passes = round.execute(sqlite::SHOW_TOKEN, ("payment:17", token))? == 1;
-///     // Here the payment is read and written, if it passes.
-///     round.commit()?;
+///     let tx = db.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate)?;
+///     let passes = tx.execute(sqlite::SHOW_TOKEN, ("payment:17", token))? == 1;
+///     // If the token passes, read and write the payment here.
+///     tx.commit()?;
 ///     Ok(passes)
 /// };
 /// assert!(passes(41)? && passes(42)?);
-/// assert!(!passes(41)?, "who comes too late is refused");
+/// assert!(!passes(41)?, "a stale token is rejected");
 /// # Ok::<(), rusqlite::Error>(())
 /// ```
 pub const SHOW_TOKEN: &str = "\

@@ -1,4 +1,4 @@
-//! The future behind every acquire: stands in the line of its process and waits for the answer, on any executor.
+//! The future behind every acquire. It joins the local wait queue and waits for the result, on any executor.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::party::{Party, Waiter};
 use crate::terms::Terms;
 use crate::ticket::Ticket;
 
-/// An acquire under way. Dropping it leaves the line and gives back whatever was granted meanwhile.
+/// An acquire in progress. Dropping it leaves the queue and releases any lease granted in the meantime.
 #[derive(Debug)]
 pub(crate) struct Acquire {
     client: Arc<Client>,
@@ -29,14 +29,14 @@ pub(crate) struct Acquire {
     wait: Option<Duration>,
     wants_busy: bool,
     scope: Option<ScopeMark>,
-    /// Who asks, and in which line, once it has asked.
+    /// The caller's identity and the local queue it joined. Set on the first poll.
     asked: Option<(Asker, Arc<Party>)>,
     span: Span,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// Not polled yet: nothing was asked for.
+    /// Not polled yet, so not in the queue.
     New,
     Asked,
     Done,
@@ -56,7 +56,7 @@ impl Acquire {
         Self { client, stage: Stage::New, ticket, seq, terms, wait, wants_busy, scope, asked, span }
     }
 
-    /// Has it asked for by a scope.
+    /// Attributes the acquire to a reentrant scope.
     pub(crate) fn of(mut self, scope: ScopeMark) -> Self {
         self.scope = Some(scope);
         self
@@ -67,8 +67,8 @@ impl Acquire {
         let scope = self.scope.take();
         let (asker, waits_for_itself) = Asker::now(context.waker(), &self.client, name, *share, scope);
         if waits_for_itself && !fault!("waits_for_itself") {
-            // The run around this holds the name until its work ends, and this is part of that work. It is tried, so
-            // that the store and nobody else says who has it.
+            // The enclosing `run` holds this lock, so waiting would deadlock. Make a single attempt instead,
+            // so that the holder in the error comes from the store.
             self.terms = Arc::new(Terms { turn: Turn::Now, ..(*self.terms).clone() });
             (self.wait, self.wants_busy) = (None, true);
         }
@@ -119,7 +119,7 @@ impl Drop for Acquire {
             return;
         }
         let (tell, hold) = self.ticket.abandon();
-        // An engine that has ended has nothing to give back.
+        // Errors are ignored: a stopped engine has nothing to release.
         if let Some(hold) = hold {
             hold.was_idle();
             drop(local::give_back(&self.client, &hold, Leave::Open, false));

@@ -1,7 +1,7 @@
-//! Wakes those whom the client's thread has answered, all who were answered in one turn of it together.
+//! Batches wake-ups: the tasks that the engine answers in one scheduler pass are woken together.
 //!
-//! Woken one by one, the program's thread was done with each before the next answer was ready, and went to sleep again: two
-//! changes of thread for each lock, however many were under way.
+//! If they were woken one by one, the program's thread would finish each and go back to sleep before the next
+//! was ready. That costs two context switches per lock, however many are in flight.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -11,25 +11,27 @@ use std::task::{Poll, Waker};
 use leasehold_core::Result;
 use tokio::sync::oneshot;
 
-/// Somebody who has not heard yet.
+use crate::panics;
+
+/// A pending wake-up.
 #[derive(Debug)]
 pub(crate) enum Call {
-    /// His lease lies ready.
+    /// A waiter's lease is ready.
     Granted(Waker),
-    /// What became of his release.
+    /// The result of a release, and where to send it.
     Released(oneshot::Sender<Result<()>>, Result<()>),
 }
 
-/// Who is still to be woken. It rings also when it is dropped.
+/// The batch of pending wake-ups. Dropping it also delivers them.
 #[derive(Debug, Default)]
 pub(crate) struct Bell {
     calls: RefCell<Vec<Call>>,
-    /// The task that rings, while it sleeps.
+    /// The waker of the delivery task, while that task is idle.
     ringer: RefCell<Option<Waker>>,
 }
 
 impl Bell {
-    /// One with a task on this thread, which ends with it.
+    /// Creates an empty batch and spawns its delivery task, which ends when the batch is dropped.
     pub(crate) fn new() -> Rc<Self> {
         let bell = Rc::<Self>::default();
         let weak = Rc::downgrade(&bell);
@@ -42,19 +44,20 @@ impl Bell {
         bell
     }
 
-    /// Rings for him once every task of this thread has run that is ready now.
+    /// Queues a wake-up, to be delivered after the tasks that are now ready on this thread have run.
     pub(crate) fn ring_soon(&self, call: Call) {
         self.calls.borrow_mut().push(call);
         self.ringer.take().into_iter().for_each(Waker::wake);
     }
 
     fn ring(&self) {
-        // Whoever is woken may run right here, but reaches the engine only by its commands.
+        // A woken task may run inline, but it reaches the engine only through commands, so the borrow is
+        // safe.
         for call in self.calls.borrow_mut().drain(..) {
             match call {
-                Call::Granted(waker) => waker.wake(),
-                // He may have stopped waiting.
-                Call::Released(reply, result) => drop(reply.send(result)),
+                Call::Granted(waker) => panics::wake(waker),
+                // The caller may have stopped waiting.
+                Call::Released(reply, result) => _ = panics::contain(|| drop(reply.send(result))),
             }
         }
     }
@@ -77,7 +80,7 @@ mod tests {
         let entered = tasks.enter();
         let bell = Bell::new();
         bell.ring_soon(Call::Released(reply, Ok(())));
-        assert!(answer.try_recv().is_err(), "others may be answered in the same turn");
+        assert!(answer.try_recv().is_err(), "the wake-up is deferred so that it can be batched");
         drop((entered, tasks, bell));
         assert!(matches!(answer.try_recv(), Ok(Ok(()))));
     }

@@ -1,4 +1,4 @@
-//! How a client is made: all that may be other than the default.
+//! The client builder.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use crate::open::{self, Opened};
 use crate::sim::Rests;
 use crate::{janitor, owner};
 
-/// Opens a client with other than the defaults.
+/// Configures and opens a client.
 #[derive(Debug, Default)]
-#[must_use = "a builder opens nothing by itself"]
+#[must_use = "a builder does nothing until it connects"]
 pub struct Builder {
     namespace: String,
     timeout: Option<Duration>,
@@ -29,54 +29,58 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// Puts this and `:` before every name. Defaults to none.
+    /// Prefixes every lock name with `namespace` and `:`. Defaults to no namespace.
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
         self.namespace = namespace.into();
         self
     }
 
-    /// The longest silence to accept from the store. Defaults to 5 s.
+    /// Sets how long to wait for the store to respond. Defaults to 5 s.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
     }
 
-    /// Who this client is, as others read it. Defaults to this process.
+    /// Sets the identity that other clients see. Defaults to this process.
     pub fn owner(mut self, owner: Owner) -> Self {
         self.owner = Some(owner);
         self
     }
 
-    /// What runs, as others read it. Defaults to the name of this program.
+    /// Sets the program name that other clients see. Defaults to the name of this program.
     pub fn program(mut self, program: impl Into<String>) -> Self {
         self.program = Some(program.into());
         self
     }
 
-    /// Tells this listener too of what happens. Defaults to `tracing` alone.
+    /// Adds an observer of events. Events are always logged to `tracing` as well.
     pub fn observer(mut self, observer: Arc<dyn Observer>) -> Self {
         self.observers.push(observer);
         self
     }
 
-    /// The clock that decides whether leases hold. Defaults to the machine's boot clock.
+    /// Sets the clock used for lease expiry. Defaults to the machine's boot clock.
     pub fn clock(mut self, clock: Clock) -> Self {
         self.clock = Some(clock);
         self
     }
 
-    /// Takes leases that are not tied to the life of this process, where a store ties them to it: for a program that
-    /// takes a lease for somebody else and ends. They run to their ttl unless somebody goes on with them.
+    /// Lets leases outlive this process, on stores that otherwise free them when the process exits.
+    ///
+    /// Use this in a program that acquires a lease for another process and then exits. The lease expires
+    /// after its TTL unless another process resumes it.
     pub fn detached(mut self) -> Self {
         self.detached = true;
         self
     }
 
-    /// Runs the client among the tasks of the caller's [`LocalSet`](tokio::task::LocalSet), rather than on a thread of its
-    /// own: for simulations, which want all that happens to follow from one seed and from one
-    /// [clock](Clock::kept). Anywhere else a thread is better: there a program that blocks keeps its leases.
+    /// Runs the client on the caller's [`LocalSet`](tokio::task::LocalSet) instead of a background thread.
     ///
-    /// The first lock, or [`connect`](Self::connect), panics outside of a `LocalSet`.
+    /// This is for deterministic simulations, in which everything follows from one seed and one
+    /// [clock](Clock::kept). Elsewhere, prefer the background thread: it renews leases even while the program
+    /// blocks.
+    ///
+    /// Outside a `LocalSet`, [`connect`](Self::connect) or the first acquire panics.
     ///
     /// ```
     /// use std::time::Duration;
@@ -87,7 +91,7 @@ impl Builder {
     ///     let start = tokio::time::Instant::now();
     ///     let client = Leasehold::builder().here().clock(Clock::kept(move || start.elapsed())).memory();
     ///     let lease = client.lock("report").acquire().await?;
-    ///     tokio::time::sleep(Duration::from_secs(3600)).await; // takes no time
+    ///     tokio::time::sleep(Duration::from_secs(3600)).await; // returns immediately in paused time
     ///     assert!(lease.check().is_ok(), "it was renewed all the time");
     ///     lease.release().await
     /// })?;
@@ -98,35 +102,35 @@ impl Builder {
         self
     }
 
-    /// Tells when the client's thread has nothing more to do.
+    /// Sets the handle through which the engine thread reports that it is idle.
     pub(crate) fn rests(mut self, rests: Rests) -> Self {
         self.rests = Some(rests);
         self
     }
 
-    /// Opens a store by its URL.
+    /// Opens the store at `url`.
     ///
     /// # Errors
     ///
-    /// As [`Leasehold::connect`].
+    /// Same as [`Leasehold::connect`].
     ///
     /// # Cancel safety
     ///
-    /// The store is closed again.
+    /// Dropping the future closes the store.
     pub async fn connect(self, url: &str) -> Result<Leasehold> {
         let url: StoreUrl = url.parse().map_err(leasehold_core::Error::from)?;
         self.open(url).await
     }
 
-    /// Opens a store by its parsed URL.
+    /// Opens the store at an already parsed URL.
     ///
     /// # Errors
     ///
-    /// As [`Leasehold::connect`].
+    /// Same as [`Leasehold::connect`].
     ///
     /// # Cancel safety
     ///
-    /// The store is closed again.
+    /// Dropping the future closes the store.
     pub async fn open(self, url: StoreUrl) -> Result<Leasehold> {
         let detached = self.detached;
         let (namespace, settings) = self.settings();
@@ -134,7 +138,7 @@ impl Builder {
         let clock = settings.clock.clone();
         let opener = move || {
             let Opened { store, created } = open::open(&url, clock, detached)?;
-            // Read once the store is there.
+            // Received below, after the store has opened.
             drop(note.send(created));
             Ok(store)
         };
@@ -144,14 +148,14 @@ impl Builder {
         Ok(Leasehold { client: Client::new(opened, settings, Some(handle)), namespace, config: None })
     }
 
-    /// Uses this store, such as a wrapper or one of your own.
+    /// Creates a client for an existing store, such as a wrapper or a custom implementation.
     pub fn store(self, store: Arc<dyn Store>) -> Leasehold {
         let (namespace, settings) = self.settings();
         let client = Client::new(Opened { store, created: None }, settings, None);
         Leasehold { client, namespace, config: None }
     }
 
-    /// Uses a store of its own in the memory of this process.
+    /// Creates a client with a new in-memory store.
     pub fn memory(self) -> Leasehold {
         let clock = self.clock.clone().unwrap_or_default();
         self.store(Arc::new(MemoryStore::with_clock(clock)))
@@ -166,7 +170,16 @@ impl Builder {
         let (clock, timeout) = (clock.unwrap_or_default(), timeout.unwrap_or(DEFAULT_TIMEOUT));
         (
             namespace.into(),
-            Settings { clock, owner: owner.into(), timeout, observers, lines: Arc::default(), here, rests },
+            Settings {
+                clock,
+                owner: owner.into(),
+                timeout,
+                observers,
+                lines: Arc::default(),
+                expiry: Arc::default(),
+                here,
+                rests,
+            },
         )
     }
 }

@@ -1,4 +1,4 @@
-//! Whether a store is fit to keep locks: what holds for every store, and what the store tells of itself.
+//! Store health checks (`leasehold doctor`): generic checks, followed by the store's own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,35 +6,42 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use leasehold_core::{Check, ClaimId, Clock, Code, Error, LockName, Op, Reach, Result, ServerTime, Store};
+use leasehold_core::{
+    Check, ClaimId, Clock, Code, Error, Health, LockName, Op, Reach, Record, RecordKind, Result, ServerTime,
+    Store,
+};
 
 use crate::client::Leasehold;
 use crate::config::exact;
 
-/// How often the way to the store is measured, and for how long at most.
+/// Number of latency samples, and the time limit for collecting them.
 const ASKS: usize = 100;
 const MEASURING: Duration = Duration::from_secs(2);
-/// A lease is renewed at a third of its ttl, and must outlive some requests that fail or are slow.
+/// Minimum TTL in round trips. A lease is renewed after a third of its TTL and must survive a few slow or
+/// failed requests.
 const ROUND_TRIPS: u32 = 20;
-/// A shorter ttl ends by a pause that any machine may have.
+/// Below this TTL, an ordinary process stall can expire a lease.
 const SHORT: Duration = Duration::from_secs(5);
-/// So far apart, "02:00" and "once a day" mean something else to the two.
+/// Maximum clock skew. Beyond it, the host and the store disagree on schedules such as "02:00" or "once a
+/// day".
 const APART: Duration = Duration::from_millis(500);
-/// The ttl of the lock that is tried out.
+/// TTL of the trial lock.
 const TRIAL: Duration = Duration::from_secs(10);
 
 impl Leasehold {
-    /// Looks at everything about the store that may harm locks with this ttl: whether it answers and how fast, what its
-    /// clock says, whether a lock can be taken, and whatever else its kind of store can be asked. It takes a lock of a
-    /// name that nobody else uses, and gives it back. A check that finds something wrong is no error.
+    /// Runs health checks on the store for locks with the given TTL.
+    ///
+    /// Checks reachability, latency, clock skew and locking, and adds the store's own checks. It acquires and
+    /// releases a lock with a random name. It also writes one record, and adds the warning `records` if that
+    /// fails. A failed check is part of the result, not an error.
     ///
     /// # Errors
     ///
-    /// A store that cannot be reached, or refuses us: then there is nothing to look at.
+    /// Returns an error if the store is unreachable or denies access.
     ///
     /// # Cancel safety
     ///
-    /// The lock that is tried out is given back.
+    /// Dropping the future releases the trial lock.
     ///
     /// ```
     /// # leasehold::doc_test(async {
@@ -57,7 +64,12 @@ impl Leasehold {
             }
             Err(error) => checks.push(Check::untold("round_trip", &error)),
         }
-        checks.push(self.try_out().await);
+        let trial = self.try_out().await;
+        let locks_work = trial.health == Health::Ok;
+        checks.push(trial);
+        if locks_work {
+            checks.extend(self.try_record().await);
+        }
         let own = |store: Arc<dyn Store>| {
             async move {
                 match store.doctor() {
@@ -73,17 +85,18 @@ impl Leasehold {
         Ok(checks)
     }
 
-    /// Takes a name and gives it back with the store's own cheapest means, over and over, so many at once, until
-    /// `lasting` has passed: what [`lock`](Self::lock) is measured against. Says what was done, and how long each
-    /// took. The names are `prefix` and a number; nothing of them is left behind.
+    /// Benchmarks the store's cheapest native lock and unlock, as a baseline for [`lock`](Self::lock).
+    ///
+    /// Runs `at_once` concurrent loops for `lasting`. Each uses `prefix` plus a number as its name, and
+    /// leaves nothing in the store. Returns `None` if the store has no baseline operation.
     ///
     /// # Errors
     ///
-    /// A bad name, and a store that cannot be asked.
+    /// Returns an error if a name is invalid or a store request fails.
     ///
     /// # Cancel safety
     ///
-    /// It goes on for as long as it was to last.
+    /// The benchmark continues in the background until `lasting` has passed.
     pub async fn bare(&self, prefix: &str, at_once: usize, lasting: Duration) -> Result<Option<Bare>> {
         let names: Result<Vec<_>> = (0..at_once)
             .map(|at| Ok(LockName::parse(&format!("{prefix}{at}"))?.within(&self.namespace)?))
@@ -130,7 +143,8 @@ impl Leasehold {
         self.client.ask(Op::Check, None, work).await
     }
 
-    /// As [`ask_store`](Self::ask_store), for as long as it takes: many requests, each with a limit of its own.
+    /// Like [`ask_store`](Self::ask_store) without the overall timeout, for work whose requests have their
+    /// own timeouts.
     async fn with_store<T: Send + 'static>(
         &self,
         work: impl FnOnce(Arc<dyn Store>) -> BoxFuture<'static, T> + Send + 'static,
@@ -138,11 +152,11 @@ impl Leasehold {
         self.client.on_engine(move |engine| work(engine.store.clone()).boxed_local()).await
     }
 
-    /// How long the way to the store takes, and what its clock says.
+    /// Samples the round-trip time and the store's clock.
     async fn sample(&self, clock: Clock) -> Result<Vec<Sample>> {
         let mut samples = Vec::with_capacity(ASKS);
         let until = clock.now().after(MEASURING);
-        // The first one may have to connect.
+        // Discard the first sample, which may include connecting.
         for at in 0..=ASKS {
             let clock = clock.clone();
             let sample = self.ask_store(|store| ask(store, clock).boxed()).await?;
@@ -156,15 +170,14 @@ impl Leasehold {
         Ok(samples)
     }
 
-    /// Whether a lock can be had, and given back.
+    /// Checks that a lock can be acquired and released.
     async fn try_out(&self) -> Check {
         const NAME: &str = "trial";
         let started = self.clock().now();
         let tried = async {
             let name =
                 format!("leasehold-doctor:{:08x}", u128::from_be_bytes(ClaimId::random()?.to_bytes()) >> 96);
-            let lease =
-                self.lock(name).ttl(TRIAL).note("leasehold doctor tries it out").try_acquire().await?;
+            let lease = self.lock(name).ttl(TRIAL).note("leasehold doctor test").try_acquire().await?;
             if let Some(lease) = lease {
                 lease.release().await?;
             }
@@ -173,20 +186,40 @@ impl Leasehold {
         match tried.await {
             Ok(()) => {
                 let took = self.clock().now().since(started);
-                Check::ok(NAME, format!("a lock was taken and given back in {}", millis(took)))
+                Check::ok(NAME, format!("acquired and released a lock in {}", millis(took)))
             }
             Err(error) => Check::failed_by(NAME, &error),
         }
     }
+
+    /// Writes one record, and returns a warning if the store keeps records but refuses it.
+    async fn try_record(&self) -> Option<Check> {
+        let name = LockName::parse(NOBODYS).and_then(|name| name.within(&self.namespace)).ok()?;
+        let (by, text) = (self.owner().id(), r#"{"event":"doctor"}"#.to_owned());
+        let record = Record { kind: RecordKind::Event, name, by, text, age: Duration::ZERO };
+        let write = move |store: Arc<dyn Store>| {
+            async move {
+                match store.ledger() {
+                    Some(ledger) => ledger.record(&record).await.map(drop),
+                    None => Ok(()),
+                }
+            }
+            .boxed()
+        };
+        let error = self.client.ask(Op::Ledger, None, write).await.err()?;
+        let says = format!("cannot write a record, so history and --overdue will miss runs: {error}");
+        let fix = error.help().unwrap_or_else(|| format!("leasehold explain {}", error.code()));
+        Some(Check::warning("records", error.code(), says, fix))
+    }
 }
 
-/// What the store's own cheapest means took, see [`Leasehold::bare`].
+/// The result of the baseline benchmark [`Leasehold::bare`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Bare {
-    /// What was done, in a few words.
+    /// A short description of the measured operation.
     pub what: &'static str,
-    /// How long each took, in no order.
+    /// The duration of each operation, in no particular order.
     pub took: Vec<Duration>,
 }
 
@@ -194,11 +227,12 @@ pub struct Bare {
 #[derive(Debug, Clone, Copy)]
 struct Sample {
     took: Duration,
-    /// How far the store's clock is ahead of ours, in microseconds, give or take half of the way there and back.
+    /// How far the store's clock is ahead of the local one, in microseconds. Accurate to half the round-trip
+    /// time.
     ahead: Option<i128>,
 }
 
-/// A name that nobody has: whoever looks at it costs one round trip on any store.
+/// An unused lock name. Inspecting it costs one round trip on any store.
 const NOBODYS: &str = "leasehold-doctor";
 
 async fn greet(store: Arc<dyn Store>) -> Result<String> {
@@ -222,7 +256,7 @@ async fn ask(store: Arc<dyn Store>, clock: Clock) -> Result<Sample> {
     Ok(Sample { took, ahead: time.map(|time| i128::from(time.as_micros()) - middle) })
 }
 
-/// How long the way there and back takes.
+/// Round-trip statistics: `half` is the median and `most` the 99th percentile.
 struct Trips {
     count: usize,
     half: Duration,
@@ -241,7 +275,7 @@ impl Trips {
 
     fn check(&self) -> Check {
         let Self { count, half, most } = self;
-        Check::ok("round_trip", format!("p50 {}, p99 {} over {count} asks", millis(*half), millis(*most)))
+        Check::ok("round_trip", format!("p50 {}, p99 {} over {count} requests", millis(*half), millis(*most)))
     }
 
     fn check_ttl(&self, ttl: Duration) -> Check {
@@ -259,7 +293,7 @@ impl Trips {
             return Check::warning(
                 NAME,
                 Code::SHORT_TTL,
-                format!("{} is over after a pause that any machine may have", exact(ttl)),
+                format!("{} is so short that an ordinary pause can expire the lease", exact(ttl)),
                 format!("--ttl {} or more", exact(SHORT)),
             );
         }
@@ -267,14 +301,18 @@ impl Trips {
     }
 }
 
-/// The quickest of the samples tells most of the clock.
+/// Checks clock skew using the fastest sample, which has the smallest error.
 fn check_clock(samples: &[Sample], reach: Reach) -> Check {
     const NAME: &str = "clock";
     let best = samples.iter().filter_map(|sample| Some((sample.took, sample.ahead?))).min();
     let Some((took, ahead)) = best else {
         return match reach {
-            Reach::Process | Reach::Host => Check::ok(NAME, "the store goes by the clock of this host"),
-            _ => Check::unknown(NAME, "not told: the store names no time", "compare the clocks by hand"),
+            Reach::Process | Reach::Host => Check::ok(NAME, "the store uses this host's clock"),
+            _ => Check::unknown(
+                NAME,
+                "cannot check: the store does not report its time",
+                "compare the clocks by hand",
+            ),
         };
     };
     let apart = Duration::from_micros(u64::try_from(ahead.unsigned_abs()).unwrap_or(u64::MAX));
@@ -289,11 +327,12 @@ fn check_clock(samples: &[Sample], reach: Reach) -> Check {
     if apart.saturating_sub(give_or_take) <= APART {
         return Check::ok(NAME, says);
     }
-    let fix = "set both clocks by NTP; leases do not mind, but --once periods, cron and shown times do";
+    let fix = "synchronize both clocks with NTP; skew does not affect leases, but it affects --once periods, \
+             cron and displayed times";
     Check::warning(NAME, Code::CLOCKS, says, fix)
 }
 
-/// Names that somebody will take for one another.
+/// Warns about lock names that differ only by case.
 fn check_case(names: Result<Vec<LockName>>) -> Check {
     const NAME: &str = "names";
     let names = match names {
@@ -318,7 +357,7 @@ fn check_case(names: Result<Vec<LockName>>) -> Check {
 
 fn check_scope(reach: Reach) -> Check {
     let says = match reach {
-        Reach::Process => "process: nobody outside of this process can see the locks",
+        Reach::Process => "process: the locks are visible only in this process",
         Reach::Host => "host: locks of this machine only",
         _ => "fleet: all hosts that reach the store",
     };
@@ -332,8 +371,6 @@ fn millis(duration: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
-    use leasehold_core::Health;
-
     use super::*;
 
     fn sample(millis: u64, ahead_millis: Option<i128>) -> Sample {
@@ -357,7 +394,7 @@ mod tests {
         assert_eq!(health(&[sample(1, Some(12))]), Health::Ok);
         assert_eq!(health(&[sample(1, Some(-2000))]), Health::Warning);
         assert_eq!(health(&[sample(4000, Some(2000))]), Health::Ok);
-        // A slow one tells nothing beside a quick one.
+        // The fast sample takes precedence over the slow one.
         assert_eq!(health(&[sample(4000, Some(2000)), sample(2, Some(2000))]), Health::Warning);
         assert_eq!(health(&[sample(1, None)]), Health::Unknown);
         assert_eq!(check_clock(&[sample(1, None)], Reach::Host).health, Health::Ok);

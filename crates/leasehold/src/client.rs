@@ -1,4 +1,4 @@
-//! The client: one store, one thread, any number of locks.
+//! The client: a store connection and the background thread that serves its locks.
 
 use std::fmt;
 use std::rc::Rc;
@@ -17,20 +17,23 @@ use crate::builder::Builder;
 use crate::config::{Config, Overrides};
 use crate::engine::{self, Command, Engine, Handle, Settings};
 use crate::event::{self, Event};
+use crate::hold::Hold;
 use crate::janitor;
 use crate::lock::Lock;
 use crate::open::Opened;
+use crate::panics;
 use crate::party::{Party, Waiter};
-use crate::patience::Patience;
+use crate::patience;
 
-/// A client of one store: what everything starts from. Cheap to clone; clones share one thread.
+/// A client for one store, and the entry point of the library. Cloning is cheap, and clones share one
+/// background thread.
 ///
-/// The thread starts with the first lock, or with [`connect`](Self::connect). It ends when the last clone and the
-/// last lease are gone, or with [`close`](Self::close).
+/// The thread starts on [`connect`](Self::connect) or on first use. It stops on [`close`](Self::close), or
+/// when the last clone and the last lease have been dropped.
 ///
 /// # After a fork
 ///
-/// The child's copy answers every call with an error: connect again there.
+/// In the child process, every request on an inherited client returns an error. Connect again in the child.
 ///
 /// ```
 /// # leasehold::doc_test(async {
@@ -50,11 +53,11 @@ use crate::patience::Patience;
 pub struct Leasehold {
     pub(crate) client: Arc<Client>,
     pub(crate) namespace: Arc<str>,
-    /// What the files say of names, for a client that was made from them.
+    /// The per-lock rules, if the client was created from configuration files.
     pub(crate) config: Option<Arc<Config>>,
 }
 
-/// What all clones of a client share.
+/// State shared by all clones of a client.
 pub(crate) struct Client {
     store: Arc<dyn Store>,
     store_name: String,
@@ -87,7 +90,7 @@ impl Client {
         &self.capabilities
     }
 
-    /// The store, for people.
+    /// Returns the store's display name.
     pub(crate) fn store_name(&self) -> &str {
         &self.store_name
     }
@@ -96,31 +99,33 @@ impl Client {
         &self.settings.clock
     }
 
-    /// Whether the two are certainly of one store. Stores within a process are called alike, and need not be the same.
+    /// Returns whether both clients are known to use the same store. Distinct in-process stores can have the
+    /// same name, so those are compared by address.
     pub(crate) fn shares_store_with(&self, other: &Self) -> bool {
         let alike = self.store_name == other.store_name && self.capabilities.reach != Reach::Process;
         alike || Arc::ptr_eq(&self.store, &other.store)
     }
 
-    /// Tells everybody who listens, on the client's own thread.
+    /// Sends an event to all observers, on the engine thread.
     pub(crate) fn tell(&self, event: Event) {
-        // A client that was closed tells nobody any more.
+        // A closed client drops its events.
         drop(self.send(Command::Tell(event)));
     }
 
-    /// The same for who hands a lease on. Where nobody but `tracing` listens it is told here and now.
+    /// Like `tell`, for local handoffs. Without observers, it logs the event directly on this thread.
     pub(crate) fn announce(&self, event: &Event) {
         if self.settings.observers.is_empty() {
-            event::trace(event);
+            panics::contain(|| event::trace(event));
         } else {
             self.tell(event.clone());
         }
     }
 
-    /// Puts somebody in the line for what he wants.
+    /// Adds a waiter to the local queue for its lock.
     pub(crate) fn join(&self, waiter: Waiter) -> Result<Arc<Party>> {
         self.check_fork()?;
-        let (party, attend) = self.settings.lines.join(waiter).ok_or_else(janitor::ended)?;
+        let lines = &self.settings.lines;
+        let (party, attend) = lines.join(waiter).ok_or_else(|| lines.refusal(&self.store_name))?;
         if attend && let Err(error) = self.send(Command::Attend(party.clone())) {
             self.settings.lines.forget(&party);
             return Err(error);
@@ -128,11 +133,16 @@ impl Client {
         Ok(party)
     }
 
+    /// Ensures that this lease's listeners are notified of its expiry even if the engine thread is blocked.
+    pub(crate) fn watch_expiry(&self, hold: &Arc<Hold>) {
+        self.settings.expiry.watch(hold);
+    }
+
     pub(crate) fn next_seq(&self) -> u64 {
         self.seq.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Sends a command to the engine, starting it if need be.
+    /// Sends a command to the engine, starting the engine if necessary.
     pub(crate) fn send(&self, command: Command) -> Result<()> {
         self.check_fork()?;
         let handle = match self.handle.get() {
@@ -142,11 +152,11 @@ impl Client {
         handle.send(command).map_err(|_| janitor::ended())
     }
 
-    fn check_fork(&self) -> Result<()> {
+    pub(crate) fn check_fork(&self) -> Result<()> {
         if self.process.is_this() {
             return Ok(());
         }
-        Err(ConfigError::new("this client was made before a fork, and a fork inherits none")
+        Err(ConfigError::new("this client was created before a fork and cannot be used in the child")
             .code(Code::FORKED)
             .help("connect again in the child")
             .into())
@@ -162,17 +172,17 @@ impl Client {
         self.handle.get().ok_or_else(janitor::ended)
     }
 
-    /// The kind of store: what its URL starts with.
+    /// Returns the scheme of the store's URL.
     pub(crate) fn scheme(&self) -> &str {
         self.store_name.split(':').next().unwrap_or_default()
     }
 
-    /// Whether its thread was started: until then nothing can be under way.
+    /// Returns whether the engine has started. Before that, no operation can be in flight.
     pub(crate) fn is_running(&self) -> bool {
         self.handle.get().is_some()
     }
 
-    /// Runs something on the engine's thread.
+    /// Runs `work` on the engine thread and returns its result.
     pub(crate) async fn on_engine<T: Send + 'static>(
         &self,
         work: impl FnOnce(Rc<Engine>) -> LocalBoxFuture<'static, T> + Send + 'static,
@@ -180,13 +190,13 @@ impl Client {
         let (reply, answer) = oneshot::channel();
         self.send(Command::Run(Box::new(move |engine| {
             let work = work(engine);
-            // Whoever asked may have gone.
+            // The caller may have been cancelled.
             async move { drop(reply.send(work.await)) }.boxed_local()
         })))?;
         answer.await.map_err(|_| janitor::ended())
     }
 
-    /// Waits on the engine's thread: no public future touches a timer of the user's runtime.
+    /// Sleeps on the engine thread, so that public futures do not need a timer from the caller's runtime.
     pub(crate) async fn pause(&self, lasting: Duration) -> Result<()> {
         let wait = move |engine: Rc<Engine>| {
             async move { engine.clock.sleep_until(engine.clock.now().after(lasting)).await }.boxed_local()
@@ -194,7 +204,7 @@ impl Client {
         self.on_engine(wait).await
     }
 
-    /// Returns once so much time has passed by the client's clock, on any executor.
+    /// Sleeps for `time` by the client's clock, on any executor. Dropping the future cancels the timer.
     pub(crate) async fn sleep(&self, time: Duration) -> Result<()> {
         let (mut reply, passed) = oneshot::channel();
         self.send(Command::Run(Box::new(move |engine| {
@@ -210,7 +220,7 @@ impl Client {
         passed.await.map_err(|_| janitor::ended())
     }
 
-    /// Runs something with the store on the engine's thread, within the client's timeout.
+    /// Runs a store request on the engine thread, bounded by the client's timeout.
     pub(crate) async fn ask<T: Send + 'static>(
         &self,
         op: Op,
@@ -227,8 +237,8 @@ impl Client {
         self.on_engine(work).await?
     }
 
-    /// The same for what only reads. A store that is choosing its leader, or starts again, answers a moment later: so it is
-    /// asked again until the client's timeout has passed, as it is for claims.
+    /// Like `ask`, for read-only requests. Retries until the client's timeout, as claims do, to ride out a
+    /// leader election or a restart of the store.
     pub(crate) async fn look<T: Send + 'static>(
         &self,
         op: Op,
@@ -236,63 +246,43 @@ impl Client {
         work: impl Fn(Arc<dyn Store>) -> BoxFuture<'static, Result<T>> + Send + 'static,
     ) -> Result<T> {
         let work = move |engine: Rc<Engine>| {
-            async move {
-                let timeout = engine.settings.timeout;
-                let asked = engine.clock.now();
-                let mut patience = Patience::since(asked);
-                let mut said = None;
-                loop {
-                    let left = timeout.saturating_sub(engine.clock.now().since(asked));
-                    let error = match engine.call(op, name.as_ref(), left, work(engine.store.clone())).await {
-                        Err(error) => error,
-                        answer => return answer,
-                    };
-                    if patience.ends(&engine, &error) {
-                        // The last try may have had too little time to say why, and an earlier one has.
-                        let over = engine.clock.now().since(asked) >= timeout;
-                        return Err(said.filter(|_| over).unwrap_or(error));
-                    }
-                    patience.pause(&engine).await;
-                    if engine.clock.now().since(asked) >= timeout {
-                        return Err(error);
-                    }
-                    said = Some(error);
-                }
-            }
-            .boxed_local()
+            async move { patience::retry(&engine, op, name.as_ref(), || work(engine.store.clone())).await }
+                .boxed_local()
         };
         self.on_engine(work).await?
     }
 }
 
 impl Leasehold {
-    /// Opens a store by its URL, with the defaults of [`Builder`].
+    /// Opens the store at `url` with the default [`Builder`] settings.
     ///
     /// # Errors
     ///
-    /// A URL that cannot be parsed, a store that this build does not have, and whatever the store says while it is
-    /// being opened.
+    /// Returns an error if the URL is invalid, the store's Cargo feature is not enabled, or the store fails
+    /// to open.
     ///
     /// # Cancel safety
     ///
-    /// The store is closed again.
+    /// Dropping the future closes the store.
     pub async fn connect(url: &str) -> Result<Self> {
         Self::builder().connect(url).await
     }
 
-    /// Opens the store that the environment and the configuration files name, and obeys their rules for each
-    /// name, as the command does: `LEASEHOLD_STORE`, `LEASEHOLD_NAMESPACE`, `LEASEHOLD_CONFIG` and so on, then
-    /// `$XDG_CONFIG_HOME/leasehold/config.toml`, then `/etc/leasehold/config.toml`. With none of them it is the
-    /// SQLite file of this machine.
+    /// Opens the store named by the environment and the configuration files, and applies their per-lock
+    /// rules, as the `leasehold` command does.
+    ///
+    /// The order of precedence is: environment variables (`LEASEHOLD_STORE`, `LEASEHOLD_NAMESPACE`,
+    /// `LEASEHOLD_CONFIG` and so on), `$XDG_CONFIG_HOME/leasehold/config.toml`, `/etc/leasehold/config.toml`.
+    /// If none names a store, the host's default SQLite file is used.
     ///
     /// # Errors
     ///
-    /// A setting that cannot be used, a store that locks less widely than `scope` asks, and as
-    /// [`connect`](Self::connect). A name for which a rule chooses another store is refused when it is asked for.
+    /// Same as [`connect`](Self::connect). Also fails if a setting is invalid, or if the store does not cover
+    /// the configured `scope`. A lock that a rule assigns to another store fails when it is acquired.
     ///
     /// # Cancel safety
     ///
-    /// As [`connect`](Self::connect).
+    /// Same as [`connect`](Self::connect).
     pub async fn from_env() -> Result<Self> {
         let config = Config::load(Overrides::default())?;
         let store = config.store(None)?;
@@ -305,18 +295,19 @@ impl Leasehold {
         Ok(client)
     }
 
-    /// A client of a store of its own in the memory of this process, for tests and for locks within one process.
+    /// Creates a client with a new in-memory store, for tests and for locks within one process.
     #[must_use]
     pub fn memory() -> Self {
         Self::builder().memory()
     }
 
-    /// For other than the defaults.
+    /// Returns a builder for a client with custom settings.
     pub fn builder() -> Builder {
         Builder::default()
     }
 
-    /// Describes the lock of this name; nothing happens until it is asked for. A bad name is reported then.
+    /// Returns a handle to the mutex `name`. This does not contact the store. An invalid name is reported on
+    /// acquire.
     pub fn lock(&self, name: impl AsRef<str>) -> Lock {
         let typed = name.as_ref();
         let name = LockName::parse(typed).and_then(|name| name.within(&self.namespace));
@@ -327,15 +318,15 @@ impl Leasehold {
         }
     }
 
-    /// One name in full: who holds it, who waits.
+    /// Returns the state of one lock, including its holders and waiters.
     ///
     /// # Errors
     ///
-    /// A bad name, and a store that cannot be asked.
+    /// Returns an error if the name is invalid or the store request fails.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped.
+    /// Dropping the future has no effect.
     pub async fn inspect(&self, name: impl AsRef<str>) -> Result<Snapshot> {
         let name = LockName::parse(name.as_ref())?.within(&self.namespace)?;
         let about = name.clone();
@@ -346,16 +337,16 @@ impl Leasehold {
         self.client.look(Op::Inspect, Some(name), ask).await
     }
 
-    /// All names under this client's namespace that start with `prefix` and are held, waited for or shut, in
-    /// byte order, with their namespace.
+    /// Lists the locks in this client's namespace that start with `prefix` and are held, have waiters or are
+    /// in cooldown. The names include the namespace and are sorted in byte order.
     ///
     /// # Errors
     ///
-    /// A store that cannot be asked.
+    /// Returns an error if the store request fails.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped.
+    /// Dropping the future has no effect.
     pub async fn list(&self, prefix: &str) -> Result<Vec<LockName>> {
         let space = if self.namespace.is_empty() { String::new() } else { format!("{}:", self.namespace) };
         let prefix = format!("{space}{prefix}");
@@ -376,59 +367,88 @@ impl Leasehold {
         self.client.look(Op::List, None, ask).await
     }
 
-    /// What the store can do.
+    /// Returns the features that the store supports.
     #[must_use]
     pub fn capabilities(&self) -> &Capabilities {
         &self.client.capabilities
     }
 
-    /// The store's URL for people, without secrets.
+    /// Returns the store's URL for display, without secrets.
     #[must_use]
     pub fn store(&self) -> &str {
         &self.client.store_name
     }
 
-    /// Who this client is, as others read it.
+    /// Returns this client's identity, as other clients see it.
     #[must_use]
     pub fn owner(&self) -> &Owner {
         &self.client.settings.owner
     }
 
-    /// The namespace that goes before every name; empty for none.
+    /// Returns the namespace that is prefixed to every lock name, or an empty string if there is none.
     #[must_use]
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
 
-    /// The clock that decides whether this client's leases hold.
+    /// Returns the clock that this client uses for lease expiry.
     #[must_use]
     pub fn clock(&self) -> &Clock {
         &self.client.settings.clock
     }
 
-    /// The file that this connect made, if it did: whoever believes that it is shared should hear of it.
+    /// Returns the path of the store file if connecting created it. Use this to warn a user who expected an
+    /// existing, shared store.
     #[must_use]
     pub fn created_store(&self) -> Option<&str> {
         self.client.created.as_deref()
     }
 
-    /// Waits until everything that was given back is acknowledged, for at most the timeout; closes the store, and
-    /// ends the thread. Leases that are still held are endangered from then on, since nobody renews them, and lost when
-    /// their time has run out; every later call fails.
+    /// Closes the store and stops the background thread.
+    ///
+    /// Waits first for the store to acknowledge pending releases, for up to the client's timeout (at least 1
+    /// s). Leases that are still held are no longer renewed: they become endangered immediately and are lost
+    /// when they expire. Every later request fails.
     ///
     /// # Errors
     ///
-    /// When the store cannot be closed.
+    /// Returns an error if the store cannot be closed. A release that an unreachable store has not
+    /// acknowledged is logged as a warning; [`close_within`](Self::close_within) returns it as an error.
     ///
     /// # Cancel safety
     ///
-    /// The closing goes on.
+    /// Closing continues in the background.
     pub async fn close(self) -> Result<()> {
+        let timeout = self.client.settings.timeout;
+        match self.close_within(timeout).await {
+            Err(leasehold_core::Error::Store(error))
+                if error.op == Op::Close && error.kind == leasehold_core::StoreErrorKind::Unavailable =>
+            {
+                panics::contain(|| tracing::warn!(%error, "closed before the store responded"));
+                Ok(())
+            }
+            closed => closed,
+        }
+    }
+
+    /// Like [`close`](Self::close), but waits up to `within` for pending releases. The wait is at least 1 s,
+    /// so that a slow server still receives them.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the store has not acknowledged a release, or the withdrawal of a claim that it may
+    /// have granted. The message names the lock that "may remain" and for how long. Also fails if the store
+    /// cannot be closed.
+    ///
+    /// # Cancel safety
+    ///
+    /// Closing continues in the background.
+    pub async fn close_within(self, within: Duration) -> Result<()> {
         if self.client.handle.get().is_none() {
             return self.client.store.close().await;
         }
         let (reply, answer) = oneshot::channel();
-        self.client.send(Command::Close { reply })?;
+        self.client.send(Command::Close { within, reply })?;
         answer.await.map_err(|_| janitor::ended())?
     }
 }

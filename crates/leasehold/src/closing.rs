@@ -1,16 +1,73 @@
-//! What a closed client still owes to those who hold leases: nobody renews for them any more, and they hear of it, at
-//! once that the end is near, and at the end that it is there.
+//! Closes a client: finishes its releases and reports the locks that may remain. Leases that are still held
+//! are no longer renewed, so their holders are warned, and notified when they expire.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
-use leasehold_core::{LostReason, fault};
+use leasehold_core::{Error, LockName, LostReason, Op, Result, StoreError, StoreErrorKind, fault};
 
 use crate::engine::Engine;
 use crate::event::Event;
 use crate::watchdog;
 
-/// Returns once the last lease that was held at the close has run out.
+/// The minimum time for cleanup, whatever the timeout, so that releases still reach a slow server.
+const MIN_CLEANUP: Duration = Duration::from_secs(1);
+/// The extra time for closing connections.
+const DISCONNECT: Duration = Duration::from_millis(250);
+/// An error names at most this many locks.
+const MAX_NAMED: usize = 10;
+
+/// Withdraws all waiters, waits up to `bound` for releases to be acknowledged, and closes the store.
+pub(crate) async fn close(engine: &Engine, bound: Duration) -> Result<()> {
+    let (clock, bound) = (&engine.clock, bound.max(MIN_CLEANUP));
+    let deadline = clock.now().after(bound);
+    engine.closing.cancel();
+    let cleanup = async {
+        engine.turn_all_away().await;
+        // Tasks that were just spawned have yet to register with the janitor.
+        tokio::task::yield_now().await;
+        engine.janitor.idle().await;
+    };
+    let left = match clock.within(bound, cleanup).await {
+        // A quorum finishes its releases on slow nodes while it closes.
+        Some(()) => deadline.since(clock.now()).max(MIN_CLEANUP),
+        None => Duration::ZERO,
+    };
+    let left = left.saturating_add(DISCONNECT);
+    let closed = clock.within(left, engine.guarded(Op::Close, None, engine.store.close())).await;
+    let leftovers = engine.janitor.leftovers(clock.now());
+    if !leftovers.is_empty() {
+        return Err(may_remain(&engine.store_name, &leftovers));
+    }
+    closed.unwrap_or_else(|| Err(engine.no_answer(Op::Close, None, left)))
+}
+
+/// Returns the error that names the locks that a closed client may leave behind.
+pub(crate) fn may_remain(store: &str, locks: &BTreeMap<LockName, Duration>) -> Error {
+    let describe = |(name, remaining): (&LockName, &Duration)| {
+        let seconds = remaining.as_secs() + u64::from(remaining.subsec_nanos() > 0);
+        format!("{name} may remain locked for up to {}", minutes_and_seconds(seconds))
+    };
+    let mut parts: Vec<String> = locks.iter().take(MAX_NAMED).map(describe).collect();
+    if locks.len() > MAX_NAMED {
+        parts.push(format!("so may {} more", locks.len() - MAX_NAMED));
+    }
+    StoreError::new(StoreErrorKind::Unavailable, Op::Close, store)
+        .saying(format!("a release was not acknowledged: {}", parts.join("; ")))
+        .help("the lock expires by itself; once the store responds, `leasehold break NAME` frees it sooner")
+        .into()
+}
+
+fn minutes_and_seconds(seconds: u64) -> String {
+    match (seconds / 60, seconds % 60) {
+        (0, seconds) => format!("{seconds}s"),
+        (minutes, 0) => format!("{minutes}m"),
+        (minutes, seconds) => format!("{minutes}m{seconds}s"),
+    }
+}
+
+/// Marks the leases that are still held as endangered, and reports each as lost when it expires.
 pub(crate) async fn run_out(engine: &Rc<Engine>) {
     if fault!("closes_in_silence") {
         return;
@@ -24,10 +81,10 @@ pub(crate) async fn run_out(engine: &Rc<Engine>) {
         ends.insert((hold.until(), hold.id), hold);
     }
     while let Some(((end, id), hold)) = ends.pop_first() {
-        // It is not waited for if it has ended otherwise.
+        // A lease that has already ended is not waited for.
         engine.clock.sleep_until(end.min(hold.until())).await;
         if engine.clock.now() < hold.until() {
-            // By a renewal that was under way.
+            // A renewal that was in flight has extended it.
             ends.insert((hold.until(), id), hold);
         } else if hold.reason().is_none() {
             watchdog::lose(engine, hold.watch, LostReason::Expired);

@@ -1,4 +1,4 @@
-//! Elections: one leader of many, in terms that are over before anybody else can lead.
+//! Leader election. Each leader's term ends before the next one can start.
 
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -11,25 +11,26 @@ use leasehold_core::{LockName, NameError, Queueing, Result};
 
 use crate::client::{Client, Leasehold};
 use crate::leader::LeaderWatch;
-use crate::lock::{Lock, first_of};
+use crate::lock::{Lock, first_of, while_valid};
 use crate::nesting;
 use crate::term::Term;
 use crate::terms;
 
 /// How long to wait before campaigning again after the store has failed for longer than the client's timeout.
 const STORE_PAUSE: Duration = Duration::from_secs(1);
-/// Describes an election: a name, a ttl, a note. It does nothing until asked, and may be used any number of times.
+/// A handle to a leader election: its name and options. The handle does nothing by itself and can be reused.
 ///
-/// | verb | what it does |
+/// | Method | Purpose |
 /// |---|---|
-/// | [`lead`](Self::lead) | campaigns, works while it leads, and campaigns again |
-/// | [`campaign`](Self::campaign) | waits for one term, to be held by hand |
-/// | [`watch`](Self::watch) | tells who leads, without taking part |
+/// | [`lead`](Self::lead) | Campaigns in a loop and runs a closure during each term |
+/// | [`campaign`](Self::campaign) | Waits to become leader and returns the term |
+/// | [`watch`](Self::watch) | Observes the leader without campaigning |
 ///
-/// An election is a lock whose waiters are served in strict order (where the store keeps a line): whoever resigns goes
-/// to the end of it. `leasehold run` and [`Leasehold::lock`] on the same name take part in it.
+/// An election is a lock with FIFO waiters, on stores that have a queue. A leader that resigns and campaigns
+/// again joins the back of the queue. `leasehold run` and [`Leasehold::lock`] compete in the election if they
+/// use the same name.
 #[derive(Debug, Clone)]
-#[must_use = "an election is only a description: lead, campaign or watch"]
+#[must_use = "an election does nothing until you call `lead`, `campaign` or `watch`"]
 pub struct Election {
     lock: Lock,
     client: Arc<Client>,
@@ -37,7 +38,8 @@ pub struct Election {
 }
 
 impl Leasehold {
-    /// Describes the election of this name; nothing happens until it is asked for. A bad name is reported then.
+    /// Returns a handle to the election `name`. This does not contact the store. An invalid name is reported
+    /// on first use.
     ///
     /// ```
     /// # leasehold::doc_test(async {
@@ -50,7 +52,7 @@ impl Leasehold {
     ///     .ttl(Duration::from_secs(15))
     ///     .lead(async |term| {
     ///         println!("leading under token {}", term.token()); // send it with every write
-    ///         ControlFlow::Break("served") // `()` instead would campaign for ever
+    ///         ControlFlow::Break("served") // `()` instead would campaign forever
     ///     })
     ///     .await?;
     /// assert_eq!(served, "served");
@@ -65,31 +67,33 @@ impl Leasehold {
 }
 
 impl Election {
-    /// If the leader's machine dies, the next one leads after this long. Defaults to 30 s; as [`Lock::ttl`].
+    /// Sets the TTL, which is the failover time if the leader's machine dies. Defaults to 30 s. See
+    /// [`Lock::ttl`].
     pub fn ttl(self, ttl: Duration) -> Self {
         Self { lock: self.lock.ttl(ttl), ..self }
     }
 
-    /// How long before the end of its lease a leader whose renewals fail is told to wind down. Defaults to a sixth of
-    /// the ttl; as [`Lock::grace`].
+    /// Sets how long before expiry the leader is told to shut down if renewals are failing. Defaults to a
+    /// sixth of the TTL. See [`Lock::grace`].
     pub fn grace(self, grace: Duration) -> Self {
         Self { lock: self.lock.grace(grace), ..self }
     }
 
-    /// What others may read of who leads or campaigns, such as an address. As [`Lock::note`].
+    /// Attaches a note about this candidate that other clients can read, such as its address. See
+    /// [`Lock::note`].
     pub fn note(self, note: impl AsRef<str>) -> Self {
         Self { lock: self.lock.note(note), ..self }
     }
 
-    /// Waits until it leads, as long as that takes.
+    /// Waits indefinitely to become the leader.
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire`].
+    /// Same as [`Lock::acquire`].
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`]: what was won meanwhile is given up in the background.
+    /// Same as [`Lock::acquire`]: a term won in the meantime is resigned in the background.
     ///
     /// # Examples
     ///
@@ -105,21 +109,24 @@ impl Election {
         Term::begin(self.lock.acquire().await?, &self.client)
     }
 
-    /// Campaigns, calls `work` with each term, and campaigns again when the work is done or its term is over: for ever,
-    /// unless the work answers [`ControlFlow::Break`] (see [`AfterTerm`]).
+    /// Campaigns in a loop and calls `work` with each term.
     ///
-    /// When renewals fail, [`Term::cancelled`] fires first; if the work is not done by the end of the term it is
-    /// stopped: its future is dropped where it stands, before anybody else can lead. That takes an executor that gets
-    /// round to it; who blocks his threads looks at [`Term::check`] before each step. A store that cannot be asked is
-    /// asked again for as long as it takes. [`Term::resign`] in the work ends it where it stands.
+    /// Campaigns again when `work` returns or the term ends, until `work` returns [`ControlFlow::Break`] (see
+    /// [`AfterTerm`]). While the store is unreachable, it retries indefinitely.
+    ///
+    /// If renewals fail, [`Term::cancelled`] fires first. If `work` is still running at the end of the term,
+    /// its future is dropped before another leader can start. This relies on the executor making progress, so
+    /// code that blocks must call [`Term::check`] before each step. Calling [`Term::resign`] inside `work`
+    /// also cancels it.
     ///
     /// # Errors
     ///
-    /// A bad name or note, a ttl that the store does not take, a store that refuses us, and a client that was closed.
+    /// Returns an error if the name or note is invalid, the store does not accept the TTL or denies access,
+    /// or the client is closed.
     ///
     /// # Cancel safety
     ///
-    /// The work is dropped, and the term is given up in the background.
+    /// Dropping the future drops `work` and resigns in the background.
     ///
     /// # Examples
     ///
@@ -127,22 +134,26 @@ impl Election {
     pub async fn lead<V, F>(&self, mut work: impl FnMut(Term) -> F) -> Result<V::Stop>
     where
         V: AfterTerm,
-        // Not `AsyncFnMut(&Term)`: the compiler cannot see yet that such a future may be sent to another thread.
+        // Not `AsyncFnMut(&Term)`: the compiler cannot yet prove that such a future is `Send`.
         F: Future<Output = V>,
     {
         loop {
             let term = self.next_term().await?;
             let done = {
-                // The end comes first: work that ended in the very moment of it is not vouched for.
+                // Poll the end of the term first: work that finishes at the same moment counts as
+                // unprotected.
                 let over = pin!(term.ends());
                 let leases = term.leases();
                 let work = pin!(nesting::polled_under(&leases, work(term.view())));
-                first_of(over, work).await
+                match first_of(over, while_valid(work, || term.check().map(drop))).await {
+                    Either::Left(_) => None,
+                    Either::Right(verdict) => verdict.ok(),
+                }
             };
             match done {
-                // In the background: the store does not answer, or knows already.
-                Either::Left(_) => drop(term),
-                Either::Right(verdict) => {
+                // Release in the background: the store is either unreachable or has already ended the lease.
+                None => drop(term),
+                Some(verdict) => {
                     give_up(term).await;
                     if let Some(stop) = verdict.stop() {
                         return Ok(stop);
@@ -152,7 +163,7 @@ impl Election {
         }
     }
 
-    /// Campaigns for as long as it takes, also while the store cannot be asked.
+    /// Campaigns until elected, retrying while the store is unreachable.
     pub(crate) async fn next_term(&self) -> Result<Term> {
         loop {
             match self.campaign().await {
@@ -165,10 +176,11 @@ impl Election {
         }
     }
 
-    /// Tells who leads from now on, without taking part, until what it returns is dropped.
+    /// Observes the leader without campaigning, until the returned watch is dropped.
     ///
-    /// It costs one look at each change, and one in 30 s; where the store can tell of changes (SQLite, memory) they
-    /// are seen at once. Problems, such as a bad name, are told by [`LeaderWatch::changed`].
+    /// The watch reads the lock once per change and about every 30 s. If the store sends change
+    /// notifications, as SQLite and the in-memory store do, changes are seen immediately.
+    /// [`LeaderWatch::changed`] reports errors such as an invalid name.
     ///
     /// # Examples
     ///
@@ -182,29 +194,29 @@ impl Election {
     /// assert_eq!((holder.token, holder.note.text()), (term.token(), Some("10.0.0.7:80")));
     /// # term.resign().await });
     /// ```
-    #[must_use = "it tells only until it is dropped"]
+    #[must_use = "dropping the watch stops it"]
     pub fn watch(&self) -> LeaderWatch {
         LeaderWatch::start(self.client.clone(), self.name.clone())
     }
 }
 
-/// Gives a term up after its work: a failure does not hide what the work answered.
+/// Resigns after the work has finished. A failure is only logged, so the work's result is kept.
 pub(crate) async fn give_up(term: Term) {
     let (name, token) = (term.name().clone(), term.token());
     if let Err(error) = term.resign().await {
-        tracing::warn!(%name, %token, %error, "the work is done, but its term could not be given up");
+        tracing::warn!(%name, %token, %error, "the work is done, but resigning failed");
     }
 }
 
-/// What the work of a term answers: whether to campaign again.
+/// The return type of a leader's closure, which decides whether to campaign again.
 ///
-/// `()` campaigns again, for ever. [`ControlFlow`] campaigns again on `Continue`, and on `Break` ends
-/// [`Election::lead`] with what it carries.
+/// `()` always campaigns again. [`ControlFlow`] campaigns again on `Continue`; on `Break`, [`Election::lead`]
+/// returns the contained value.
 pub trait AfterTerm {
-    /// What [`Election::lead`] returns in the end.
+    /// The value that [`Election::lead`] returns.
     type Stop;
 
-    /// What to end with; `None` campaigns again.
+    /// Returns the value to stop with, or `None` to campaign again.
     fn stop(self) -> Option<Self::Stop>;
 }
 

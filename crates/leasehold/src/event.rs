@@ -1,25 +1,26 @@
-//! What happens to locks, for logs, metrics, the command's messages and dashboards: the one seam.
+//! Lock events and tracing spans. Logs, metrics, CLI messages and dashboards are all built on these events.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{Error, LockName, LostReason, Op, Result, Share, Token};
-use tracing::{Span, field};
+use tracing::level_filters::LevelFilter;
+use tracing::{Level, Span, field};
 
 use crate::client::Client;
 use crate::hold::Hold;
 use crate::terms::Terms;
 
-/// Something that happened.
+/// An event that a client reports to its observers.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Event {
-    /// A claim was not granted at once and stands in line.
+    /// The lock is busy, and the claim is waiting in the queue.
     Waiting {
         /// The lock.
         name: LockName,
-        /// How many are before it, holders included, where the store can tell.
+        /// The number of holders and waiters ahead, if the store reports it.
         ahead: Option<u32>,
     },
     /// A lease was granted.
@@ -28,142 +29,154 @@ pub enum Event {
         name: LockName,
         /// The fencing token.
         token: Token,
-        /// How long it was waited for.
+        /// The time spent waiting.
         waited: Duration,
-        /// For how long it holds without a renewal.
+        /// The time until the lease expires if it is not renewed.
         remaining: Duration,
     },
-    /// A lease takes more or less than before: a reader became the writer, or a writer a reader.
+    /// A lease was upgraded or downgraded.
     Reshaped {
         /// The lock.
         name: LockName,
-        /// The fencing token from now on: a new one if it takes more.
+        /// The current fencing token. An upgrade issues a new one.
         token: Token,
-        /// What it takes now.
+        /// The new lock mode.
         share: Share,
     },
-    /// An acquire ended without a lease: somebody else has the lock, the wait was over, or the store failed. (One whose
-    /// future was dropped is not told of.)
+    /// An acquire failed because the lock was busy, the wait timed out, or the store failed. Not reported for
+    /// a cancelled acquire.
     NotAcquired {
         /// The lock.
         name: LockName,
-        /// How long it was waited for.
+        /// The time spent waiting.
         waited: Duration,
-        /// What the caller is told.
+        /// The error returned to the caller.
         error: Error,
     },
-    /// A renewal was answered.
+    /// A renewal succeeded.
     Renewed {
         /// The lock.
         name: LockName,
         /// The fencing token.
         token: Token,
-        /// How much was left when the answer came: the less, the nearer it was to the loss.
+        /// The time that was left when the response arrived. A small value means that the lease nearly
+        /// expired.
         left: Duration,
-        /// For how long it holds now without another.
+        /// The time until the renewed lease expires.
         remaining: Duration,
     },
-    /// A renewal was refused or not answered. It is tried again.
+    /// A renewal failed or timed out, and will be retried.
     RenewalFailed {
         /// The lock.
         name: LockName,
         /// The fencing token.
         token: Token,
-        /// What went wrong.
+        /// The error.
         error: Error,
-        /// How long ago the last good renewal was sent.
+        /// The time since the last successful renewal was sent.
         silent: Duration,
-        /// How much of the lease is left.
+        /// The time until the lease expires.
         remaining: Duration,
     },
-    /// Renewals keep failing and the lease is about to end.
+    /// Renewals keep failing and the lease is about to expire.
     Endangered {
         /// The lock.
         name: LockName,
         /// The fencing token.
         token: Token,
-        /// How much of the lease is left.
+        /// The time until the lease expires.
         remaining: Duration,
     },
-    /// A lease no longer holds.
+    /// A lease was lost.
     Lost {
         /// The lock.
         name: LockName,
         /// The fencing token.
         token: Token,
-        /// Why.
+        /// The reason for the loss.
         reason: LostReason,
     },
-    /// A lease was given back.
+    /// A lease was released.
     Released {
         /// The lock.
         name: LockName,
         /// The fencing token.
         token: Token,
-        /// For how long it was held.
+        /// How long the lease was held.
         held: Duration,
-        /// Whether it went straight to a task of this process, without asking the store.
+        /// Whether the lock was handed off to a task in this process without contacting the store.
         handed_on: bool,
     },
-    /// A release was not acknowledged; it is tried again in the background until the lease has run out.
+    /// A release was not acknowledged. It is retried in the background until the lease expires.
     ReleaseFailed {
         /// The lock.
         name: LockName,
-        /// What went wrong.
+        /// The error.
         error: Error,
     },
-    /// Whoever waits for a lock has very likely taken it himself: the same task did, or it waits inside a `run` that
-    /// holds it. Told once for a wait of more than a second. Unless that lease was moved to another task, which the
-    /// library cannot see, the wait never ends: pass the lease along, or take the lock in a [scope](crate::Scope).
+    /// A probable self-deadlock: a task is waiting for a lock that it acquired itself, or that an enclosing
+    /// `run` holds. Reported once, after a second of waiting.
+    ///
+    /// The wait never ends unless the lease was moved to another task, which the library cannot detect. Pass
+    /// the lease to the inner code, or use a [scope](crate::Scope).
     WaitsForItself {
         /// The lock.
         name: LockName,
-        /// The token of the lease that is waited for.
+        /// The token of the lease that blocks the task.
         token: Token,
-        /// For how long that lease has been held.
+        /// How long that lease has been held.
         held: Duration,
     },
-    /// Scopes and runs of this process wait for each other in a circle. Told once for each circle, after a second.
-    /// Unless one of them gives up, none of them goes on: take the locks in one order everywhere, or all at once, or
-    /// wait for a bounded time.
+    /// Scopes or `run` calls in this process are waiting for each other in a cycle. Reported once per cycle,
+    /// after a second.
+    ///
+    /// None can proceed until one gives up. To avoid this, acquire locks in a consistent order, acquire them
+    /// together, or use a timeout.
     Deadlock {
-        /// Each of them, in the order in which they wait: each waits for what the next one holds, and the last for
-        /// what the first holds.
+        /// The members of the cycle. Each waits for a lock that the next holds, and the last waits for the
+        /// first.
         circle: Vec<Stuck>,
     },
-    /// A store could not be reached, and what would have run under a lease goes on without one, or under one from
-    /// another store, as its lock was told to ([`Lock::or_open`](crate::Lock::or_open),
-    /// [`Lock::or_else`](crate::Lock::or_else)).
+    /// The store was unreachable, so the lock failed open ([`Lock::or_open`](crate::Lock::or_open)) or fell
+    /// back to another store ([`Lock::or_else`](crate::Lock::or_else)).
     WithoutStore {
         /// The lock.
         name: LockName,
-        /// Why the store could not be used.
+        /// The store error.
         error: Error,
-        /// The store that was asked instead, if one was; `None` when nothing keeps others out.
+        /// The fallback store, or `None` if the lock failed open.
         instead: Option<String>,
     },
-    /// A store was asked something.
+    /// An acquire joined a lease that its [scope](crate::Scope) already holds, and asked for more than that lease has. The
+    /// options of the first acquire stay in effect.
+    OptionsIgnored {
+        /// The lock.
+        name: LockName,
+        /// The methods of [`Lock`](crate::Lock) that had no effect, such as `ttl` and `at_least`.
+        options: Vec<&'static str>,
+    },
+    /// A store request completed.
     Asked {
-        /// What.
+        /// The operation.
         op: Op,
-        /// About which lock, if one.
+        /// The lock, if the request concerned one.
         name: Option<LockName>,
-        /// How long the answer took.
+        /// The request's latency.
         took: Duration,
-        /// What went wrong, if anything.
+        /// The error, if the request failed.
         error: Option<Error>,
     },
 }
 
-/// One of those who wait for each other.
+/// A deadlocked waiter: one member of a deadlock cycle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stuck {
-    /// Who: `scope request-8c1f`, `run of account:17`.
+    /// A description of the waiter, such as `scope request-8c1f` or `run of account:17`.
     pub who: String,
-    /// What it holds, for which the one before waits.
+    /// The lock that it holds and the previous member waits for.
     pub holds: LockName,
-    /// What it waits for.
+    /// The lock that it waits for.
     pub waits_for: LockName,
 }
 
@@ -174,29 +187,29 @@ impl fmt::Display for Stuck {
     }
 }
 
-/// Listens to a client: the one seam through which logs, metrics, the command's messages and dashboards hear of what
-/// happens.
+/// Receives a client's events, for logs, metrics or dashboards.
 ///
-/// It is called on the client's own thread, which also renews leases: return at once, and hand what takes longer to a
-/// channel. Events of one lease come in their order. A client without observers, and without a subscriber of
-/// `tracing` that listens, makes no event of what it asks the store.
+/// Observers run on a dedicated thread, so one that panics or blocks does not stop renewals. The client waits
+/// for its observers for at most 200 ms in every 2 s. Beyond that, events are queued and arrive late, and
+/// beyond 65,536 queued events they are dropped. The events of one lease arrive in order. A client with no
+/// observers and no interested `tracing` subscriber does not create events for store requests.
 ///
 /// # `tracing`
 ///
-/// Every client writes its events to `tracing` as well, under the target `leasehold::event`: losses as errors, what
-/// endangers a lease as warnings, acquires and releases at `DEBUG`, renewals and requests at `TRACE`. And it opens
-/// three kinds of spans, at `INFO`, in the task that asks:
+/// Every client also logs its events to `tracing`, with the target `leasehold::event`: losses at `ERROR`,
+/// threats to a lease at `WARN`, acquires and releases at `DEBUG`, and renewals and requests at `TRACE`. It
+/// opens three kinds of `INFO` spans in the calling task:
 ///
-/// | span | from | fields |
+/// | Span | Covers | Fields |
 /// |---|---|---|
-/// | `leasehold.acquire` | the first poll of an acquire to its answer | `store` (the kind), `name`, `ttl_ms`, `wait_ms`; `outcome`: `granted`, `busy`, `timed_out`, `failed`; `token` |
-/// | `leasehold.lease` | the grant to the end of the [`Lease`](crate::Lease) | `name`, `token`; `ended`: `released`, `dropped`, `lost` |
-/// | `leasehold.run` | around the work of [`Lock::run`](crate::Lock::run) and its likes | `name`, `token` |
+/// | `leasehold.acquire` | an acquire, from the first poll to the result | `store` (URL scheme), `name`, `ttl_ms`, `wait_ms`; `outcome`: `granted`, `busy`, `timed_out`, `failed`; `token` |
+/// | `leasehold.lease` | a [`Lease`](crate::Lease), from the grant to its end | `name`, `token`; `ended`: `released`, `dropped`, `lost` |
+/// | `leasehold.run` | the closure of [`Lock::run`](crate::Lock::run) and its variants | `name`, `token` |
 ///
 /// # Metrics
 ///
-/// `Metrics`, with the feature `metrics`, is an observer that counts through the facade `metrics`, with labels of few
-/// values.
+/// The `metrics` feature adds `Metrics`, an observer that reports to the `metrics` crate with low-cardinality
+/// labels.
 ///
 /// # Examples
 ///
@@ -214,11 +227,26 @@ impl fmt::Display for Stuck {
 /// let client = Leasehold::builder().observer(Arc::new(Print)).memory();
 /// ```
 pub trait Observer: fmt::Debug + Send + Sync + 'static {
-    /// Hears of an event.
+    /// Handles an event.
     fn on(&self, event: &Event);
 }
 
-/// Writes an event to `tracing`, as every client does.
+/// Returns whether the level at which [`trace`] logs this event is enabled. Does not call any subscriber.
+pub(crate) fn may_be_traced(event: &Event) -> bool {
+    let level = match event {
+        Event::Renewed { .. } | Event::Asked { .. } => Level::TRACE,
+        Event::Waiting { .. }
+        | Event::Acquired { .. }
+        | Event::Reshaped { .. }
+        | Event::NotAcquired { .. }
+        | Event::Released { .. } => Level::DEBUG,
+        Event::Lost { .. } | Event::Deadlock { .. } => Level::ERROR,
+        _ => Level::WARN,
+    };
+    level <= LevelFilter::current()
+}
+
+/// Logs an event to `tracing`.
 pub(crate) fn trace(event: &Event) {
     match event {
         Event::Waiting { name, ahead } => tracing::debug!(%name, ahead, "waiting"),
@@ -245,22 +273,27 @@ pub(crate) fn trace(event: &Event) {
         Event::ReleaseFailed { name, error } => tracing::warn!(%name, %error, "release failed, retrying"),
         Event::WaitsForItself { name, token, held } => tracing::warn!(
             %name, %token, held_ms = ms(held),
-            "this wait never ends if the lease was not moved to another task: the same task took it; pass the lease \
-             along, or take the lock in a scope"
+            "this task is waiting for a lock that it acquired itself, and will wait forever unless the \
+             lease was moved to another task; reuse the lease, or acquire the lock in a scope"
         ),
         Event::Deadlock { circle } => {
             let circle = circle.iter().map(Stuck::to_string).collect::<Vec<_>>().join("; ");
             tracing::error!(
                 circle,
-                "deadlock: take the locks in one order everywhere, or all at once, or wait for a bounded time"
+                "deadlock: acquire the locks in the same order everywhere, acquire them all at once, or \
+                 wait with a timeout"
             );
         }
         Event::WithoutStore { name, error, instead: Some(store) } => {
-            tracing::warn!(%name, %error, store, "the store cannot be used: asking another one");
+            tracing::warn!(%name, %error, store, "the store is unavailable: trying the fallback store");
         }
         Event::WithoutStore { name, error, instead: None } => {
-            tracing::warn!(%name, %error, "the store cannot be used: going on WITHOUT a lease");
+            tracing::warn!(%name, %error, "the store is unavailable: continuing WITHOUT a lease");
         }
+        Event::OptionsIgnored { name, options } => tracing::warn!(
+            %name, options = options.join(", "),
+            "the scope already holds this lock, so these options are ignored; set them on its first acquire"
+        ),
         Event::Asked { op, name, took, error } => {
             let (name, error) = (name.as_ref().map(LockName::as_str), error.as_ref().map(Error::to_string));
             tracing::trace!(%op, name, took_us = micros(took), error, "asked");
@@ -268,7 +301,7 @@ pub(crate) fn trace(event: &Event) {
     }
 }
 
-/// Around an acquire, from the first poll to the answer.
+/// Creates the span of an acquire, from the first poll to the result.
 pub(crate) fn acquire_span(client: &Client, terms: &Terms, wait: Option<Duration>) -> Span {
     tracing::info_span!(
         "leasehold.acquire",
@@ -281,7 +314,7 @@ pub(crate) fn acquire_span(client: &Client, terms: &Terms, wait: Option<Duration
     )
 }
 
-/// Writes down how an acquire ended.
+/// Records the outcome of an acquire on its span.
 pub(crate) fn record_acquire(span: &Span, answer: &Result<Arc<Hold>>) {
     if span.is_disabled() {
         return;
@@ -292,12 +325,12 @@ pub(crate) fn record_acquire(span: &Span, answer: &Result<Arc<Hold>>) {
     };
 }
 
-/// Around a lease, from the grant to its end.
+/// Creates the span of a lease, from the grant to its end.
 pub(crate) fn lease_span(hold: &Hold) -> Span {
     tracing::info_span!("leasehold.lease", name = %hold.name, token = hold.token().get(), ended = field::Empty)
 }
 
-/// Writes down how a lease ended.
+/// Records how a lease ended on its span.
 pub(crate) fn record_end(span: &Span, hold: &Hold, by_hand: bool) {
     if span.is_disabled() {
         return;
@@ -310,12 +343,12 @@ pub(crate) fn record_end(span: &Span, hold: &Hold, by_hand: bool) {
     span.record("ended", ended);
 }
 
-/// Around the work that runs under a lease.
+/// Creates the span for work that runs under a lease.
 pub(crate) fn run_span(name: &LockName, token: Token) -> Span {
     tracing::info_span!("leasehold.run", %name, token = token.get())
 }
 
-/// How an acquire ended without a lease, in one of a few words.
+/// Returns the `outcome` label of a failed acquire.
 pub(crate) fn outcome(error: &Error) -> &'static str {
     match error {
         Error::Busy(_) => "busy",

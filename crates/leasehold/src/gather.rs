@@ -1,5 +1,5 @@
-//! How several names are acquired as one: in one step where the store can and nobody is in the way, else one after
-//! the other in the order of their names, so that no two who gather ever wait for each other.
+//! Acquires a set of locks: atomically if the store supports it and all are free, and otherwise one at a time
+//! in name order, which prevents deadlock between two such acquires.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -21,19 +21,19 @@ use crate::pulse::Pulse;
 use crate::terms::Terms;
 use crate::together::{self, Order, Stood};
 
-/// How somebody who wants several names asks.
+/// Whether a multi-lock acquire waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Asks {
-    /// Waits as long as it takes, or at most so long for all of them together.
+    /// Waits up to this long for the whole set, or indefinitely if `None`.
     Waits(Option<Duration>),
-    /// Waits for none.
+    /// Does not wait.
     Tries {
-        /// Whether a "no" should say who is in the way.
+        /// Whether the busy error must identify the holder.
         wants_busy: bool,
     },
 }
 
-/// Acquires all of these names, which must be sorted and different, or none.
+/// Acquires all of these locks or none. `terms` must be sorted by name and free of duplicates.
 pub(crate) async fn gather(client: &Arc<Client>, terms: Vec<Arc<Terms>>, asks: Asks) -> Result<Vec<Lease>> {
     let clock = client.clock();
     let pulse = Pulse::new(clock.clone());
@@ -51,7 +51,7 @@ pub(crate) async fn gather(client: &Arc<Client>, terms: Vec<Arc<Terms>>, asks: A
         Ok(leases) => return Ok(leases),
         Err(error) => error,
     };
-    // Of the whole, not of the one name at which it ended.
+    // Report the wait for the whole set, not for the lock that timed out.
     Err(match (error, asks) {
         (Error::TimedOut { waited: _, busy }, Asks::Waits(Some(waited))) => Error::TimedOut { waited, busy },
         (error, _) => error,
@@ -66,9 +66,9 @@ struct Gathering<'a> {
     pulse: &'a Arc<Pulse>,
 }
 
-/// Why it could not go on.
+/// The reason an attempt stopped.
 enum Stopped {
-    /// One that was held already was lost. Nobody has worked under it yet, so all are asked for anew.
+    /// A lease acquired earlier was lost. No work has run yet, so the acquire starts over.
     LostOne,
     Failed(Error),
 }
@@ -92,10 +92,10 @@ impl Gathering<'_> {
                 Ok(()) | Err(Stopped::LostOne) => {}
                 Err(Stopped::Failed(error)) => {
                     if matches!(self.asks, Asks::Tries { .. }) {
-                        // A try that was not granted has left nothing behind when it says so. What cannot be given
-                        // back now is given back in the background.
+                        // A failed try must hold nothing when it returns. Releases that fail here are retried
+                        // in the background.
                         let leases = std::mem::take(&mut held.leases);
-                        join_all(leases.into_iter().map(Lease::release)).await;
+                        join_all(leases.into_iter().map(|lease| lease.unused().release())).await;
                     }
                     return Err(error);
                 }
@@ -103,7 +103,8 @@ impl Gathering<'_> {
         }
     }
 
-    /// All are held: they are renewed from here on whoever polls what, and how long they may be held is counted.
+    /// Activates the complete set: renewal no longer depends on the future being polled, and `max_hold`
+    /// starts counting.
     fn begin(&self, leases: &[Lease]) -> Result<()> {
         let holds = leases.iter().map(|lease| lease.parts().0);
         let ids: Vec<u64> = holds
@@ -122,8 +123,7 @@ impl Gathering<'_> {
         let mut together = self.client.capabilities().together;
         while held.len() < self.terms.len() {
             let rest = &self.terms[held.len()..];
-            // Up to the one that is in the way they are waited for one by one, and then the rest may be had in one
-            // step again.
+            // Wait for the locks one at a time up to the busy one, then try the rest atomically again.
             let mut last = rest.len() - 1;
             if together && last > 0 {
                 match self.in_one_step(rest).await? {
@@ -158,7 +158,8 @@ impl Gathering<'_> {
                     hold.take();
                 }
                 let leases = holds.into_iter().map(|hold| Lease::new(hold, self.client.clone())).collect();
-                // Nothing is awaited between the answer and this: whoever drops the future before has none of them.
+                // No await separates the result from this acknowledgement, so a dropped future never accepts
+                // the leases.
                 let _heard = taken.send(());
                 Ok(Step::All(leases))
             }
@@ -166,13 +167,14 @@ impl Gathering<'_> {
                 Err(Error::Busy(busy).into())
             }
             Stood::Behind { index, .. } => Ok(Step::Behind(index)),
-            // The wait is over: the first of them says so, and who has it.
+            // The deadline has passed. Acquiring the first lock alone produces the timeout error and its
+            // holder.
             Stood::Late => Ok(Step::Behind(0)),
             Stood::Cannot => Ok(Step::Cannot),
         }
     }
 
-    /// Acquires one of them, while all that are held already stay so.
+    /// Acquires one lock, and stops early if a lease in `held` is lost.
     async fn one(&self, terms: &Arc<Terms>, held: &[Lease]) -> Result<Lease, Stopped> {
         let wait = self.until.map(|until| until.since(self.client.clock().now()));
         let wants_busy = self.asks != Asks::Tries { wants_busy: false };
@@ -188,7 +190,7 @@ impl Gathering<'_> {
     }
 }
 
-/// What is held so far. Dropping it, at whatever await, gives all of it back.
+/// The leases acquired so far. Dropping this releases them, which makes every await cancel-safe.
 struct Held {
     leases: Vec<Lease>,
 }
@@ -198,17 +200,19 @@ impl Drop for Held {
         if fault!("half_gathered_stays") {
             self.leases.drain(..).for_each(Lease::keep);
         }
+        // No work ran under them, so `at_least` must not start a cooldown.
+        self.leases.drain(..).for_each(|lease| drop(lease.unused()));
     }
 }
 
-/// What came of one step.
+/// The result of one atomic attempt.
 enum Step {
     All(Vec<Lease>),
     Behind(usize),
     Cannot,
 }
 
-/// In the order in which everybody waits for them, each once.
+/// Sorts the locks into the global acquisition order and removes duplicates.
 pub(crate) fn in_order(mut terms: Vec<Terms>) -> Vec<Arc<Terms>> {
     fn name(terms: &Terms) -> &LockName {
         &terms.name

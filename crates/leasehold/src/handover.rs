@@ -1,4 +1,4 @@
-//! A lease as something that can be carried: to another process, or out of this one.
+//! Lease tickets, which carry a lease between processes, and operations on other clients' leases.
 
 use std::fmt;
 use std::os::fd::OwnedFd;
@@ -18,20 +18,21 @@ use crate::engine::Engine;
 use crate::janitor;
 use crate::lease::Lease;
 
-/// All that it takes to renew and release a lease. A secret: whoever has it holds the lease.
+/// The credentials needed to renew and release a lease. Treat a ticket as a secret: it gives full control of
+/// the lease.
 ///
-/// Made by [`Lease::ticket`](crate::Lease::ticket) and [`Leasehold::find`](crate::Leasehold::find), and used by
-/// [`Leasehold::resume`](crate::Leasehold::resume), also in another process. Pass it through a pipe, never in an
-/// argument, a variable or a file that others can read.
+/// Created by [`Lease::ticket`](crate::Lease::ticket) or [`Leasehold::find`](crate::Leasehold::find), and
+/// passed to [`Leasehold::resume`](crate::Leasehold::resume) in this or another process. Send it through a
+/// pipe, never in a command-line argument, an environment variable or a file that other users can read.
 #[derive(Clone)]
 pub struct LeaseTicket {
     pub(crate) claim: Claim,
     pub(crate) tenure: Tenure,
-    /// Whether its holder has stopped using it, so that somebody else may take it over.
+    /// Whether the holder has handed the lease over, which permits a takeover.
     pub(crate) given: bool,
 }
 
-/// How a ticket is written.
+/// The serialized form of a ticket.
 #[derive(Serialize, Deserialize)]
 struct Written {
     name: String,
@@ -54,7 +55,7 @@ impl LeaseTicket {
         Self { claim: claim.clone(), tenure: tenure.clone(), given }
     }
 
-    /// The ticket of a holder, as it is looked at.
+    /// Builds a ticket from a holder's entry in a snapshot.
     pub(crate) fn of(name: &LockName, entry: &Entry) -> Option<Self> {
         let token = entry.token?;
         let tenure = Tenure { count: entry.tenure, token, note: entry.note.clone() };
@@ -64,25 +65,25 @@ impl LeaseTicket {
         Some(Self { claim, tenure, given: false })
     }
 
-    /// What is locked.
+    /// Returns the lock name.
     #[must_use]
     pub fn name(&self) -> &LockName {
         &self.claim.name
     }
 
-    /// The fencing token.
+    /// Returns the fencing token.
     #[must_use]
     pub fn token(&self) -> Token {
         self.tenure.token
     }
 
-    /// Who holds it, as others read it: `host/pid/tag`.
+    /// Returns the holder's public ID: `host/pid/tag`.
     #[must_use]
     pub fn owner_id(&self) -> String {
         self.claim.owner.id()
     }
 
-    /// The ticket as bytes, for a pipe to a process of the same version.
+    /// Serializes the ticket, to be piped to a process that uses the same version of this crate.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let Claim { name, id, owner, share, reshape, turn: _, ttl, note: _, anchored, aftermath, .. } =
@@ -104,17 +105,18 @@ impl LeaseTicket {
             tenure: self.tenure.count,
             token: self.tenure.token.get(),
         };
-        // Numbers and texts: nothing of it can fail to be written.
+        // Serializing numbers and strings cannot fail.
         serde_json::to_vec(&written).unwrap_or_default()
     }
 
-    /// Reads what [`to_bytes`](Self::to_bytes) wrote.
+    /// Parses the output of [`to_bytes`](Self::to_bytes).
     ///
     /// # Errors
     ///
-    /// When these bytes are no ticket of this version.
+    /// Returns an error if the bytes are not a ticket in this version's format.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self> {
-        let wrong = || ConfigError::new("this is not the ticket of a lease, or one of another version");
+        let wrong =
+            || ConfigError::new("invalid lease ticket: it is malformed or from an incompatible version");
         let written: Written = serde_json::from_slice(bytes).map_err(|_| wrong())?;
         let Written { name, id, owner, share, reshape, ttl_ns, delay_ns, at_least_ns, .. } = written;
         let Written { anchored, given, note, tenure, token, .. } = written;
@@ -133,32 +135,34 @@ impl LeaseTicket {
 }
 
 impl Leasehold {
-    /// The ticket of whoever holds the name under this token, if somebody does: for scripts, whose steps are
-    /// processes of their own.
+    /// Returns a ticket for the lease on `name` that has `token`, or `None` if there is no such lease. This
+    /// is for scripts whose steps run as separate processes.
     ///
     /// # Errors
     ///
-    /// A bad name, and a store that cannot be asked.
+    /// Returns an error if the name is invalid or the store request fails.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped.
+    /// Dropping the future has no effect.
     pub async fn find(&self, name: impl AsRef<str>, token: Token) -> Result<Option<LeaseTicket>> {
         let snapshot = self.inspect(name).await?;
         let holder = snapshot.holders.iter().find(|holder| holder.token == Some(token));
         Ok(holder.and_then(|holder| LeaseTicket::of(&snapshot.name, holder)))
     }
 
-    /// Goes on with a lease: renews it at once, and keeps it from then on as if it had been acquired here.
+    /// Resumes the lease of a ticket. Renews it immediately, then manages it as if this client had acquired
+    /// it.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`](crate::Error::Lost) when the store no longer knows it, a store that cannot be asked, and a
-    /// ticket from [`Lease::hand_over`]: that lease waits to be [taken over](Self::take_over).
+    /// Returns [`Error::Lost`](crate::Error::Lost) if the store no longer has the lease. Also fails if the
+    /// store request fails, or if the ticket comes from [`Lease::hand_over`] and must be [taken
+    /// over](Self::take_over) instead.
     ///
     /// # Cancel safety
     ///
-    /// It may have been renewed once.
+    /// If the future is dropped, the lease may have been renewed once.
     pub async fn resume(&self, ticket: LeaseTicket) -> Result<Lease> {
         if ticket.given {
             let message = format!("the lease of {} is being handed over to another owner", ticket.name());
@@ -171,17 +175,47 @@ impl Leasehold {
         Ok(Lease::new(hold, self.client.clone()))
     }
 
-    /// Ends somebody else's lease, if its token is still this one; says whose it was. Its holder hears of it with
-    /// the next renewal; until then two may work at once, and the tokens tell them apart.
+    /// Forcibly ends the lease on `name` that has `token`. Returns its holder, or `None` if there is no such
+    /// lease.
+    ///
+    /// The holder finds out at its next renewal. Until then it may run concurrently with the next holder, and
+    /// only their fencing tokens distinguish them.
     ///
     /// # Errors
     ///
-    /// A bad name, and a store that cannot be asked.
+    /// Returns an error if the name is invalid or the store request fails.
     ///
     /// # Cancel safety
     ///
-    /// It may have been ended.
+    /// If the future is dropped, the lease may have been ended.
     pub async fn break_lease(&self, name: impl AsRef<str>, token: Token) -> Result<Option<Holder>> {
+        self.break_lease_with_cooldown(name, token, Duration::ZERO, "").await
+    }
+
+    /// Like [`break_lease`](Self::break_lease), but atomically starts a cooldown, so that the holder has time
+    /// to stop before the next one starts.
+    ///
+    /// The cooldown carries `note` and is attributed to the holder: pass that owner to
+    /// [`end_cooldown`](Self::end_cooldown). A third-party client's lock may end without a cooldown.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the name or note is invalid, or the store request fails.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the lease may have been ended.
+    pub async fn break_lease_with_cooldown(
+        &self,
+        name: impl AsRef<str>,
+        token: Token,
+        cooldown: Duration,
+        note: &str,
+    ) -> Result<Option<Holder>> {
+        let note = Note::parse(note).map_err(|error| {
+            ConfigError::new(error.to_string()).help("write the note as one short line of plain text")
+        })?;
+        let leave = if cooldown.is_zero() { Leave::Open } else { Leave::Closed { lasting: cooldown, note } };
         let snapshot = self.inspect(name).await?;
         let Some(entry) = snapshot.holders.iter().find(|holder| holder.token == Some(token)) else {
             return Ok(None);
@@ -190,7 +224,7 @@ impl Leasehold {
         let end = move |engine: Rc<Engine>| {
             async move {
                 let expires = engine.clock.now().after(ticket.claim.ttl);
-                let given = janitor::give_back(&engine, &ticket.claim, Leave::Open, expires);
+                let given = janitor::give_back(&engine, &ticket.claim, leave, expires);
                 given.await.unwrap_or_else(|_| Err(janitor::ended()))
             }
             .boxed_local()
@@ -200,23 +234,46 @@ impl Leasehold {
         Ok(was.filter(|_| ended.release == Release::Released || ended.repeated))
     }
 
-    /// A duplicate of the descriptor by which the kernel tells others that this client lives, where the store has
-    /// one: leases that were taken [`anchored`](crate::Lock::anchored) last while any copy of it is open, in whatever
-    /// process. It closes on exec unless told otherwise.
+    /// Ends a lock's cooldown early if `by` started it, and returns whether a cooldown ended.
+    ///
+    /// Pass the [`Closure::by`](crate::Closure::by) from [`inspect`](Self::inspect), so that a newer cooldown
+    /// from another owner stays in place. Holders and waiters are not affected.
     ///
     /// # Errors
     ///
-    /// When it cannot be duplicated.
+    /// Returns an error if the name is invalid, the store request fails, or the store does not support this
+    /// operation.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped.
+    /// If the future is dropped, the cooldown may have ended.
+    pub async fn end_cooldown(&self, name: impl AsRef<str>, by: &Owner) -> Result<bool> {
+        let name = LockName::parse(name.as_ref())?.within(&self.namespace)?;
+        let (about, by) = (Some(name.clone()), by.clone());
+        self.client
+            .ask(Op::Release, about, |store| async move { store.end_cooldown(&name, &by).await }.boxed())
+            .await
+    }
+
+    /// Returns a duplicate of this client's liveness file descriptor, or `None` if the store does not use
+    /// one.
+    ///
+    /// The kernel reports the client as alive, and its [`anchored`](crate::Lock::anchored) locks stay held,
+    /// while any process has a copy open. The descriptor is close-on-exec by default.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the descriptor cannot be duplicated.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect.
     pub async fn life(&self) -> Result<Option<OwnedFd>> {
         self.client.ask(Op::Open, None, |store| async move { store.anchor().await }.boxed()).await
     }
 }
 
-/// A claim that was granted: how it took its turn, and what it asked for, no longer matters.
+/// Rebuilds an already granted claim. Fields that matter only while acquiring get default values.
 fn claim(
     name: LockName,
     id: ClaimId,
@@ -249,7 +306,7 @@ fn claim(
 }
 
 impl fmt::Debug for LeaseTicket {
-    /// Not the id: with it the lease can be released.
+    /// Omits the claim ID, which is enough to release the lease.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LeaseTicket")
             .field("name", &self.claim.name)

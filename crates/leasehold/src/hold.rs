@@ -1,4 +1,4 @@
-//! What a lease and the engine share: until when it holds, and what became of it.
+//! The state that a lease shares with the engine: its expiry and its status.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
@@ -14,45 +14,47 @@ use crate::party::Party;
 use crate::pulse::Pulse;
 use crate::shape::Shape;
 
-/// The number of the next tenure.
+/// The id of the next tenure.
 static NEXT: AtomicU64 = AtomicU64::new(1);
 
-/// One tenure of a lease.
+/// The shared state of one tenure of a lease.
 #[derive(Debug)]
 pub(crate) struct Hold {
-    /// Tells tenures apart.
+    /// The tenure's unique id.
     pub(crate) id: u64,
-    /// By which number the watchdog knows the claim behind it: that of its first tenure.
+    /// The watchdog's id for the claim, which is the id of its first tenure.
     pub(crate) watch: u64,
     pub(crate) name: LockName,
-    /// What it takes, and under which token.
+    /// The current share and token.
     pub(crate) shape: Shape,
     pub(crate) ttl: Duration,
     owner: Arc<Owner>,
     owner_id: OnceLock<String>,
     pub(crate) since: BootTime,
     pub(crate) clock: Clock,
-    /// The process that it was granted to: a fork does not inherit it.
+    /// The process that was granted the lease. A forked child does not inherit it.
     process: Process,
-    /// The end of validity in nanoseconds on the boot clock; 0 once the lease has ended, for good.
+    /// The expiry, in nanoseconds on the boot clock. Permanently 0 once the lease has ended.
     until: AtomicU64,
-    /// Set once the acquire has returned it: what nobody took is not renewed.
+    /// Set once the acquire has returned the lease. Until then it is not renewed.
     taken: AtomicBool,
-    /// The future that it waits with for others, if it does.
+    /// Set once a task listens for the loss of the lease.
+    listened_to: AtomicBool,
+    /// The liveness of the future that holds this lease while it waits for other locks, if there is one.
     pulse: Mutex<Option<Arc<Pulse>>>,
-    /// Since when somebody has worked under it, as far as may be: what is held while others are waited for is not.
+    /// When the holder could start work. Time spent waiting for the other locks of a set does not count.
     begun: AtomicU64,
-    /// Set by a holder under whose lease nothing was done: it need not keep the name shut.
+    /// Set if the holder marked the lease as unused, so that releasing it skips the `at_least` cooldown.
     idle: AtomicBool,
-    /// Who took it, where an acquire did.
+    /// The caller, if the lease came from an acquire.
     asker: OnceLock<Asker>,
     board: Board,
-    /// Those of this process who may get it next.
+    /// The local queue that the lease can be handed off to.
     party: Weak<Party>,
 }
 
 impl Hold {
-    /// The first tenure under a claim.
+    /// Creates the first tenure of a claim.
     pub(crate) fn first(
         claim: &Claim,
         token: Token,
@@ -65,7 +67,7 @@ impl Hold {
         Self::new(None, owned, *ttl, Process::this(), Shape::new(*share, token), (since, until), party)
     }
 
-    /// The next tenure under the same claim, which holds for as long as this one.
+    /// Creates the next tenure of the same claim, with the same expiry.
     pub(crate) fn next(&self, token: Token, since: BootTime) -> Self {
         let owned = (self.name.clone(), self.owner.clone(), self.clock.clone());
         let shape = Shape::new(self.shape.share(), token);
@@ -96,6 +98,7 @@ impl Hold {
             process,
             until: AtomicU64::new(until.as_nanos()),
             taken: AtomicBool::new(false),
+            listened_to: AtomicBool::new(false),
             pulse: Mutex::default(),
             begun: AtomicU64::new(since.as_nanos()),
             idle: AtomicBool::new(false),
@@ -105,17 +108,17 @@ impl Hold {
         }
     }
 
-    /// Those of this process who may get it next, if there can be any.
+    /// Returns the local queue that the lease can be handed off to, if there is one.
     pub(crate) fn party(&self) -> Option<Arc<Party>> {
         self.party.upgrade()
     }
 
-    /// Who holds it, as others read it: `host/pid/tag`.
+    /// Returns the owner's public id, `host/pid/tag`.
     pub(crate) fn owner_id(&self) -> &str {
         self.owner_id.get_or_init(|| self.owner.id())
     }
 
-    /// Until when it holds; the beginning of time once it ended.
+    /// Returns the expiry, or time zero once the lease has ended.
     pub(crate) fn until(&self) -> BootTime {
         BootTime::from_nanos(self.until.load(Ordering::SeqCst))
     }
@@ -128,25 +131,26 @@ impl Hold {
         !self.process.is_this()
     }
 
-    /// Whether it holds now. Once this said no it always will: whoever was told "lost" has acted on it.
+    /// Returns the token if the lease is valid now. A failure is permanent, because the caller may have acted
+    /// on it.
     pub(crate) fn check(&self) -> Result<Token, Lost> {
         if self.is_forked() {
             return Err(Lost::new(LostReason::Forked));
         }
         if self.clock.now() >= self.until() {
-            // If it ended for another reason, that one stands.
+            // If the lease already ended for another reason, that reason is kept.
             return Err(self.end(LostReason::Expired));
         }
         Ok(self.token())
     }
 
-    /// The token of the present tenure; it rises when the lease grows.
+    /// Returns the current token. It increases on an upgrade.
     pub(crate) fn token(&self) -> Token {
         self.shape.token()
     }
 
-    /// Prolongs it, unless it has ended or its time is up: a lost lease never comes back to life, even if the
-    /// store kept it a little longer.
+    /// Extends the lease unless it has ended or expired. A lost lease is never revived, even if the store
+    /// kept it a little longer.
     pub(crate) fn extend(&self, until: BootTime) -> Extended {
         let now = self.clock.now().as_nanos();
         let extended = self.until.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |end| {
@@ -165,7 +169,8 @@ impl Hold {
         Extended { holds: extended.is_ok(), untold }
     }
 
-    /// Warns the holder, once; says whether this was the time.
+    /// Marks the lease as endangered and notifies its listeners. Returns `false` if it was already endangered
+    /// or lost.
     pub(crate) fn endanger(&self) -> bool {
         let warned = self.board.write(|news| {
             let warn = news.state == LeaseState::Held;
@@ -179,18 +184,19 @@ impl Hold {
         was_time
     }
 
-    /// Ends it for this reason, unless it has ended for another; gives the reason that stands.
+    /// Ends the lease and notifies its listeners. Returns this reason, or the earlier one if it had already
+    /// ended.
     pub(crate) fn end(&self, reason: LostReason) -> Lost {
         let (lost, untold) = self.end_untold(reason);
         untold.into_iter().for_each(Untold::tell);
         lost
     }
 
-    /// The same for a caller who holds locks, and tells it afterwards.
+    /// Like `end`, but returns the notification, for a caller that must release its locks before sending it.
     pub(crate) fn end_untold(&self, reason: LostReason) -> (Lost, Option<Untold>) {
         let mut stands = reason;
         let untold = self.board.write(|news| {
-            // Whoever finds it at an end then waits here for the reason.
+            // Set under the status lock, so that a reader that sees the end blocks until the reason is set.
             self.until.store(0, Ordering::SeqCst);
             match news.reason {
                 Some(earlier) => {
@@ -206,9 +212,9 @@ impl Hold {
         (Lost::new(stands), untold)
     }
 
-    /// What became of it.
+    /// Returns why the lease ended, if it has.
     pub(crate) fn reason(&self) -> Option<LostReason> {
-        self.board.read().reason
+        self.with_board(|board| board.read().reason)
     }
 
     pub(crate) fn state(&self) -> LeaseState {
@@ -219,20 +225,31 @@ impl Hold {
     }
 
     pub(crate) fn news(&self) -> watch::Receiver<News> {
-        self.board.listen()
+        self.with_board(Board::listen)
     }
 
     pub(crate) fn cancelled(&self) -> CancellationToken {
-        self.board.cancelled()
+        self.with_board(Board::cancelled)
     }
 
-    /// Remembers who took it.
+    /// Reads the status. A forked child must not use its copy, which is never updated and may be locked
+    /// forever.
+    fn with_board<T>(&self, read: impl FnOnce(&Board) -> T) -> T {
+        if self.is_forked() { read(&Board::lost(LostReason::Forked)) } else { read(&self.board) }
+    }
+
+    /// Records that a task listens for the loss of the lease, and returns whether it is the first.
+    pub(crate) fn first_listener(&self) -> bool {
+        !self.listened_to.swap(true, Ordering::SeqCst)
+    }
+
+    /// Records the caller that acquired the lease.
     pub(crate) fn asked_by(&self, asker: Asker) {
-        // A hold is taken once.
+        // A hold is acquired only once.
         drop(self.asker.set(asker));
     }
 
-    /// Who took it, where an acquire did.
+    /// Returns the caller, if the lease came from an acquire.
     pub(crate) fn asker(&self) -> Option<&Asker> {
         self.asker.get()
     }
@@ -253,35 +270,36 @@ impl Hold {
         self.taken.load(Ordering::SeqCst)
     }
 
-    /// Ties it to a future that waits for others with it.
+    /// Ties the lease to a future that is still waiting for other locks. It is renewed only while that future
+    /// is polled.
     pub(crate) fn follow(&self, pulse: &Arc<Pulse>) {
         self.begun.store(u64::MAX, Ordering::SeqCst);
         *self.pulse.lock().unwrap_or_else(PoisonError::into_inner) = Some(pulse.clone());
     }
 
-    /// Unties it: all are held.
+    /// Unties the lease from that future once all locks are held, and starts its hold time.
     pub(crate) fn begin(&self) {
         self.begun.store(self.clock.now().as_nanos(), Ordering::SeqCst);
         *self.pulse.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    /// From when on it counts how long it is held; `None` while others are waited for with it.
+    /// Returns the start of the hold time, or `None` while other locks are still being acquired.
     pub(crate) fn begun(&self) -> Option<BootTime> {
         Some(self.begun.load(Ordering::SeqCst)).filter(|begun| *begun != u64::MAX).map(BootTime::from_nanos)
     }
 
-    /// Whether somebody wants it renewed: it was taken, and the future that has it, if one still has, was polled in so
-    /// long a time.
+    /// Returns whether the lease should be renewed: it was received, and any future that it is tied to was
+    /// polled in the last `within`.
     pub(crate) fn is_wanted(&self, within: Duration) -> bool {
         let pulse = self.pulse.lock().unwrap_or_else(PoisonError::into_inner).clone();
         self.is_taken() && pulse.is_none_or(|pulse| pulse.shows_life(within))
     }
 }
 
-/// What came of prolonging a lease.
-#[must_use = "who listens hears of it when it is told"]
+/// The result of extending a lease.
+#[must_use = "listeners are not notified until this is sent"]
 pub(crate) struct Extended {
-    /// Whether it holds, for longer now.
+    /// Whether the lease is still valid, and so was extended.
     pub(crate) holds: bool,
     untold: Option<Untold>,
 }

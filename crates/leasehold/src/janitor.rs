@@ -1,38 +1,62 @@
-//! Gives back what was released, dropped, cancelled, or left with an unknown outcome: by id, in the background,
-//! until the store acknowledges it or it has run out anyway, which under a session that lives on it never does.
+//! Releases claims in the background, by id: those that were released, dropped, cancelled or left with an
+//! unknown outcome.
+//!
+//! Each release is retried until the store acknowledges it or the claim has expired. A claim that is tied to
+//! a live session never expires.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Claim, Clock, Error, Expiry, Leave, Op, Release, Result, fault};
+use leasehold_core::{BootTime, Claim, ClaimId, Error, Expiry, Leave, LockName, Op, Release, Result, fault};
 use tokio::sync::{Notify, oneshot};
 
 use crate::engine::Engine;
 use crate::event::Event;
 use crate::terms;
 
-/// How long to wait before the first repetition; it doubles up to [`MOST`].
+/// The initial backoff. It doubles up to [`MOST`].
 const FIRST: Duration = Duration::from_millis(20);
 const MOST: Duration = Duration::from_secs(2);
+/// The map capacity that is kept after a burst of releases.
+const SPARE: usize = 1024;
 
-/// What became of giving something back.
+/// The result of a release.
 #[derive(Debug)]
 pub(crate) struct GivenBack {
     pub(crate) release: Release,
-    /// Whether it had to be asked more than once: then `NotHeld` may mean that an earlier try succeeded.
+    /// Whether the release was retried. If so, `NotHeld` may mean that an earlier attempt succeeded.
     pub(crate) repeated: bool,
 }
 
-/// Counts what is under way.
+/// Tracks the background work in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Janitor {
     open: Cell<usize>,
+    /// How many of the `open` operations are releases.
+    releases: Cell<usize>,
     done: Notify,
+    unacknowledged: RefCell<HashMap<ClaimId, Unacknowledged>>,
+}
+
+/// A claim whose release the store has not acknowledged.
+#[derive(Debug)]
+struct Unacknowledged {
+    name: LockName,
+    ttl: Duration,
+    /// When the claim expires in the store, or `None` if it lasts as long as its session.
+    expires: Option<BootTime>,
+}
+
+impl Unacknowledged {
+    fn remaining(&self, now: BootTime) -> Duration {
+        self.expires.map_or(self.ttl, |expires| expires.since(now))
+    }
 }
 
 impl Janitor {
-    /// Counts it as under way until it is done.
+    /// Runs `work`, counting it as in progress so that closing waits for it.
     pub(crate) async fn sees_to<T>(&self, work: impl Future<Output = T>) -> T {
         self.open.set(self.open.get() + 1);
         let done = work.await;
@@ -41,19 +65,53 @@ impl Janitor {
         done
     }
 
-    /// Returns once nothing is under way, after `most` at the latest.
-    pub(crate) async fn idle(&self, clock: &Clock, most: Duration) {
-        let until = clock.now().after(most);
-        while self.open.get() > 0 && clock.now() < until {
-            tokio::select! {
-                () = self.done.notified() => {}
-                () = clock.sleep_until(until) => {}
-            }
+    /// Waits until no work is in progress.
+    pub(crate) async fn idle(&self) {
+        while self.open.get() > 0 {
+            self.done.notified().await;
         }
+    }
+
+    /// Waits until no release is in progress.
+    pub(crate) async fn releases_done(&self) {
+        while self.releases.get() > 0 {
+            self.done.notified().await;
+        }
+    }
+
+    /// Returns the locks that this client may leave behind if it ends now, and for how long.
+    pub(crate) fn leftovers(&self, now: BootTime) -> BTreeMap<LockName, Duration> {
+        let mut locks = BTreeMap::<LockName, Duration>::new();
+        for claim in self.unacknowledged.borrow().values() {
+            let longest = locks.entry(claim.name.clone()).or_default();
+            *longest = claim.remaining(now).max(*longest);
+        }
+        locks.retain(|_, remaining| !remaining.is_zero());
+        locks
+    }
+
+    fn acknowledged(&self, id: ClaimId) {
+        let mut claims = self.unacknowledged.borrow_mut();
+        claims.remove(&id);
+        if claims.is_empty() {
+            claims.shrink_to(SPARE);
+        }
+    }
+
+    /// Records that a release was abandoned. The claim stays tracked until it expires, and expired claims are
+    /// pruned occasionally.
+    fn gave_up(&self, id: ClaimId, now: BootTime) {
+        let mut claims = self.unacknowledged.borrow_mut();
+        let Some(claim) = claims.remove(&id).filter(|claim| !claim.remaining(now).is_zero()) else { return };
+        if claims.len() >= SPARE && claims.len().is_power_of_two() {
+            claims.retain(|_, claim| !claim.remaining(now).is_zero());
+        }
+        let expires = Some(now.after(claim.remaining(now)));
+        claims.insert(id, Unacknowledged { expires, ..claim });
     }
 }
 
-/// Gives a claim back. The receiver hears the outcome as [`give_back_and`] tells it.
+/// Releases a claim. The receiver gets the result, as described for [`give_back_and`].
 pub(crate) fn give_back(
     engine: &Rc<Engine>,
     claim: &Claim,
@@ -61,14 +119,17 @@ pub(crate) fn give_back(
     expires: BootTime,
 ) -> oneshot::Receiver<Result<GivenBack>> {
     let (reply, receiver) = oneshot::channel();
-    // Nobody may be listening: a dropped lease is given back all the same.
+    // The receiver may be gone: a dropped lease is released anyway.
     give_back_and(engine, claim, leave, expires, |outcome| drop(reply.send(outcome)));
     receiver
 }
 
-/// Gives a claim back. `then` is told the outcome, or an error once the store has been silent for too long; the attempts go
-/// on until `expires`, when the store has dropped the claim by itself; or for as long as it takes, where a claim ends only
-/// with a session, which may carry others and outlive this one by days.
+/// Releases a claim in the background. Calls `then` with the result, or with an error if the store keeps
+/// failing until the timeout.
+///
+/// Retries continue until `expires`, when the store has dropped the claim itself. If claims end only with
+/// their session, retries continue indefinitely, because the session may carry other claims and last for
+/// days. A permanent error stops the retries.
 pub(crate) fn give_back_and(
     engine: &Rc<Engine>,
     claim: &Claim,
@@ -78,10 +139,13 @@ pub(crate) fn give_back_and(
 ) {
     let (engine, name, id) = (engine.clone(), claim.name.clone(), claim.id);
     engine.janitor.open.set(engine.janitor.open.get() + 1);
-    tokio::task::spawn_local(async move {
+    engine.janitor.releases.update(|count| count + 1);
+    let runs_out =
+        engine.store.capabilities().expiry == Expiry::PerClaim || fault!("session_claim_left_to_itself");
+    let pending = Unacknowledged { name: name.clone(), ttl: claim.ttl, expires: runs_out.then_some(expires) };
+    engine.janitor.unacknowledged.borrow_mut().insert(id, pending);
+    engine.clone().spawn(async move {
         let patience = engine.clock.now().after(engine.settings.timeout);
-        let runs_out =
-            engine.store.capabilities().expiry == Expiry::PerClaim || fault!("session_claim_left_to_itself");
         let mut then = Some(then);
         let mut tries = 0_u32;
         loop {
@@ -89,6 +153,7 @@ pub(crate) fn give_back_and(
             let ask = engine.store.release(&name, id, leave.clone());
             match engine.call(Op::Release, Some(&name), deadline, ask).await {
                 Ok(release) => {
+                    engine.janitor.acknowledged(id);
                     let given = GivenBack { release, repeated: tries > 0 };
                     if let Some(then) = then.take() {
                         then(Ok(given));
@@ -101,13 +166,15 @@ pub(crate) fn give_back_and(
                     }
                     let now = engine.clock.now();
                     let hopeless = !error.is_retryable() && !error.outcome_unknown();
-                    // A ttl may be shorter than the patience: who waits for the outcome hears the store's error then.
+                    // The TTL may be shorter than the timeout. In that case, report the store's error at
+                    // expiry.
                     if (now >= patience || now >= expires || hopeless)
                         && let Some(then) = then.take()
                     {
                         then(Err(error));
                     }
                     if hopeless || (runs_out && now >= expires) {
+                        engine.janitor.gave_up(id, now);
                         break;
                     }
                 }
@@ -117,11 +184,12 @@ pub(crate) fn give_back_and(
             Box::pin(engine.clock.sleep_until(engine.clock.now().after(pause))).await;
         }
         engine.janitor.open.set(engine.janitor.open.get() - 1);
+        engine.janitor.releases.update(|count| count - 1);
         engine.janitor.done.notify_waiters();
     });
 }
 
-/// The error of a reply that never came, since the engine ended.
+/// Returns the error for a request that got no reply because the engine has shut down.
 pub(crate) fn ended() -> Error {
     leasehold_core::ConfigError::new("the client was closed")
         .help("keep it open while leases are held")

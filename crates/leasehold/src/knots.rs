@@ -1,7 +1,7 @@
-//! Finds waits that tie themselves into a knot, and reports them: a task that waits for its own lease, scopes and
-//! runs of this process that wait for each other.
+//! Detects deadlocks within this process: a task that waits for its own lease, and scopes or runs that wait
+//! for each other.
 //!
-//! It looks and tells, and never ends a wait: see [`Event::WaitsForItself`] and [`Event::Deadlock`].
+//! The detector only reports, and never ends a wait: see [`Event::WaitsForItself`] and [`Event::Deadlock`].
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
@@ -18,12 +18,13 @@ use crate::hold::Hold;
 use crate::nesting::{Asker, Nest};
 use crate::party::Waiter;
 
-/// A wait of less than this is no news. PostgreSQL takes as long before it looks for a deadlock.
+/// Shorter waits are ignored. This matches PostgreSQL's default `deadlock_timeout`.
 const LOOK_AFTER: Duration = Duration::from_secs(1);
-/// To look takes at most such a part of the thread's time: it renews leases, and may hold a million of them.
+/// Detection uses at most one part in this many of the engine's time, which may have a million leases to
+/// renew.
 const PART_OF_TIME: u32 = 100;
 
-/// What was told, and when to look.
+/// The deadlock detector's state: its wake-up signal and what it has reported.
 #[derive(Debug, Default)]
 pub(crate) struct Knots {
     waits: Notify,
@@ -32,10 +33,11 @@ pub(crate) struct Knots {
 
 #[derive(Debug, Default)]
 struct Told {
-    /// Names on which somebody waits for himself. Told once for each, until nobody waits for it any more: a task that
-    /// takes a lock in a loop, and moves each lease to another, looks the same.
+    /// The locks reported for a self-deadlock. Each is reported once until it has no waiters, because a task
+    /// that acquires a lock in a loop and passes each lease to another task looks the same.
     own: HashSet<LockName>,
-    /// Circles, by the holds in them: several tasks of a scope may wait in the same one.
+    /// The reported cycles, identified by their holds, because several tasks of a scope may wait in the same
+    /// cycle.
     circles: HashSet<BTreeSet<u64>>,
 }
 
@@ -45,7 +47,7 @@ impl Knots {
     }
 }
 
-/// Looks every second while somebody waits.
+/// Checks for deadlocks about once a second while there are waiters.
 pub(crate) async fn watch(engine: Rc<Engine>) {
     let mut pause = LOOK_AFTER;
     loop {
@@ -57,7 +59,7 @@ pub(crate) async fn watch(engine: Rc<Engine>) {
             let mut waiting = lines.waiting();
             if waiting.is_empty() {
                 lines.is_watched(false);
-                // Who joined before he could see that has told nobody.
+                // Check again: a waiter that joined before the flag was cleared has not notified the engine.
                 waiting = lines.waiting();
             }
             look(&engine, &waiting).await;
@@ -105,18 +107,18 @@ async fn look(engine: &Engine, waiting: &[Waiter]) {
     events.iter().for_each(|event| engine.emit(event));
 }
 
-/// The holds of this process that are in somebody's way.
+/// Returns this process's holds that block a waiter.
 fn in_the_way<'a>(
     waiter: &Waiter,
     holds: &'a HashMap<LockName, Vec<(Arc<Hold>, Share)>>,
 ) -> impl Iterator<Item = &'a Arc<Hold>> {
-    // Of those that only fill a semaphore together, each could make room.
+    // Ignore holds that only fill a semaphore together, since any one of them could make room.
     let share = waiter.terms.share;
     let all = holds.get(&waiter.terms.name).into_iter().flatten();
     all.filter(move |(_, held)| held.excludes(share)).map(|(hold, _)| hold)
 }
 
-/// The lease that somebody waits for without end, and most likely took himself.
+/// Returns the blocking lease that a waiter without a timeout has most likely acquired itself.
 fn own_lease<'a>(
     waiter: &Waiter,
     holds: &'a HashMap<LockName, Vec<(Arc<Hold>, Share)>>,
@@ -129,7 +131,8 @@ fn own_lease<'a>(
     in_the_way(waiter, holds).find(taken_here).filter(|_| waiter.wait.is_none())
 }
 
-/// Whether a hold certainly lasts until this waiter has an answer, or its scope goes on otherwise.
+/// Returns whether the hold belongs to the waiter's scope or to a run that encloses it, and so depends on the
+/// wait.
 fn stands_on(waiter: &Waiter, hold: &Hold) -> bool {
     let Nest { scope, within, .. } = waiter.asker.nest();
     let same = |asker: &Asker| match (&asker.nest().scope, scope) {
@@ -139,7 +142,8 @@ fn stands_on(waiter: &Waiter, hold: &Hold) -> bool {
     within.contains(&hold.id) || hold.asker().is_some_and(same)
 }
 
-/// The shortest circle of waits through this one: each with the hold for which the one before waits.
+/// Returns the shortest cycle of waiters through `start`, found by breadth-first search. Each waiter is
+/// paired with its hold that blocks the previous waiter.
 fn circle_through<'a>(
     start: &'a Waiter,
     long: &[&'a Waiter],
@@ -161,7 +165,7 @@ fn circle_through<'a>(
             }
         }
     }
-    // Backwards from the start to the start.
+    // Follow the predecessors from `start` back to `start`.
     let (mut circle, mut at) = (Vec::new(), start);
     loop {
         let (previous, hold) = *before.get(&at.seq)?;
@@ -172,7 +176,7 @@ fn circle_through<'a>(
         at = previous;
     }
     circle.reverse();
-    // One who stands on what he waits for himself is told of as such.
+    // A cycle of one is a self-deadlock, which is reported separately.
     (circle.len() > 1).then_some(circle)
 }
 

@@ -1,4 +1,4 @@
-//! Who leads, for those who follow.
+//! Observing the leader of an election.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,22 +12,22 @@ use crate::client::Client;
 use crate::engine::{Command, Engine};
 use crate::{janitor, patience, terms};
 
-/// How long to wait before a failing store is asked again; it doubles up to [`MOST_PAUSE`].
+/// Initial backoff after a store error. It doubles up to [`MOST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const MOST_PAUSE: Duration = Duration::from_secs(1);
-/// A look is due after this long even if nothing was heard: the store is not told when one task of a process hands the
-/// lead on to another.
+/// Poll interval in the absence of notifications. A local handoff between two tasks of one process changes
+/// the leader without contacting the store.
 const LOOK_AGAIN: Duration = Duration::from_secs(30);
 
-/// Who leads, as a follower hears of it; see [`Election::watch`](crate::Election::watch).
+/// Observes the leader of an election. Created by [`Election::watch`](crate::Election::watch).
 #[derive(Debug, Clone)]
 pub struct LeaderWatch {
     seen: watch::Receiver<Seen>,
-    /// What is watched is watched by this client's thread.
+    /// The client whose engine thread runs the watch.
     client: Arc<Client>,
 }
 
-/// What a follower has seen last.
+/// The most recent observation.
 #[derive(Debug, Clone, Default)]
 struct Seen {
     leader: Option<Holder>,
@@ -35,7 +35,8 @@ struct Seen {
 }
 
 impl LeaderWatch {
-    /// Has the client's thread look from now on. What cannot be begun is told by the first [`changed`](Self::changed).
+    /// Starts the watch on the engine thread. The first [`changed`](Self::changed) reports a failure to
+    /// start.
     pub(crate) fn start(client: Arc<Client>, name: Result<LockName, NameError>) -> Self {
         let (tell, seen) = watch::channel(Seen::default());
         let told = tell.clone();
@@ -53,25 +54,27 @@ impl LeaderWatch {
         &self.client
     }
 
-    /// Who led when it was last seen; `None` while nobody does, and before the first answer of
-    /// [`changed`](Self::changed). What it says of ages was true then.
+    /// Returns the last observed leader, or `None` if there is no leader or none has been observed yet. Ages
+    /// in the result are as of that observation.
     #[must_use]
     pub fn latest(&self) -> Option<Holder> {
         self.seen.borrow().leader.clone()
     }
 
-    /// Who leads: at the first call as soon as it is known, then at each change. Changes that follow upon one another
-    /// while nobody asks are one change.
+    /// Waits for the leader to change and returns the new one. The first call returns the current leader as
+    /// soon as it is known. Several changes between two calls are reported as one.
     ///
     /// # Errors
     ///
-    /// That it is not known who leads: a bad name, a store that refuses us or has been silent for longer than the
-    /// client's timeout (told once; it is asked again all the while), a client that was closed.
+    /// Returns an error if the leader cannot be determined: the name is invalid, the client is closed, or the
+    /// store denies access or has not responded within the client's timeout. A store failure is reported
+    /// once, and the watch keeps retrying.
     ///
     /// # Cancel safety
     ///
-    /// Nothing is missed.
+    /// Dropping the future loses no change.
     pub async fn changed(&mut self) -> Result<Option<Holder>> {
+        self.client.check_fork()?;
         let more = self.seen.changed().await;
         let Seen { leader, trouble } = self.seen.borrow_and_update().clone();
         match (more, trouble) {
@@ -82,7 +85,7 @@ impl LeaderWatch {
     }
 }
 
-/// Follows who leads, for as long as somebody wants to know.
+/// Publishes leader changes until all receivers are dropped.
 async fn follow(engine: Rc<Engine>, name: LockName, tell: watch::Sender<Seen>) {
     let follows = async {
         let (mut told, mut failing, mut troubled, mut pauses) = (None, None, false, 0_u32);

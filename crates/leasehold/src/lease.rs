@@ -1,4 +1,4 @@
-//! The proof that a lock is held.
+//! The lease: the guard of a held lock.
 
 use std::fmt;
 use std::rc::Rc;
@@ -21,18 +21,23 @@ use crate::local;
 use crate::news::LeaseState;
 use crate::scope::{Counted, End};
 
-/// The proof that a lock is held: renewed in the background from birth, lost loudly, given back by
+/// A held lock. The lease is renewed in the background and reports when it is lost. It is released by
 /// [`release`](Lease::release) or on drop.
 ///
-/// # When it is dropped
+/// # Dropping
 ///
-/// It is given back in the background by the client's own thread, whether or not a runtime is there; if the
-/// process ends before that, the store frees it after its ttl (at once where the kernel tells it that the
-/// process is gone). `let _ = lock.acquire().await?` drops it at once: give it a name.
+/// Dropping a lease releases it on the client's background thread, with or without a runtime. When `main`
+/// returns or `exit` is called, the process waits up to 2 s for such releases. If the process ends in another
+/// way, or with the lease still held, the store frees the lock after its TTL, or immediately if it learns of
+/// the exit from the kernel.
+///
+/// `let _ = lock.acquire().await?` drops the lease immediately. Bind it to a named variable.
 ///
 /// # After a fork
 ///
-/// The child's copy is lost from the start, and dropping it there does nothing.
+/// In the child process an inherited lease is already lost, and dropping it does nothing.
+/// [`lost`](Lease::lost) returns immediately, and [`cancelled`](Lease::cancelled) returns a cancelled token.
+/// A token that was obtained before the fork is not cancelled in the child.
 ///
 /// ```
 /// # leasehold::doc_test(async {
@@ -42,14 +47,14 @@ use crate::scope::{Counted, End};
 /// lease.release().await?;
 /// # Ok(()) });
 /// ```
-#[must_use = "a lease that is not kept is given back at once"]
+#[must_use = "dropping a lease releases it immediately"]
 pub struct Lease {
     hold: Arc<Hold>,
     client: Arc<Client>,
     released: bool,
-    /// Set if it is one of several leases of this hold.
+    /// Set if this lease is reference-counted by a scope.
     counted: Option<Counted>,
-    /// Open as long as the lease is held.
+    /// Open while the lease is held.
     span: Span,
 }
 
@@ -59,7 +64,7 @@ impl Lease {
         Self { hold, client, released: false, counted: None, span }
     }
 
-    /// Makes it one of several of its hold.
+    /// Attaches this lease to a scope's reference count.
     pub(crate) fn counted(mut self, counted: Counted) -> Self {
         self.counted = Some(counted);
         self
@@ -73,14 +78,20 @@ impl Lease {
         &self.client
     }
 
-    /// The same lease for who only looks at it: whatever becomes of this one, nothing is given back.
+    /// Returns the hold and registers it with the expiry timer, for callers that wait for a state change.
+    fn listen(&self) -> &Hold {
+        self.client.watch_expiry(&self.hold);
+        &self.hold
+    }
+
+    /// Returns a non-owning view of this lease. Dropping the view releases nothing.
     pub(crate) fn view(&self) -> Self {
         let Self { hold, client, released: _, counted: _, span: _ } = self;
         let (hold, client) = (hold.clone(), client.clone());
         Self { hold, client, released: true, counted: None, span: Span::none() }
     }
 
-    /// Takes it out of the count of its scope. Gives the way in which its hold is to end, if it was the last.
+    /// Decrements the scope's reference count. Returns how to end the hold if this was its last lease.
     fn leave(&mut self, end: End) -> Option<End> {
         match self.counted.take() {
             Some(counted) => counted.leave(&self.hold, end),
@@ -88,7 +99,8 @@ impl Lease {
         }
     }
 
-    /// Ends this lease without ending its hold, which has gone elsewhere; nobody of its scope enters it any more.
+    /// Drops this lease without releasing its hold, which has been transferred. The scope can no longer
+    /// re-enter it.
     pub(crate) fn forget(mut self) {
         self.released = true;
         if let Some(counted) = self.counted.take() {
@@ -96,70 +108,76 @@ impl Lease {
         }
     }
 
-    /// What it shares with the engine, and the way there.
+    /// Returns the state shared with the engine, and the client.
     pub(crate) fn parts(&self) -> (&Arc<Hold>, &Arc<Client>) {
         (&self.hold, &self.client)
     }
 
-    /// What is locked, with its namespace.
+    /// Returns the lock name, including its namespace.
     #[must_use]
     pub fn name(&self) -> &LockName {
         &self.hold.name
     }
 
-    /// The fencing token. It stays readable after the loss, for logs; what belongs before a write is
-    /// [`check`](Self::check). An [`upgrade`](Self::upgrade) brings a new one.
+    /// Returns the fencing token. An [`upgrade`](Self::upgrade) changes it.
+    ///
+    /// The token stays readable after the lease is lost, for logging. Before a write, use
+    /// [`check`](Self::check) instead.
     #[must_use]
     pub fn token(&self) -> Token {
         self.hold.token()
     }
 
-    /// Who holds it, as others read it: `host/pid/tag`.
+    /// Returns the holder's public ID: `host/pid/tag`.
     #[must_use]
     pub fn owner_id(&self) -> &str {
         self.hold.owner_id()
     }
 
-    /// The ttl that was asked for.
+    /// Returns the requested TTL.
     #[must_use]
     pub fn ttl(&self) -> Duration {
         self.hold.ttl
     }
 
-    /// For how long it still holds if no renewal succeeds any more; zero once it is lost. By the boot clock, so
-    /// it goes on while the machine sleeps.
+    /// Returns the time until expiry if no further renewal succeeds, or zero if the lease is lost. Uses the
+    /// boot clock, which keeps running while the machine is suspended.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.hold.remaining()
     }
 
-    /// Held, endangered or lost.
+    /// Returns whether the lease is held, endangered or lost.
     #[must_use]
     pub fn state(&self) -> LeaseState {
         self.hold.state()
     }
 
-    /// The token, if the lease holds right now. It looks at the local end of validity and asks nobody; so put it
-    /// before each step that matters, and send the token with the write.
+    /// Returns the fencing token if the lease is still valid.
+    ///
+    /// This checks the local deadline and does not contact the store. Call it before each critical step, and
+    /// send the token with the write.
     ///
     /// # Errors
     ///
-    /// [`Lost`], for good: a lease never comes back to life, even if the store kept it a little longer.
+    /// Returns [`Lost`] if the lease is lost. A loss is permanent, even if the store keeps the lease a little
+    /// longer.
     pub fn check(&self) -> Result<Token, Lost> {
         self.hold.check()
     }
 
-    /// Makes sure that at least `least` is left, renewing if there is less.
+    /// Ensures that the lease is valid for at least `least`, renewing it if necessary.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`](crate::Error::Lost) when it no longer holds, [`Error::Store`](crate::Error::Store) when
-    /// the renewal was not answered (it still holds for [`remaining`](Self::remaining)), and
-    /// [`Error::Config`](crate::Error::Config) when the ttl is too short for `least`.
+    /// - [`Error::Lost`](crate::Error::Lost) if the lease is lost.
+    /// - [`Error::Store`](crate::Error::Store) if the renewal failed. The lease is still valid for
+    ///   [`remaining`](Self::remaining).
+    /// - [`Error::Config`](crate::Error::Config) if the TTL is too short for `least`.
     ///
     /// # Cancel safety
     ///
-    /// The renewal goes on.
+    /// The renewal continues in the background.
     pub async fn ensure(&self, least: Duration) -> Result<()> {
         self.check()?;
         if self.remaining() >= least {
@@ -173,85 +191,90 @@ impl Lease {
         if got >= least {
             return Ok(());
         }
-        // A store may give less than was asked for.
-        let message =
-            format!("{least:?} cannot be ensured: of a ttl of {:?} a renewal gave {got:.1?}", self.hold.ttl);
-        Err(ConfigError::new(message).help("ask for the lock with a longer ttl").into())
+        // The store may grant less than the requested TTL.
+        let message = format!(
+            "cannot ensure {least:?} of validity: with a TTL of {:?}, a renewal gave {got:.1?}",
+            self.hold.ttl
+        );
+        Err(ConfigError::new(message).help("acquire the lock with a longer TTL").into())
     }
 
-    /// Returns once the lease is lost, with the reason; for `select!`.
+    /// Waits until the lease is lost and returns the reason. Suitable for `select!`.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped.
+    /// Dropping the future has no effect.
     pub async fn lost(&self) -> Lost {
-        let mut news = self.hold.news();
-        // The sender lives in the hold, so the wait ends only by the loss.
+        let mut news = self.listen().news();
+        // The hold owns the sender, so only a loss ends this wait.
         let reason = news.wait_for(|news| news.reason.is_some()).await.ok().and_then(|news| news.reason);
         Lost::new(reason.unwrap_or(LostReason::Expired))
     }
 
-    /// Returns once renewals fail and the end is near, or the lease is lost: time to wind down.
+    /// Waits until the lease is endangered (renewals are failing and expiry is near) or lost. Use this to
+    /// start a graceful shutdown.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped.
+    /// Dropping the future has no effect.
     pub async fn endangered(&self) {
-        let mut news = self.hold.news();
+        let mut news = self.listen().news();
         drop(news.wait_for(|news| news.state != LeaseState::Held).await);
     }
 
-    /// Returns after the next renewal or change of state: whoever counts down to the end looks again.
+    /// Waits for the next renewal or state change, for example to update a countdown to expiry.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped; what changed between two calls is seen by
-    /// [`remaining`](Self::remaining) and [`state`](Self::state).
+    /// Dropping the future has no effect. Changes between two calls are not reported; read
+    /// [`remaining`](Self::remaining) and [`state`](Self::state) to see them.
     pub async fn changed(&self) {
-        let mut news = self.hold.news();
+        let mut news = self.listen().news();
         drop(news.changed().await);
     }
 
-    /// A token that is cancelled when the lease is lost, for code that takes one.
+    /// Returns a cancellation token that is cancelled when the lease is lost.
     #[must_use]
     pub fn cancelled(&self) -> CancellationToken {
-        self.hold.cancelled()
+        self.listen().cancelled()
     }
 
-    /// Gives it back, and waits until the store has acknowledged that.
+    /// Releases the lease and waits for the store to acknowledge it.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`](crate::Error::Lost) when it had ended before: somebody else may have worked meanwhile.
-    /// [`Error::Store`](crate::Error::Store) when the store did not answer in time; it is asked again in the
-    /// background until the lease has run out.
+    /// - [`Error::Lost`](crate::Error::Lost) if the lease had already ended, so another holder may have run
+    ///   concurrently.
+    /// - [`Error::Store`](crate::Error::Store) if the store did not respond in time. The release is retried
+    ///   in the background until the lease expires.
     ///
     /// # Cancel safety
     ///
-    /// It is given back all the same.
+    /// The release continues in the background.
     pub async fn release(self) -> Result<()> {
         self.give_back(Leave::Open).await
     }
 
-    /// Says that nothing was done under it: when it is given back others get in at once, although it was asked for
-    /// with [`at_least`](crate::Lock::at_least).
+    /// Marks the lease as unused, so releasing it skips the [`at_least`](crate::Lock::at_least) cooldown.
     pub fn unused(self) -> Self {
         self.hold.was_idle();
         self
     }
 
-    /// Gives it back and keeps the name shut for `lasting`: nobody gets in before that, not even we. `note` says why
-    /// to those who look.
+    /// Releases the lease and starts a cooldown of `lasting`, during which no client, including this one, can
+    /// acquire the lock. Other clients see `note` as the reason.
     ///
     /// # Errors
     ///
-    /// As [`release`](Self::release), and a note that cannot be one.
+    /// Same as [`release`](Self::release). Also fails if the note is invalid.
     ///
     /// # Cancel safety
     ///
-    /// As [`release`](Self::release).
+    /// Same as [`release`](Self::release).
     pub async fn release_closed(self, lasting: Duration, note: &str) -> Result<()> {
-        let bad = |error: NoteError| ConfigError::new(error.to_string()).help("write one plain line");
+        let bad = |error: NoteError| {
+            ConfigError::new(error.to_string()).help("write the note as one short line of plain text")
+        };
         let note = Note::parse(note).map_err(bad)?;
         let leave = if lasting.is_zero() { Leave::Open } else { Leave::Closed { lasting, note } };
         self.give_back(leave).await
@@ -262,7 +285,7 @@ impl Lease {
         if self.hold.is_forked() {
             return Err(Lost::new(LostReason::Forked).into());
         }
-        // Time that ran out unnoticed must not be reported as a good release.
+        // Check now, so that a lease that expired unnoticed is not reported as released successfully.
         let stands = self.hold.check();
         let leave = match self.leave(End::GiveBack(leave)) {
             Some(End::GiveBack(leave)) => leave,
@@ -278,16 +301,16 @@ impl Lease {
         answer
     }
 
-    /// What it takes to go on with this lease elsewhere ([`Leasehold::resume`](crate::Leasehold::resume)). As long as
-    /// both renew it, either may.
+    /// Returns a ticket with which another client or process can [resume](crate::Leasehold::resume) this
+    /// lease. Both may use the lease while both renew it.
     ///
     /// # Errors
     ///
-    /// When it no longer holds.
+    /// Returns an error if the lease is lost.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped.
+    /// Dropping the future has no effect.
     pub async fn ticket(&self) -> Result<LeaseTicket> {
         self.check()?;
         let hold = self.hold.clone();
@@ -295,10 +318,10 @@ impl Lease {
         self.client.on_engine(look).await?.ok_or_else(|| Lost::new(LostReason::Released).into())
     }
 
-    /// Lets go of it without giving it back: it is renewed no longer, and runs to the end of its ttl unless
-    /// somebody [resumes](crate::Leasehold::resume) it.
+    /// Stops renewing the lease without releasing it. It expires at the end of its TTL unless a client
+    /// [resumes](crate::Leasehold::resume) it.
     ///
-    /// One of several leases of a [scope](crate::Scope) has the hold kept once the last of them goes.
+    /// In a [scope](crate::Scope), this takes effect when the scope's last lease on the lock ends.
     pub fn keep(mut self) {
         self.released = true;
         if self.leave(End::Keep).is_some() {
@@ -307,7 +330,7 @@ impl Lease {
     }
 
     fn let_go(&self) {
-        // A client that was closed renews nothing.
+        // A closed client has already stopped renewing.
         drop(self.client.send(Command::Keep { hold: self.hold.clone() }));
     }
 }
@@ -319,7 +342,7 @@ impl Drop for Lease {
             return;
         }
         match self.leave(End::GiveBack(Leave::Open)) {
-            // A client that was closed has given back what it could.
+            // A closed client has already released what it could.
             Some(End::GiveBack(leave)) => {
                 drop(local::give_back(&self.client, &self.hold, leave, false));
             }

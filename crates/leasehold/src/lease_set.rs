@@ -1,4 +1,4 @@
-//! The proof that several locks are held: all of them, or it is lost.
+//! The leases of a multi-lock.
 
 use std::fmt;
 use std::rc::Rc;
@@ -15,12 +15,14 @@ use crate::engine::{Command, Engine};
 use crate::lease::Lease;
 use crate::news::LeaseState;
 
-/// The proof that several locks are held. Each is renewed in the background; when one of them is lost the set is, and
-/// the others stay held until the set is given back by [`release`](LeaseSet::release) or on drop.
+/// The leases on a set of locks, each renewed in the background.
 ///
-/// # When it is dropped
+/// If one lease is lost, the set counts as lost. The other leases stay held until the set is released by
+/// [`release`](LeaseSet::release) or on drop.
 ///
-/// As a [`Lease`]: all are given back in the background.
+/// # Dropping
+///
+/// As with a [`Lease`], dropping the set releases all its leases in the background.
 ///
 /// ```
 /// # leasehold::doc_test(async {
@@ -33,7 +35,7 @@ use crate::news::LeaseState;
 /// both.release().await
 /// # });
 /// ```
-#[must_use = "leases that are not kept are given back at once"]
+#[must_use = "dropping the leases releases them immediately"]
 pub struct LeaseSet {
     client: Arc<Client>,
     namespace: Arc<str>,
@@ -51,9 +53,9 @@ impl LeaseSet {
         &self.client
     }
 
-    /// The fencing token of one of the names, as it was given to
-    /// [`lock_all`](crate::Leasehold::lock_all); `None` if it is not among them. Each name has its own, and it stays
-    /// readable after the loss.
+    /// Returns the fencing token for `name`, spelled as it was passed to
+    /// [`lock_all`](crate::Leasehold::lock_all), or `None` if it is not in the set. Each lock has its own
+    /// token, which stays readable after a loss.
     #[must_use]
     pub fn token_of(&self, name: impl AsRef<str>) -> Option<Token> {
         let name = LockName::parse(name.as_ref()).and_then(|name| name.within(&self.namespace)).ok()?;
@@ -61,37 +63,39 @@ impl LeaseSet {
         Some(self.leases[index].token())
     }
 
-    /// The names in byte order, with their namespace, each with its fencing token.
+    /// Returns each lock's name, including its namespace, and its fencing token, in byte order of the names.
     pub fn tokens(&self) -> impl Iterator<Item = (&LockName, Token)> {
         self.leases.iter().map(|lease| (lease.name(), lease.token()))
     }
 
-    /// The leases in the byte order of their names, to see which of them was lost.
+    /// Returns the leases in byte order of their names, for example to find which one was lost.
     pub fn leases(&self) -> &[Lease] {
         &self.leases
     }
 
-    /// The leases themselves, in the byte order of their names: each is held, lost and given back on its own from now on.
+    /// Splits the set into independent leases, in byte order of their names.
     pub fn into_leases(self) -> Vec<Lease> {
         self.leases
     }
 
-    /// Whether all of them hold right now. As [`Lease::check`] it asks nobody; put it before each step that matters.
+    /// Checks that all leases are still valid. Like [`Lease::check`], it does not contact the store. Call it
+    /// before each critical step.
     ///
     /// # Errors
     ///
-    /// [`Lost`], for good, as soon as one of them is lost.
+    /// Returns [`Lost`] if any lease is lost. A loss is permanent.
     pub fn check(&self) -> Result<(), Lost> {
         self.leases.iter().try_for_each(|lease| lease.check().map(drop))
     }
 
-    /// For how long all of them still hold if no renewal succeeds any more; zero once one is lost. By the boot clock.
+    /// Returns the time until the first lease expires if no further renewal succeeds, or zero if one is lost.
+    /// Uses the boot clock.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.leases.iter().map(Lease::remaining).min().unwrap_or_default()
     }
 
-    /// Lost if one of them is lost, endangered if one is endangered, else held.
+    /// Returns the worst state of any lease in the set: lost, endangered or held.
     #[must_use]
     pub fn state(&self) -> LeaseState {
         let states = self.leases.iter().map(Lease::state);
@@ -102,39 +106,44 @@ impl LeaseSet {
         })
     }
 
-    /// Makes sure that at least `least` is left of each, renewing those that have less, in one request where it can.
+    /// Ensures that every lease is valid for at least `least`. Renews those that are not, in one request if
+    /// possible.
     ///
     /// # Errors
     ///
-    /// As [`Lease::ensure`], of the first that fails.
+    /// Returns the first error from [`Lease::ensure`].
     ///
     /// # Cancel safety
     ///
-    /// The renewals go on.
+    /// The renewals continue in the background.
     pub async fn ensure(&self, least: Duration) -> Result<()> {
         self.check()?;
         try_join_all(self.leases.iter().map(|lease| lease.ensure(least))).await.map(drop)
     }
 
-    /// Returns once one of them is lost, with the reason; for `select!`.
+    /// Waits until any lease is lost and returns the reason. Suitable for `select!`.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped.
+    /// Dropping the future has no effect.
     pub async fn lost(&self) -> Lost {
-        // There is at least one: nobody gets a set of no names.
+        // `select_all` cannot panic: a set is never empty.
         select_all(self.leases.iter().map(|lease| lease.lost().boxed())).await.0
     }
 
-    /// A token that is cancelled when one of them is lost, or the set was given back; for code that takes one.
+    /// Returns a cancellation token that is cancelled when any lease is lost or the set is released.
     #[must_use]
     pub fn cancelled(&self) -> CancellationToken {
-        let watched = || {
+        if self.check().is_err() {
+            // Use a new token: the shared one is never cancelled in a forked child.
             let token = CancellationToken::new();
-            if self.check().is_err() {
-                token.cancel();
-                return token;
-            }
+            token.cancel();
+            return token;
+        }
+        let watched = || {
+            // All leases have the same TTL, so the first one's expiry stands in for the set's while the
+            // engine is blocked.
+            let token = self.leases.first().map(|lease| lease.cancelled().child_token()).unwrap_or_default();
             let (ends, cancel): (Vec<_>, _) =
                 (self.leases.iter().map(Lease::cancelled).collect(), token.clone());
             let watch = move |_: Rc<Engine>| {
@@ -145,7 +154,7 @@ impl LeaseSet {
                 watch.boxed_local()
             };
             if self.client.send(Command::Run(Box::new(watch))).is_err() {
-                // Nobody renews for a client that was closed, or made before a fork.
+                // The client is closed or was inherited through a fork, so the leases are not renewed.
                 token.cancel();
             }
             token
@@ -153,15 +162,15 @@ impl LeaseSet {
         self.cancelled.get_or_init(watched).clone()
     }
 
-    /// Gives all of them back, and waits until the store has acknowledged that.
+    /// Releases all the leases and waits for the store to acknowledge them.
     ///
     /// # Errors
     ///
-    /// As [`Lease::release`], of the first that fails; the others are given back all the same.
+    /// Returns the first error from [`Lease::release`]. The other leases are still released.
     ///
     /// # Cancel safety
     ///
-    /// They are given back all the same.
+    /// The releases continue in the background.
     pub async fn release(self) -> Result<()> {
         let Self { client: _, namespace: _, leases, cancelled: _ } = self;
         join_all(leases.into_iter().map(Lease::release)).await.into_iter().collect()

@@ -1,4 +1,4 @@
-//! Work with the ledger of a client's store: marks and records.
+//! Access to the store's ledger, which holds markers and history records.
 
 use std::sync::Arc;
 
@@ -9,30 +9,30 @@ use leasehold_core::{Op, Result, Store};
 use crate::client::Leasehold;
 
 impl Leasehold {
-    /// Runs something with the store's ledger, if it keeps one, on the client's own thread and within its
+    /// Runs `work` with the store's ledger on the client's background thread, bounded by the client's
     /// timeout.
     ///
     /// # Errors
     ///
-    /// What `work` answers, a store without a ledger, and one that does not answer in time.
+    /// Returns the error from `work`. Also fails if the store has no ledger or does not respond in time.
     ///
     /// # Cancel safety
     ///
-    /// The work goes on.
+    /// `work` continues in the background.
     pub async fn with_ledger<T: Send + 'static>(&self, work: impl AsyncLedger<T>) -> Result<T> {
         self.client.ask(Op::Ledger, None, move |store| in_ledger(store, work)).await
     }
 
-    /// The same for work that only reads: while the store does not answer, it is done again, until the client's timeout has
-    /// passed.
+    /// Like [`with_ledger`](Self::with_ledger), for read-only work. Retries until the client's timeout while
+    /// the store is unavailable.
     ///
     /// # Errors
     ///
-    /// As [`with_ledger`](Self::with_ledger).
+    /// Same as [`with_ledger`](Self::with_ledger).
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped.
+    /// Dropping the future has no effect.
     pub async fn read_ledger<T: Send + 'static>(&self, work: impl AsyncLedger<T> + Clone) -> Result<T> {
         self.client.look(Op::Ledger, None, move |store| in_ledger(store, work.clone())).await
     }
@@ -45,15 +45,16 @@ fn in_ledger<T: Send + 'static>(
     async move {
         match store.ledger() {
             Some(ledger) => work.run(ledger).await,
-            None => Err(leasehold_core::Unsupported::here("marks and records").into()),
+            None => Err(leasehold_core::Unsupported::here("markers and history records").into()),
         }
     }
     .boxed()
 }
 
-/// Work with a [`Ledger`](leasehold_core::Ledger); implemented by closures that return a boxed future.
+/// An async operation on a [`Ledger`](leasehold_core::Ledger). Implemented for closures that return a boxed
+/// future.
 pub trait AsyncLedger<T>: Send + 'static {
-    /// Does it.
+    /// Runs the operation.
     fn run(self, ledger: &dyn leasehold_core::Ledger) -> BoxFuture<'_, Result<T>>;
 }
 

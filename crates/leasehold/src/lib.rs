@@ -1,7 +1,8 @@
-//! Distributed locks that people can trust.
+//! Distributed locks with leases and fencing tokens, on SQLite, Redis, etcd, ZooKeeper, PostgreSQL and MySQL.
 //!
-//! Every lease is its owner's alone, has a ttl, is renewed in the background, tells its holder when it is
-//! endangered and when it is lost, and carries a fencing token that never falls.
+//! Acquiring a lock returns a lease. A lease has one owner and a TTL, and is renewed in the background. It
+//! notifies its holder when renewals are failing and when it is lost, and it carries a monotonic fencing
+//! token.
 //!
 //! ```
 //! # leasehold::doc_test(async {
@@ -17,48 +18,67 @@
 //! # Ok(()) });
 //! ```
 //!
-//! | to | use |
+//! | Task | API |
 //! |---|---|
-//! | do without `async` | [`blocking`] |
-//! | open a store | [`Leasehold::connect`], [`Leasehold::memory`] |
-//! | do something under a lock | [`Lock::run`], [`Lock::run_within`], [`Lock::try_run`] |
-//! | hold a lock by hand | [`Lock::acquire`], [`Lock::acquire_within`], [`Lock::try_acquire`] |
-//! | let many read and one write | [`Leasehold::rwlock`], [`Lease::upgrade`], [`Lease::downgrade`] |
-//! | let at most so many in at once | [`Leasehold::semaphore`], [`Lock::permits`] |
-//! | hold several locks, all or none | [`Leasehold::lock_all`] |
-//! | take again what you have | [`Leasehold::scope`] |
-//! | go on without the store, knowingly | [`Lock::or_open`], [`Lock::or_else`] |
-//! | move to another name or store | [`Lock::and`] |
-//! | give a lease to another process | [`Lease::hand_over`], [`Leasehold::take_over`] |
-//! | know that it still holds | [`Lease::check`], [`Lease::ensure`], [`Lease::lost`] |
-//! | have one leader of many | [`Leasehold::election`] |
-//! | do something once, whoever comes first | [`Leasehold::once`], [`Leasehold::once_per`] |
-//! | protect what you write to | [`Lease::token`] |
-//! | test what becomes of you when a lease is lost | [`sim`] |
-//! | listen to what happens | [`Observer`], which also tells of `tracing` and of metrics |
+//! | Use the library without `async` | [`blocking`] |
+//! | Open a store | [`Leasehold::connect`], [`Leasehold::from_env`], [`Leasehold::memory`] |
+//! | Run a closure under a lock | [`Lock::run`], [`Lock::run_within`], [`Lock::try_run`] |
+//! | Acquire and release explicitly | [`Lock::acquire`], [`Lock::acquire_within`], [`Lock::try_acquire`] |
+//! | Read-write lock | [`Leasehold::rwlock`], [`Lease::upgrade`], [`Lease::downgrade`] |
+//! | Semaphore | [`Leasehold::semaphore`], [`Lock::permits`] |
+//! | Acquire several locks, all or none | [`Leasehold::lock_all`] |
+//! | Reentrant lock | [`Leasehold::scope`] |
+//! | Fail open or fall back when the store is down | [`Lock::or_open`], [`Lock::or_else`] |
+//! | Migrate to another lock name or store | [`Lock::and`] |
+//! | Transfer a lease to another process | [`Lease::hand_over`], [`Leasehold::take_over`] |
+//! | Check that a lease is still valid | [`Lease::check`], [`Lease::ensure`], [`Lease::lost`] |
+//! | Leader election | [`Leasehold::election`] |
+//! | Run a job once, or once per period | [`Leasehold::once`], [`Leasehold::once_per`] |
+//! | Fence writes to another system | [`Lease::token`] |
+//! | Test how your code handles a lost lease | [`sim`] |
+//! | Events, `tracing` and metrics | [`Observer`] |
 //!
-//! # Any executor, or none
+//! # Stores and features
 //!
-//! A client keeps its I/O, timers, renewals and releases on a thread of its own. No future of this crate touches a
-//! runtime, so they run on tokio, on smol, under a plain `block_on`; and a program that blocks all its threads
-//! keeps its leases.
+//! The URL scheme selects the store. All Cargo features are additive. The in-memory store (`memory:`),
+//! [`blocking`] and [`sim`] are always available.
 //!
-//! # Features
+//! | Feature | Adds | URL schemes |
+//! |---|---|---|
+//! | `sqlite` (default) | SQLite, for the processes of one host | `sqlite:` |
+//! | `redis` | Redis, Valkey and Tair | `redis:`, `valkey:`, `tair:`, `redis+unix:` |
+//! | | Redis Sentinel and Redis Cluster | `redis+sentinel:`, `redis+cluster:` |
+//! | | Redlock, a [`Quorum`] of independent Redis servers | `redlock+redis:` |
+//! | `etcd` | etcd | `etcd:` |
+//! | `zookeeper` | ZooKeeper | `zookeeper:` |
+//! | `postgres` | PostgreSQL | `postgres:` |
+//! | `mysql` | MySQL and MariaDB | `mysql:`, `mariadb:` |
+//! | `metrics` | `Metrics`, an [`Observer`] that reports to the `metrics` crate | |
 //!
-//! A feature only adds. The store in memory, [`blocking`] and [`sim`] are always there.
+//! `docs/stores/README.md` in the repository compares the stores, and links to the URL and TLS options of
+//! each.
 //!
-//! | feature | adds |
-//! |---|---|
-//! | `sqlite` (default) | the store in an SQLite file |
-//! | `metrics` | `Metrics`, an [`Observer`] for the facade `metrics` |
+//! # Executors
 //!
-//! # Which promise, and which not
+//! Each client runs its I/O, timers, renewals and releases on its own background thread. The futures of this
+//! crate do not depend on a runtime, so they work on tokio, on smol or under a plain `block_on`. Leases are
+//! renewed even while the program blocks all of its own threads.
 //!
-//! At most one *unexpired* lease, by the boot clock of each machine, less one percent for clocks that run at
-//! different rates. What nobody can promise: that a machine which was frozen and wakes up has not one more write on
-//! its way. So give [`Lease::token`] to whatever you write to, and let that refuse a smaller one than it has seen.
+//! # Guarantees
+//!
+//! A lock has at most one *unexpired* exclusive lease. Each holder measures expiry with its machine's boot
+//! clock and subtracts one percent of the TTL for clock drift. `docs/guarantees.md` lists the exceptions for
+//! each store.
+//!
+//! No lock can stop a process that was suspended past its expiry from sending one more write. Send
+//! [`Lease::token`] with every write, and have the receiver reject tokens lower than the highest it has seen.
+//!
+//! # Pauses
+//!
+//! The library does not read pauses. `leasehold pause NAME` stops the `leasehold` command from running jobs;
+//! a program that uses this crate still acquires a paused name.
 #![cfg_attr(docsrs, feature(doc_cfg))]
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod acquire;
 mod bell;
@@ -71,6 +91,7 @@ pub mod config;
 mod election;
 mod engine;
 mod event;
+mod expiry;
 mod gather;
 mod handover;
 mod hold;
@@ -84,7 +105,8 @@ mod lines;
 mod local;
 mod lock;
 mod lock_all;
-mod marks;
+#[doc(hidden)]
+pub mod marks;
 #[cfg(feature = "metrics")]
 mod meter;
 mod migrate;
@@ -93,6 +115,7 @@ mod news;
 mod once;
 mod open;
 mod owner;
+mod panics;
 mod party;
 mod patience;
 mod period;
@@ -149,9 +172,9 @@ pub use scope::Scope;
 pub use succession::HandOver;
 pub use term::Term;
 
-/// Runs the example of a documentation page.
+/// Runs an async doctest.
 #[doc(hidden)]
-#[expect(clippy::expect_used, reason = "an example that fails must fail its test")]
+#[expect(clippy::expect_used, reason = "a failing example must fail its doctest")]
 pub fn doc_test(example: impl Future<Output = Result<()>>) {
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     runtime.block_on(example).expect("the example works");

@@ -1,36 +1,40 @@
-//! Who of this process waits for what: all parties of a client, where each task finds its own.
+//! The registry of a client's local wait queues.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use leasehold_core::{LockName, Share, Turn, fault};
+use leasehold_core::{Error, LockName, Share, Turn, fault};
 
 use crate::party::{Party, Waiter};
+use crate::{engine, janitor};
 
-/// Once so many more are open, those that only hold are put aside: nobody can join meanwhile, and no lease is renewed.
+/// Queues without waiters move to `resting` after `open` has grown by about this many. Small batches matter
+/// because the move blocks joins and renewals.
 const AT_A_TIME: usize = 1024;
 
-/// All parties of a client.
+/// All local wait queues of a client.
 #[derive(Debug, Default)]
 pub(crate) struct Lines {
     parties: Mutex<Parties>,
-    /// Whether somebody looks now and then if those who wait wait for each other.
+    /// Whether the deadlock detector is running.
     watched: AtomicBool,
+    /// Whether the client has stopped after a panic.
+    stopped: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct Parties {
-    /// Those that may be joined.
+    /// The queues that tasks can join.
     open: HashMap<LockName, Arc<Party>>,
-    /// The same, in which nobody waited at the last look. To look through a million that only hold kept renewals waiting
-    /// for a third of a second; and a hash map of as many, when it grew, for twice that.
+    /// Joinable queues that had no waiters at the last scan. They are kept apart, in a B-tree, because
+    /// scanning or rehashing a million entries would delay renewals by a third of a second or more.
     resting: BTreeMap<LockName, Arc<Party>>,
-    /// How many stayed open at the last look.
+    /// The size of `open` after the last scan.
     stayed: usize,
-    /// Those who stand alone, by the number of their acquire.
+    /// The single-waiter queues, by the sequence number of their acquire.
     alone: HashMap<u64, Arc<Party>>,
-    /// The client was closed: nobody joins any more.
+    /// Whether the client is closed, so that no task can join.
     closed: bool,
 }
 
@@ -39,8 +43,8 @@ impl Lines {
         self.parties.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts somebody in the line for what he wants, and says whether the client's thread has to be told. `None` once the
-    /// client is closed.
+    /// Adds a waiter to the local queue for its lock. Returns the queue and whether the engine must be
+    /// notified, or `None` if the client is closed.
     pub(crate) fn join(&self, waiter: Waiter) -> Option<(Arc<Party>, bool)> {
         let terms = &waiter.terms;
         let joins = terms.share == Share::EXCLUSIVE && terms.turn != Turn::Now;
@@ -71,9 +75,9 @@ impl Lines {
         Some((party, attend || !self.watched.load(Ordering::SeqCst)))
     }
 
-    /// Whether the party goes on to pursue its name. One that nobody waits in any more is forgotten.
+    /// Returns whether the queue has waiters and so needs an acquire loop. Removes it otherwise.
     pub(crate) fn goes_on(&self, party: &Arc<Party>) -> bool {
-        // Nobody joins meanwhile.
+        // Hold the lock so that no task joins in between.
         let mut parties = self.lock();
         let goes_on = party.goes_on();
         if !goes_on {
@@ -82,18 +86,18 @@ impl Lines {
         goes_on
     }
 
-    /// Forgets a party that nobody waits in any more.
+    /// Removes a queue that has no waiters.
     pub(crate) fn forget(&self, party: &Arc<Party>) {
         self.lock().forget(party);
     }
 
-    /// All of them.
+    /// Returns all queues.
     pub(crate) fn all(&self) -> Vec<Arc<Party>> {
         let Parties { open, resting, alone, .. } = &*self.lock();
         open.values().chain(resting.values()).chain(alone.values()).cloned().collect()
     }
 
-    /// Who waits, of all parties.
+    /// Returns the waiters of all queues.
     pub(crate) fn waiting(&self) -> Vec<Waiter> {
         let mut parties = self.lock();
         parties.put_aside();
@@ -102,12 +106,21 @@ impl Lines {
         open.values().chain(alone.values()).flat_map(|party| party.waiting()).collect()
     }
 
-    /// Whether somebody looks after those who wait for each other.
+    /// Records whether the deadlock detector is running.
     pub(crate) fn is_watched(&self, watched: bool) {
         self.watched.store(watched, Ordering::SeqCst);
     }
 
-    /// From now on nobody joins. Gives all parties that there are.
+    pub(crate) fn mark_stopped(&self) {
+        self.stopped.store(true, Ordering::SeqCst);
+    }
+
+    /// Returns the error for an acquire after [`close`](Self::close).
+    pub(crate) fn refusal(&self, store: &str) -> Error {
+        if self.stopped.load(Ordering::SeqCst) { engine::stopped(store) } else { janitor::ended() }
+    }
+
+    /// Rejects further waiters, and returns all queues.
     pub(crate) fn close(&self) -> Vec<Arc<Party>> {
         self.lock().closed = true;
         self.all()
@@ -125,7 +138,7 @@ impl Parties {
             Some(_) if fault!("single_stays") => {}
             Some(seq) => drop(self.alone.remove(&seq)),
             None => {
-                // There may be another one by now.
+                // A newer queue may have replaced this one.
                 let is_it = |other: &Arc<Party>| Arc::ptr_eq(other, party);
                 if self.open.get(&party.name).is_some_and(is_it) {
                     self.open.remove(&party.name);
@@ -146,7 +159,7 @@ mod tests {
     use crate::Leasehold;
     use crate::engine::Engine;
 
-    /// How many wait, how many parties are looked through for them, and how many there are.
+    /// Returns the number of waiters, of queues that are scanned for them, and of all queues.
     async fn look(client: &Leasehold) -> [usize; 3] {
         let look = |engine: Rc<Engine>| {
             let lines = &engine.settings.lines;
@@ -179,7 +192,7 @@ mod tests {
         let (lines, mut held) = (client.client.on_engine(lines).await.unwrap(), Vec::new());
         for number in 0..2 * super::AT_A_TIME {
             held.push(client.lock(number.to_string()).acquire().await.unwrap());
-            // One may have waited at the last look.
+            // One may have had a waiter at the last scan.
             assert!(lines.lock().open.len() <= super::AT_A_TIME + 2);
         }
         assert_eq!(lines.all().len(), held.len());

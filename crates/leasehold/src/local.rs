@@ -1,5 +1,5 @@
-//! What happens inside the process when a lease is given back or lost: the next task in line gets it without a
-//! round trip where it may, else the store does.
+//! Handles a released or lost lease within the process. If possible, the lease goes to the next local waiter
+//! without a round trip; otherwise it is released in the store.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::janitor::{self, GivenBack};
 use crate::party::{Party, Stage};
 use crate::watchdog::Tenancy;
 
-/// Gives a lease back, on whatever thread: on to the next task in line, or else by the client's thread to the store, whose
-/// answer is awaited by what this gives.
+/// Releases a lease from any thread, by a local handoff if possible and otherwise through the engine. In the
+/// latter case, returns a receiver for the store's result if `awaited` is set.
 pub(crate) fn give_back(
     client: &Client,
     hold: &Arc<Hold>,
@@ -37,7 +37,7 @@ pub(crate) fn give_back(
     Ok(answer)
 }
 
-/// Gives a lease back to the store.
+/// Releases a lease in the store.
 pub(crate) fn release(
     engine: &Rc<Engine>,
     hold: &Arc<Hold>,
@@ -52,8 +52,13 @@ pub(crate) fn release(
     let held = engine.clock.now().since(hold.since);
     hold.end(LostReason::Released);
     let leave = if hold.is_idle() { leave } else { at_least(engine, &tenancy, leave) };
-    // The holder may have noticed the loss before the watchdog did, which will not hear of this lease again.
+    // The holder may have noticed a loss before the watchdog, which no longer tracks this lease. Resume the
+    // local queue here.
     let mut party = tenancy.party;
+    if let Some(party) = &party {
+        // The lock is about to be free, so a short wait must not end as "busy".
+        party.hears(false);
+    }
     if let Some(party) = party.take_if(|_| lost.is_some()) {
         engine.go_on(&party);
     }
@@ -76,7 +81,7 @@ pub(crate) fn release(
     });
 }
 
-/// What a release leaves behind of a lease that keeps its name shut for a time from the grant.
+/// Extends the release's cooldown to cover the rest of the lease's `at_least` time.
 fn at_least(engine: &Engine, tenancy: &Tenancy, leave: Leave) -> Leave {
     let left = tenancy.since.after(tenancy.claim.aftermath.at_least).since(engine.clock.now());
     match leave {
@@ -86,8 +91,8 @@ fn at_least(engine: &Engine, tenancy: &Tenancy, leave: Leave) -> Leave {
     }
 }
 
-/// Ends the watch over a lease and gives nothing back: it runs to the end of its ttl, or whoever has its ticket
-/// goes on with it.
+/// Stops renewing a lease without releasing it. It lasts until its TTL expires, unless another process
+/// continues it with its ticket.
 pub(crate) fn keep(engine: &Rc<Engine>, hold: &Hold) {
     let Some(tenancy) = engine.watchdog.remove(hold) else { return };
     hold.end(LostReason::Released);
@@ -96,12 +101,13 @@ pub(crate) fn keep(engine: &Rc<Engine>, hold: &Hold) {
     }
 }
 
-/// What the holder is told of his release.
+/// Converts the store's result into the result of the holder's release.
 fn judge(lost: Option<LostReason>, outcome: Result<GivenBack>) -> Result<()> {
     match (lost, outcome) {
         (Some(reason), _) => Err(Lost::new(reason).into()),
         (None, Err(error)) => Err(error),
-        // It was valid a moment ago, so somebody else ended it, unless the first of several tries did.
+        // The lease was valid a moment ago and no earlier attempt can have released it, so something else
+        // ended it.
         (None, Ok(GivenBack { release: Release::NotHeld, repeated: false })) => {
             Err(Lost::new(LostReason::StoreForgot).into())
         }
@@ -115,8 +121,8 @@ fn answer(engine: &Engine, reply: Option<oneshot::Sender<Result<()>>>, result: R
     }
 }
 
-/// Takes a lease back from a task that does not take what it was handed, and gives it to the next, for as long as the tasks
-/// of the party may hand it on.
+/// Watches for unclaimed handoffs while the local queue allows them. Passes such a lease to the next waiter,
+/// or releases it.
 pub(crate) async fn usher(engine: Rc<Engine>, party: Arc<Party>) {
     while let Some(next) = party.next_look(engine.clock.now()) {
         engine.clock.sleep_until(next).await;
@@ -126,12 +132,12 @@ pub(crate) async fn usher(engine: Rc<Engine>, party: Arc<Party>) {
             Some(_) => engine.watchdog.look_at(&[hold.watch]),
             None => release(&engine, &hold, Leave::Open, None),
         }
-        // His time may be up, which nobody looked at while it was his.
+        // The skipped waiter may have timed out, which was not checked while it had the handoff.
         engine.attend(&party);
     }
 }
 
-/// A lease was lost: those who wait behind it in this process go back to the store's line.
+/// Restarts the acquire loop for the local waiters behind a lost lease.
 pub(crate) fn lost(engine: &Rc<Engine>, party: &Arc<Party>) {
     if party.stage() == Stage::Held {
         engine.go_on(party);

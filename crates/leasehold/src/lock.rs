@@ -1,14 +1,15 @@
-//! The description of a mutex, and the verbs that acquire it.
+//! The lock handle, its options and its acquire methods.
 
 use std::future::{Future, poll_fn};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use leasehold_core::{
-    Aftermath, Busy, ConfigError, Error, LockName, Lost, NameError, Note, NoteError, Result, Share, Turn,
+    Aftermath, Busy, ConfigError, Error, LockName, Lost, LostReason, NameError, Note, NoteError, Result,
+    Share, Turn,
 };
 use tracing::{Instrument, Span};
 
@@ -22,18 +23,20 @@ use crate::proof::Proof;
 use crate::scope::Scope;
 use crate::terms::{self, Terms};
 
-/// Describes a lock: a name, a ttl, a note. It holds nothing, and may be used any number of times.
+/// A handle to a lock: its name and options such as the TTL. The handle holds nothing itself and can be
+/// reused.
 ///
-/// | verb | waits | when somebody has it |
+/// | Method | Waits | Result if the lock stays busy |
 /// |---|---|---|
-/// | [`acquire`](Self::acquire) | as long as it takes | |
-/// | [`acquire_within`](Self::acquire_within) | at most so long | [`Error::TimedOut`] |
+/// | [`acquire`](Self::acquire) | indefinitely | |
+/// | [`acquire_within`](Self::acquire_within) | up to a timeout | [`Error::TimedOut`] |
 /// | [`try_acquire`](Self::try_acquire) | no | `None` |
-/// | [`attempt`](Self::attempt) | no | [`Error::Busy`], which says who |
+/// | [`attempt`](Self::attempt) | no | [`Error::Busy`], which identifies the holder |
 ///
-/// [`run`](Self::run) and its likes do all of it: acquire, work, stop the work if the lease is lost, release.
+/// [`run`](Self::run) and its variants acquire the lock, run a closure, cancel it if the lease is lost, and
+/// release the lock.
 #[derive(Debug, Clone)]
-#[must_use = "a lock is only a description: acquire it, or run something under it"]
+#[must_use = "a lock does nothing until you call `acquire` or `run`"]
 pub struct Lock {
     client: Arc<Client>,
     name: Result<LockName, NameError>,
@@ -45,20 +48,20 @@ pub struct Lock {
     fair: bool,
     anchored: bool,
     aftermath: Aftermath,
-    /// By whom it is to be taken, if by a scope.
+    /// The reentrant scope that acquires this lock, if any.
     pub(crate) scope: Option<Scope>,
-    /// Why it cannot be asked for, as far as the configuration says.
+    /// A configuration error, reported on acquire.
     refused: Option<ConfigError>,
-    /// What all this comes to, for who waits and for who tries, once it was asked for.
+    /// The resolved options, cached on first use: index 0 for waiting acquires, 1 for non-waiting ones.
     terms: [OnceLock<Arc<Terms>>; 2],
 }
 
-/// What became of a [`Lock::try_run`].
+/// The result of [`Lock::try_run`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome<T> {
-    /// It ran.
+    /// The closure ran and returned this value.
     Ran(T),
-    /// Somebody else has the lock.
+    /// The lock was busy, so the closure did not run.
     Skipped(Box<Busy>),
 }
 
@@ -82,7 +85,7 @@ impl Lock {
         }
     }
 
-    /// Starts from what the files say of the name, as it was typed.
+    /// Applies the configuration rules for `typed`, the name without its namespace.
     pub(crate) fn configured(mut self, config: &Config, typed: &str) -> Self {
         let settings = config.lock(typed);
         if let Some(ttl) = settings.ttl {
@@ -93,14 +96,15 @@ impl Lock {
         if let Some(note) = settings.note {
             self.note = Note::parse(&note.value);
         }
-        // Before the stores are read, passwords and all: this stands in the path of every lock.
+        // This runs for every lock, so avoid resolving stores and reading their passwords unless a rule needs
+        // it.
         if !config.names_a_store_for(typed) {
             return self;
         }
         self.refused = match (config.store(None), config.store(Some(typed))) {
             (Ok(usual), Ok(wanted)) if usual.url != wanted.url => {
-                let message = format!("{} puts {typed} into the store {}", wanted.origin, wanted.url);
-                Some(ConfigError::new(message).help("connect to that store for this name"))
+                let message = format!("{} assigns {typed} to the store {}", wanted.origin, wanted.url);
+                Some(ConfigError::new(message).help("connect to that store to use this lock"))
             }
             (_, Err(error)) => Some(error),
             _ => None,
@@ -108,69 +112,78 @@ impl Lock {
         self
     }
 
-    /// If this machine dies, others get in after this long; while it lives the lease is renewed every third of
-    /// it. Defaults to 30 s; 100 ms to 24 h, and a store may ask for more.
+    /// Sets the TTL: how long the lock stays held after the holder's machine dies. The lease is renewed every
+    /// third of the TTL.
+    ///
+    /// Defaults to 30 s. The valid range is 100 ms to 24 h, and some stores have a higher minimum.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
         self.changed()
     }
 
-    /// How long before the end the lease counts as endangered once renewals fail. Defaults to a sixth of the
-    /// ttl; at most half of it counts.
+    /// Sets how long before expiry the lease becomes endangered if renewals are failing. Defaults to a sixth
+    /// of the TTL, and is capped at half of it.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = Some(grace);
         self.changed()
     }
 
-    /// After this long the lease is lost even if it could be renewed, so that a hung holder does not keep it for
-    /// ever. Defaults to no limit.
+    /// Limits how long the lease can be held. After that it is lost even if renewals succeed, so a hung
+    /// holder cannot keep the lock forever. Defaults to no limit.
     pub fn max_hold(mut self, most: Duration) -> Self {
         self.max_hold = Some(most);
         self.changed()
     }
 
-    /// What others may read: at most 1,000 bytes without control characters.
+    /// Attaches a note that other clients can read: at most 1,000 bytes, with no control characters.
     pub fn note(mut self, note: impl AsRef<str>) -> Self {
         self.note = Note::parse(note.as_ref());
         self.changed()
     }
 
-    /// Waits in strict order of arrival. By default a newcomer may take a free lock, though not past somebody
-    /// who has waited long.
+    /// Waits in strict FIFO order. By default a new caller may take a free lock ahead of the queue, unless a
+    /// waiter has already waited for a long time.
     pub fn fair(mut self) -> Self {
         self.fair = true;
         self.changed()
     }
 
-    /// Keeps the lease beyond its ttl while any copy of [`Leasehold::life`](crate::Leasehold::life) is open in any
-    /// process, where the store can tell: for whoever starts other programs under the lock, which must be dead
-    /// before anybody else gets in. The holder's own validity ends as ever.
+    /// Keeps the lock held past its TTL while any process has a copy of the
+    /// [`Leasehold::life`](crate::Leasehold::life) descriptor open, on stores that support this.
+    ///
+    /// Use it when child processes run under the lock and must exit before the next holder starts. The
+    /// holder's own lease still expires as usual.
     pub fn anchored(mut self) -> Self {
         self.anchored = true;
         self.changed()
     }
 
-    /// Takes this share of the name instead of all of it.
+    /// Sets the lock mode.
     pub(crate) fn sharing(mut self, share: Result<Share, ConfigError>) -> Self {
         self.share = share;
         self.changed()
     }
 
-    /// The share that it takes, if that can be asked for.
+    /// Returns the lock mode, or the error that makes it invalid.
     pub(crate) fn share(&self) -> &Result<Share, ConfigError> {
         &self.share
     }
 
-    /// Keeps the name shut for this long should the lease end without being given back: it ran out, or the holder
-    /// died. Defaults to no time. For what is protected by a lock and cannot check [`Lease::token`]: writes of the
-    /// last holder that are still under way arrive before the next one starts. (Chubby and Consul call it lock-delay.)
+    /// Sets a cooldown that applies if the lease ends without a release, because it expired or the holder
+    /// died. Defaults to zero.
+    ///
+    /// Use it for resources that cannot check [`Lease::token`]: the delay gives the previous holder's
+    /// in-flight writes time to arrive before the next holder starts. Chubby and Consul call this lock-delay.
     pub fn lock_delay(mut self, delay: Duration) -> Self {
         self.aftermath.delay = delay;
         self.changed()
     }
 
-    /// Keeps the name shut until this long after the grant, however soon it is given back or the holder dies: a task
-    /// that takes a second runs once although five hosts ask within ten. Defaults to no time.
+    /// Keeps the lock in cooldown until `least` after the grant, even if it is released earlier or the holder
+    /// dies. Defaults to zero.
+    ///
+    /// For example, with 10 s, a one-second task runs only once when five hosts try to start it within ten
+    /// seconds.
     pub fn at_least(mut self, least: Duration) -> Self {
         self.aftermath.at_least = least;
         self.changed()
@@ -180,14 +193,14 @@ impl Lock {
         &self.client
     }
 
-    /// The name, with its namespace.
+    /// Returns the name including its namespace.
     pub(crate) fn full_name(&self) -> Result<&LockName> {
         self.name.as_ref().map_err(|error| error.clone().into())
     }
 
     pub(crate) fn terms(&self, now: bool) -> Result<Terms> {
         let bad_note = |error: &NoteError| {
-            ConfigError::new(error.to_string()).help("shorten the note to one plain line")
+            ConfigError::new(error.to_string()).help("write the note as one short line of plain text")
         };
         if let Some(refused) = &self.refused {
             return Err(refused.clone().into());
@@ -211,11 +224,15 @@ impl Lock {
         })
     }
 
-    /// The same, made once.
+    /// Returns the resolved options, cached.
     fn shared_terms(&self, now: bool) -> Result<Arc<Terms>> {
         let kept = &self.terms[usize::from(now)];
         if let Some(terms) = kept.get() {
-            debug_assert_eq!(**terms, self.terms(now)?, "what changes a lock ends with `changed`");
+            debug_assert_eq!(
+                **terms,
+                self.terms(now)?,
+                "every setter must call `changed` to clear the cached options"
+            );
             return Ok(terms.clone());
         }
         let terms = Arc::new(self.terms(now)?);
@@ -229,23 +246,23 @@ impl Lock {
     async fn ask(&self, wait: Option<Duration>, now: bool, wants_busy: bool) -> Result<Lease> {
         let terms = self.shared_terms(now)?;
         match &self.scope {
-            // Boxed, so that those who use no scope do not carry its state in each of their futures.
+            // Boxed to keep the future small for callers that use no scope.
             Some(scope) => Box::pin(scope.acquire(&self.client, terms, wait, wants_busy)).await,
             None => Acquire::new(self.client.clone(), terms, wait, wants_busy).await,
         }
     }
 
-    /// Waits for the lock as long as it takes.
+    /// Acquires the lock, waiting indefinitely.
     ///
     /// # Errors
     ///
-    /// A bad name or note, a ttl that the store does not take, and a store that has been silent for longer than
-    /// the client's timeout.
+    /// Returns an error if the name or note is invalid, the store does not accept the TTL, or the store does
+    /// not respond within the client's timeout.
     ///
     /// # Cancel safety
     ///
-    /// Dropping it leaves the line; what was granted meanwhile is given back in the background. A future that is
-    /// not polled loses its place after 2 s.
+    /// Dropping the future leaves the queue. A lease granted in the meantime is released in the background. A
+    /// future that is not polled loses its queue position after 2 s.
     ///
     /// # Examples
     ///
@@ -261,15 +278,19 @@ impl Lock {
         self.ask(None, false, false).await
     }
 
-    /// Waits for the lock for at most `wait`.
+    /// Acquires the lock, waiting up to `wait`.
+    ///
+    /// Always makes one complete attempt, even if `wait` is zero. If the store does not respond, that attempt
+    /// fails after 2 s (longer on a connection that has been slow), or after the client's timeout if it is
+    /// still connecting.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire), and [`Error::TimedOut`], which says who has it.
+    /// Same as [`acquire`](Self::acquire), plus [`Error::TimedOut`], which identifies the holder.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// Same as [`acquire`](Self::acquire).
     ///
     /// # Examples
     ///
@@ -291,15 +312,16 @@ impl Lock {
         self.ask(Some(wait), false, true).await
     }
 
-    /// Takes the lock if it is free: one step, and nothing is left behind if it is not.
+    /// Acquires the lock if it is free, and returns `None` otherwise. Makes one attempt and does not join the
+    /// queue.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire).
+    /// Same as [`acquire`](Self::acquire).
     ///
     /// # Cancel safety
     ///
-    /// What was granted is given back in the background.
+    /// If the future is dropped, any lease that was granted is released in the background.
     pub async fn try_acquire(&self) -> Result<Option<Lease>> {
         match self.ask(None, true, false).await {
             Ok(lease) => Ok(Some(lease)),
@@ -308,34 +330,35 @@ impl Lock {
         }
     }
 
-    /// Takes the lock if it is free, and says who has it if not.
+    /// Acquires the lock if it is free, and otherwise returns an error that identifies the holder.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire), and [`Error::Busy`].
+    /// Same as [`acquire`](Self::acquire), plus [`Error::Busy`].
     ///
     /// # Cancel safety
     ///
-    /// As [`try_acquire`](Self::try_acquire).
+    /// Same as [`try_acquire`](Self::try_acquire).
     pub async fn attempt(&self) -> Result<Lease> {
         self.ask(None, true, true).await
     }
 
-    /// Waits for the lock, works, and gives it back. If the lease is lost the work is stopped: its future is
-    /// dropped where it stands.
+    /// Acquires the lock, runs `work`, and releases the lock. If the lease is lost, `work` is cancelled by
+    /// dropping its future.
     ///
-    /// An acquire of the same name inside the work would wait for itself. It does not wait, however it was asked:
-    /// it is [`Error::Busy`], which says that it is you. Work that needs the lock twice passes the lease along, or
-    /// takes it in a [scope](crate::Scope).
+    /// The lock is not reentrant. Acquiring the same name inside `work` would deadlock, so every acquire
+    /// method fails there immediately with an [`Error::Busy`] that identifies the caller as the holder. Pass
+    /// the lease to the inner code instead, or use a [scope](crate::Scope).
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire), and [`Error::Lost`] if the work was stopped. A release that fails is logged
-    /// and does not hide what the work returned.
+    /// Same as [`acquire`](Self::acquire), plus [`Error::Lost`] if the lease was lost before `work` finished,
+    /// whether or not `work` could be cancelled. Any other release failure is logged, and the result of
+    /// `work` is still returned.
     ///
     /// # Cancel safety
     ///
-    /// The work is dropped, and the lease is given back in the background.
+    /// Dropping the future drops `work` and releases the lease in the background.
     ///
     /// # Examples
     ///
@@ -350,28 +373,28 @@ impl Lock {
         run_under(self.acquire().await?, work).await
     }
 
-    /// As [`run`](Self::run), waiting for at most `wait`.
+    /// Like [`run`](Self::run), but waits up to `wait` for the lock.
     ///
     /// # Errors
     ///
-    /// As [`run`](Self::run), and [`Error::TimedOut`].
+    /// Same as [`run`](Self::run), plus [`Error::TimedOut`].
     ///
     /// # Cancel safety
     ///
-    /// As [`run`](Self::run).
+    /// Same as [`run`](Self::run).
     pub async fn run_within<T>(&self, wait: Duration, work: impl AsyncFnOnce(&Lease) -> T) -> Result<T> {
         run_under(self.acquire_within(wait).await?, work).await
     }
 
-    /// As [`run`](Self::run), if the lock is free.
+    /// Like [`run`](Self::run), but skips `work` if the lock is busy.
     ///
     /// # Errors
     ///
-    /// As [`run`](Self::run).
+    /// Same as [`run`](Self::run).
     ///
     /// # Cancel safety
     ///
-    /// As [`run`](Self::run).
+    /// Same as [`run`](Self::run).
     pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&Lease) -> T) -> Result<Outcome<T>> {
         match self.attempt().await {
             Ok(lease) => run_under(lease, work).await.map(Outcome::Ran),
@@ -381,30 +404,45 @@ impl Lock {
     }
 }
 
-/// Works under a lease until the work is done or the lease is lost.
+/// Runs `work` until it finishes or a lease is lost, then releases the leases.
 pub(crate) async fn run_under<P: Proof, T>(proof: P, work: impl AsyncFnOnce(&P) -> T) -> Result<T> {
     let value = work_under(&proof.leases(), work(&proof)).await?;
-    give_back(proof).await;
+    give_back(proof).await?;
     Ok(value)
 }
 
-/// Works until the work is done or one of the leases is lost; then the work is dropped where it stands.
+/// Polls `work` until it finishes or one of the leases is lost. A loss drops `work`.
 pub(crate) async fn work_under<T>(leases: &[&Lease], work: impl Future<Output = T>) -> Result<T, Lost> {
-    // The loss comes first: work that ended in the very moment of the loss is not vouched for.
+    // Poll the loss first: work that finishes at the same moment counts as unprotected.
     let lost = pin!(first_lost(leases));
     let work = pin!(nesting::polled_under(leases, work.instrument(span_of(leases))));
-    match select(lost, work).await {
+    let check = || leases.iter().try_for_each(|lease| lease.check().map(drop));
+    match select(lost, while_valid(work, check)).await {
         Either::Left((lost, _)) => Err(lost),
-        Either::Right((value, _)) => Ok(value),
+        // A lease may have been lost since the work was last polled.
+        Either::Right((value, _)) => check().and(value),
     }
 }
 
-/// What is around the work under these leases.
+/// Polls the work only while `check` passes. After the process was frozen, the work may be woken before the engine has
+/// noticed the expiry.
+pub(crate) fn while_valid<F: Future>(
+    mut work: Pin<&mut F>,
+    check: impl Fn() -> Result<(), Lost> + Unpin,
+) -> impl Future<Output = Result<F::Output, Lost>> + Unpin {
+    let poll = move |context: &mut Context<'_>| match check() {
+        Ok(()) => work.as_mut().poll(context).map(Ok),
+        Err(lost) => Poll::Ready(Err(lost)),
+    };
+    poll_fn(poll)
+}
+
+/// Returns the tracing span for work that runs under these leases.
 pub(crate) fn span_of(leases: &[&Lease]) -> Span {
     leases.first().map_or_else(Span::none, |lease| event::run_span(lease.name(), lease.token()))
 }
 
-/// Returns once one of them is lost; never, if there are none.
+/// Waits until one of the leases is lost. Never returns if there are none.
 pub(crate) async fn first_lost(leases: &[&Lease]) -> Lost {
     let mut lost: Vec<_> = leases.iter().map(|lease| Box::pin(lease.lost())).collect();
     poll_fn(|context| {
@@ -414,17 +452,23 @@ pub(crate) async fn first_lost(leases: &[&Lease]) -> Lost {
     .await
 }
 
-/// Gives a proof back after the work: a failure does not hide what the work returned.
-pub(crate) async fn give_back(proof: impl Proof) {
+/// Releases the leases after the work has finished. A failure is only logged, unless it shows that the store
+/// had already ended the lease, in which case another holder may have run concurrently.
+pub(crate) async fn give_back(proof: impl Proof) -> Result<(), Lost> {
     let told = proof.leases().first().map(|lease| (lease.name().clone(), lease.token().get()));
-    if let Err(error) = proof.release().await {
-        let (name, token) = told.unzip();
-        let name = name.as_ref().map(LockName::as_str);
-        tracing::warn!(name, token, %error, "the work is done, but its lease could not be given back");
+    match proof.release().await {
+        Ok(()) => {}
+        Err(Error::Lost(lost)) if lost.reason == LostReason::StoreForgot => return Err(lost),
+        Err(error) => {
+            let (name, token) = told.unzip();
+            let name = name.as_ref().map(LockName::as_str);
+            tracing::warn!(name, token, %error, "the work is done, but its lease could not be released");
+        }
     }
+    Ok(())
 }
 
-/// The output of whichever is done first, looking at `a` first; the other one is dropped.
+/// Returns the output of the future that finishes first and drops the other. Polls `a` first.
 pub(crate) async fn first_of<A: Future + Unpin, B: Future + Unpin>(
     a: A,
     b: B,

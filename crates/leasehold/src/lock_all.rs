@@ -1,4 +1,4 @@
-//! The description of several locks that are wanted together, and the verbs that acquire all of them or none.
+//! The multi-lock: acquires all of a set of locks, or none.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,32 +10,34 @@ use crate::gather::{self, Asks};
 use crate::lease_set::LeaseSet;
 use crate::lock::{Lock, Outcome, run_under};
 
-/// The most names that may be asked for together.
+/// Maximum number of locks in one set.
 const MOST: usize = 64;
 
-/// Describes several locks that are wanted together: all of them, or none. It holds nothing, and may be used any
-/// number of times.
+/// A handle to a set of locks that are acquired together: all or none. The handle holds nothing itself and
+/// can be reused.
 ///
-/// | verb | waits | when somebody has one of them |
+/// | Method | Waits | Result if a lock stays busy |
 /// |---|---|---|
-/// | [`acquire`](Self::acquire) | as long as it takes | |
-/// | [`acquire_within`](Self::acquire_within) | at most so long, for all together | [`Error::TimedOut`] |
+/// | [`acquire`](Self::acquire) | indefinitely | |
+/// | [`acquire_within`](Self::acquire_within) | up to one timeout for the whole set | [`Error::TimedOut`] |
 /// | [`try_acquire`](Self::try_acquire) | no | `None` |
-/// | [`attempt`](Self::attempt) | no | [`Error::Busy`], which says which and who |
+/// | [`attempt`](Self::attempt) | no | [`Error::Busy`], which identifies the lock and its holder |
 ///
-/// # How
+/// # Acquisition order
 ///
-/// Where the store can, all are taken in one step. If somebody is in the way and we may wait, they are waited for one
-/// after the other in the byte order of their names, each in the line of its name, while those that are held already
-/// are renewed. So whatever order people write them in, no two `lock_all` wait for each other for ever, and none
-/// starves. (One that holds another lock by hand, and waits here, may still do so.) A try is the one step; a store
-/// that has none is asked one by one, and what was got is given back.
+/// If the store supports it, all locks are acquired atomically. If one is busy, a waiting method queues for
+/// the locks one at a time, in byte order of their names. It holds and renews those it already has, so other
+/// clients find them busy in the meantime.
 ///
-/// The same name given twice counts once.
+/// Because the order is fixed, `lock_all` calls neither deadlock with each other nor starve, however the
+/// caller orders the names. A caller that already holds some other lock can still deadlock.
 ///
-/// Whoever waits keeps what he has got so far: others find those names held meanwhile.
+/// A non-waiting method makes only the atomic attempt. On a store without atomic acquire, it tries the locks
+/// one at a time and releases them if one is busy.
+///
+/// Duplicate names count once.
 #[derive(Debug, Clone)]
-#[must_use = "this is only a description: acquire it, or run something under it"]
+#[must_use = "the locks are not acquired until you call `acquire` or `run`"]
 pub struct LockAll {
     client: Arc<Client>,
     namespace: Arc<str>,
@@ -43,8 +45,8 @@ pub struct LockAll {
 }
 
 impl Leasehold {
-    /// Describes the locks of these names, 1 to 64 of them, to be acquired together; nothing happens until they are
-    /// asked for. A bad name, no name at all and too many are reported then.
+    /// Returns a handle that acquires 1 to 64 locks together. This does not contact the store. An invalid
+    /// name, an empty list or too many names is reported on acquire.
     ///
     /// ```
     /// # leasehold::doc_test(async {
@@ -63,7 +65,7 @@ impl Leasehold {
             if !typed.iter().any(|other| other == name.as_ref()) {
                 typed.push(name.as_ref().to_owned());
             }
-            // One more than may be is enough to see that there are too many.
+            // One name over the limit is enough to report the error.
             if typed.len() > MOST {
                 break;
             }
@@ -78,38 +80,39 @@ impl LockAll {
         Self { locks: self.locks.into_iter().map(change).collect(), ..self }
     }
 
-    /// As [`Lock::ttl`], for each of them. Defaults to 30 s.
+    /// Sets [`Lock::ttl`] for each lock. Defaults to 30 s.
     pub fn ttl(self, ttl: Duration) -> Self {
         self.each(|lock| lock.ttl(ttl))
     }
 
-    /// As [`Lock::grace`], for each of them. Defaults to a sixth of the ttl.
+    /// Sets [`Lock::grace`] for each lock. Defaults to a sixth of the TTL.
     pub fn grace(self, grace: Duration) -> Self {
         self.each(|lock| lock.grace(grace))
     }
 
-    /// As [`Lock::max_hold`], for each of them, from when all of them are held. Defaults to no limit.
+    /// Sets [`Lock::max_hold`] for each lock, counted from when all are held. Defaults to no limit.
     pub fn max_hold(self, most: Duration) -> Self {
         self.each(|lock| lock.max_hold(most))
     }
 
-    /// As [`Lock::note`], for each of them.
+    /// Sets [`Lock::note`] for each lock.
     pub fn note(self, note: impl AsRef<str>) -> Self {
         self.each(|lock| lock.note(note.as_ref()))
     }
 
-    /// Waits for each in strict order of arrival, as [`Lock::fair`].
+    /// Waits for each lock in FIFO order. See [`Lock::fair`].
     pub fn fair(self) -> Self {
         self.each(Lock::fair)
     }
 
-    /// Keeps each beyond its ttl while any copy of [`Leasehold::life`](crate::Leasehold::life) is open; as
-    /// [`Lock::anchored`](crate::Lock::anchored).
+    /// Keeps each lock held past its TTL while any copy of [`Leasehold::life`](crate::Leasehold::life) is
+    /// open. See [`Lock::anchored`](crate::Lock::anchored).
     pub fn anchored(self) -> Self {
         self.each(Lock::anchored)
     }
 
-    /// Keeps each name shut until this long after the grant; as [`Lock::at_least`](crate::Lock::at_least).
+    /// Keeps each lock in cooldown until `least` after the grant. See
+    /// [`Lock::at_least`](crate::Lock::at_least).
     pub fn at_least(self, least: Duration) -> Self {
         self.each(|lock| lock.at_least(least))
     }
@@ -119,10 +122,10 @@ impl LockAll {
             let given = if self.locks.is_empty() {
                 "none were given".to_owned()
             } else {
-                format!("{MOST} are the most")
+                format!("the limit is {MOST}")
             };
-            let message = format!("several locks together take at least one name: {given}");
-            return Err(ConfigError::new(message).help("ask for 1 to 64 names").into());
+            let message = format!("invalid number of lock names: {given}");
+            return Err(ConfigError::new(message).help("pass 1 to 64 names").into());
         }
         let now = matches!(asks, Asks::Tries { .. });
         let terms = self.locks.iter().map(|lock| lock.terms(now)).collect::<Result<Vec<_>>>()?;
@@ -130,17 +133,18 @@ impl LockAll {
         Ok(LeaseSet::new(self.client.clone(), self.namespace.clone(), leases))
     }
 
-    /// Waits for all of them as long as it takes.
+    /// Acquires all the locks, waiting indefinitely.
     ///
     /// # Errors
     ///
-    /// A bad name or note, no names or more than 64, a ttl that the store does not take, and a store that has been
-    /// silent for longer than the client's timeout. Nothing is held then.
+    /// Returns an error if a name or the note is invalid, there are no names or more than 64, the store does
+    /// not accept the TTL, or the store does not respond within the client's timeout. No lock is held after
+    /// an error.
     ///
     /// # Cancel safety
     ///
-    /// Dropping it leaves the line; whatever it holds so far is given back in the background. A future that is not
-    /// polled loses its place after 2 s, and what it holds after its ttl.
+    /// Dropping the future leaves the queue and releases the locks acquired so far in the background. A
+    /// future that is not polled loses its queue position after 2 s, and its locks after their TTL.
     ///
     /// # Examples
     ///
@@ -156,15 +160,16 @@ impl LockAll {
         self.ask(Asks::Waits(None)).await
     }
 
-    /// Waits for all of them, for at most `wait` in total.
+    /// Acquires all the locks, waiting up to `wait` in total.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire), and [`Error::TimedOut`], which says which name was waited for and who has it.
+    /// Same as [`acquire`](Self::acquire), plus [`Error::TimedOut`], which identifies the busy lock and its
+    /// holder.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// Same as [`acquire`](Self::acquire).
     ///
     /// # Examples
     ///
@@ -185,15 +190,15 @@ impl LockAll {
         self.ask(Asks::Waits(Some(wait))).await
     }
 
-    /// Takes them if all are free.
+    /// Acquires the locks if all are free, and returns `None` otherwise.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire).
+    /// Same as [`acquire`](Self::acquire).
     ///
     /// # Cancel safety
     ///
-    /// What was granted is given back in the background.
+    /// If the future is dropped, any leases that were granted are released in the background.
     pub async fn try_acquire(&self) -> Result<Option<LeaseSet>> {
         match self.ask(Asks::Tries { wants_busy: false }).await {
             Ok(leases) => Ok(Some(leases)),
@@ -202,30 +207,31 @@ impl LockAll {
         }
     }
 
-    /// Takes them if all are free, and says which is not and who has it.
+    /// Acquires the locks if all are free, and otherwise returns an error that identifies a busy lock and its
+    /// holder.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire), and [`Error::Busy`].
+    /// Same as [`acquire`](Self::acquire), plus [`Error::Busy`].
     ///
     /// # Cancel safety
     ///
-    /// As [`try_acquire`](Self::try_acquire).
+    /// Same as [`try_acquire`](Self::try_acquire).
     pub async fn attempt(&self) -> Result<LeaseSet> {
         self.ask(Asks::Tries { wants_busy: true }).await
     }
 
-    /// Waits for all of them, works, and gives them back. If one is lost the work is stopped: its future is dropped
-    /// where it stands.
+    /// Acquires all the locks, runs `work`, and releases them. If any lease is lost, `work` is cancelled by
+    /// dropping its future.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire), and [`Error::Lost`] if the work was stopped. A release that fails is logged and
-    /// does not hide what the work returned.
+    /// Same as [`acquire`](Self::acquire), plus [`Error::Lost`] if a lease was lost before `work` finished.
+    /// Any other release failure is logged, and the result of `work` is still returned.
     ///
     /// # Cancel safety
     ///
-    /// The work is dropped, and all are given back in the background.
+    /// Dropping the future drops `work` and releases the leases in the background.
     ///
     /// # Examples
     ///
@@ -240,28 +246,28 @@ impl LockAll {
         run_under(self.acquire().await?, work).await
     }
 
-    /// As [`run`](Self::run), waiting for at most `wait`.
+    /// Like [`run`](Self::run), but waits up to `wait` for the locks.
     ///
     /// # Errors
     ///
-    /// As [`run`](Self::run), and [`Error::TimedOut`].
+    /// Same as [`run`](Self::run), plus [`Error::TimedOut`].
     ///
     /// # Cancel safety
     ///
-    /// As [`run`](Self::run).
+    /// Same as [`run`](Self::run).
     pub async fn run_within<T>(&self, wait: Duration, work: impl AsyncFnOnce(&LeaseSet) -> T) -> Result<T> {
         run_under(self.acquire_within(wait).await?, work).await
     }
 
-    /// As [`run`](Self::run), if all are free.
+    /// Like [`run`](Self::run), but skips `work` if any lock is busy.
     ///
     /// # Errors
     ///
-    /// As [`run`](Self::run).
+    /// Same as [`run`](Self::run).
     ///
     /// # Cancel safety
     ///
-    /// As [`run`](Self::run).
+    /// Same as [`run`](Self::run).
     pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&LeaseSet) -> T) -> Result<Outcome<T>> {
         match self.attempt().await {
             Ok(leases) => run_under(leases, work).await.map(Outcome::Ran),

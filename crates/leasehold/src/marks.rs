@@ -1,147 +1,114 @@
-//! The marks that say that something was done once: read, made until they are acknowledged, and taken away.
+//! Reads, writes and deletes the markers that record completed run-once jobs.
+//!
+//! The public items are shared with the `leasehold` command. They are not part of the stable API.
+
+mod crontab;
+mod ops;
+mod slot;
+mod spec;
 
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use leasehold_core::{
-    Code, Error, Ledger, LockName, Lost, Mark, MarkKind, MarkOutcome, Op, Result, StoreError, StoreErrorKind,
-    fault,
-};
-use serde_json::{Value, json};
+use leasehold_core::{Code, Error, LockName, Lost, Mark, Op, Result, StoreError, StoreErrorKind, fault};
+use serde_json::Value;
+
+pub use crontab::first_skipped_firing;
+pub use ops::{Written, eviction_warning, forget, withdraw, write};
+pub use slot::{Marker, PeriodSlot, is_alias};
+pub use spec::OnceSpec;
 
 use crate::client::Leasehold;
 use crate::config::OnceAfter;
 use crate::lease::Lease;
-use crate::ledger::AsyncLedger;
-use crate::period::{Period, Zone};
-use crate::terms;
 
-/// How long to wait before a mark that was not acknowledged is made again; it doubles up to [`MOST_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const MOST_PAUSE: Duration = Duration::from_secs(1);
-
-/// One slot of something that is done once in each: where its mark is, and what it says.
+/// One period of a run-once job, with the settings needed to read and write its marker.
 pub(crate) struct Slot {
     pub(crate) client: Leasehold,
-    /// With its namespace.
+    /// Includes the namespace.
     pub(crate) name: LockName,
-    pub(crate) period: Period,
-    pub(crate) zone: Zone,
-    /// Of the mark.
-    pub(crate) key: String,
+    pub(crate) slot: PeriodSlot,
     pub(crate) keep: Duration,
     pub(crate) after: OnceAfter,
 }
 
-/// The mark of a key, if it stands.
-#[derive(Clone)]
-struct Find {
-    name: LockName,
-    key: String,
-}
-
-impl AsyncLedger<Option<Mark>> for Find {
-    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Option<Mark>>> {
-        Box::pin(async move {
-            let marks = ledger.marks(MarkKind::Once, &self.name).await?;
-            Ok(marks.into_iter().find(|mark| mark.key == self.key))
-        })
-    }
-}
-
-/// Work with a ledger, as a closure.
-fn visit<T>(
-    work: impl for<'a> FnOnce(&'a dyn Ledger) -> BoxFuture<'a, Result<T>> + Send + 'static,
-) -> impl AsyncLedger<T> {
-    work
-}
-
 impl Slot {
-    /// The mark, if it stands.
+    /// Returns this period's marker, if it exists.
     pub(crate) async fn mark(&self) -> Result<Option<Mark>> {
-        let (name, key) = (self.name.clone(), self.key.clone());
-        let found = self.client.read_ledger(Find { name, key }).await?;
-        Ok(found.filter(|_| !fault!("once_looks_away")))
+        let marks = self.client.read_ledger(ops::List(self.name.clone())).await?;
+        let now = self.client.clock().wall_micros();
+        let found = self.slot.find(&marks, now).filter(|_| !fault!("once_looks_away"));
+        if let Some(warning) = found.and_then(|mark| self.slot.offset_warning(mark, now)) {
+            tracing::warn!(name = %self.name, "{warning}; set the time zone with Once::tz");
+        }
+        Ok(found.cloned())
     }
 
-    /// Takes the mark away, and says whether it stood.
+    /// Deletes the marker and returns whether it existed.
     pub(crate) async fn forget(&self) -> Result<bool> {
-        let (name, key) = (self.name.clone(), self.key.clone());
-        let forget =
-            visit(move |ledger| Box::pin(async move { ledger.unmark(MarkKind::Once, &name, &key).await }));
-        self.client.with_ledger(forget).await
+        forget(&self.client, &self.name, &self.slot).await
     }
 
-    /// Makes the mark, and again until the store acknowledges it, while the lease holds; answers another one that
-    /// stands already.
+    /// Writes the marker, retrying while the lease is valid. Returns the existing marker if another run wrote
+    /// one first.
     pub(crate) async fn make_mark(&self, lease: &Lease, remembered: Option<String>) -> Result<Option<Mark>> {
-        let mark = self.new_mark(lease, remembered);
-        let mut failed: Option<Error> = None;
-        let mut tries = 0_u32;
-        loop {
-            if let Err(lost) = lease.check() {
-                return Err(self.unmarked(failed, Some(lost)));
+        let Self { client, name, slot, keep, after: _ } = self;
+        let token = lease.check().map_err(|lost| self.unmarked(None, Some(lost)))?;
+        let marker = slot.marker(name.clone(), client.owner().id(), token, *keep, remembered);
+        let mut lost = None;
+        let while_held = |_: &Error| {
+            lost = lease.check().err();
+            lost.is_none()
+        };
+        let written = write(client, &marker, while_held).await;
+        match written.map_err(|error| self.unmarked(Some(error), lost))? {
+            Written::Already(standing) => return Ok(Some(*standing)),
+            Written::Made => {}
+            Written::WithoutAlias(error) => {
+                tracing::warn!(%name, %error, "marked as done, but an older version may do the work again");
             }
-            let made = mark.clone();
-            let make = visit(move |ledger| Box::pin(async move { ledger.mark(&made).await }));
-            match self.client.with_ledger(make).await {
-                Ok(MarkOutcome::Made) => return Ok(None),
-                // Ours, by an earlier try whose answer was lost: the token in it tells.
-                Ok(MarkOutcome::Already(standing)) if standing.text == mark.text => return Ok(None),
-                Ok(MarkOutcome::Already(standing)) => return Ok(Some(*standing)),
-                Err(error) if error.is_retryable() || error.outcome_unknown() => failed = Some(error),
-                Err(error) => return Err(self.unmarked(Some(error), None)),
-            }
-            let pause = FIRST_PAUSE.saturating_mul(1 << tries.min(10)).min(MOST_PAUSE);
-            tries += 1;
-            self.client.client.pause(terms::jitter(pause)).await?;
+        }
+        Ok(None)
+    }
+
+    /// Logs a warning if the store may evict the marker.
+    pub(crate) async fn warn_of_eviction(&self) {
+        if tracing::enabled!(tracing::Level::WARN)
+            && let Some(warning) = eviction_warning(&self.client, "marker").await
+        {
+            tracing::warn!(name = %self.name, "{warning}");
         }
     }
 
-    fn new_mark(&self, lease: &Lease, remembered: Option<String>) -> Mark {
-        let Self { client, name, period, zone, key, keep, after: _ } = self;
-        // Period and zone as the command writes them, which finds the present slot of a name by them.
-        let mut text = json!({
-            "v": 1, "period": period.to_string(), "tz": zone.to_string(), "token": lease.token().get(),
-        });
-        if let Some(remembered) = remembered {
-            text["remembered"] = remembered.into();
-        }
-        Mark {
-            kind: MarkKind::Once,
-            name: name.clone(),
-            key: key.clone(),
-            by: client.owner().id(),
-            text: text.to_string(),
-            lasting: *keep,
-            age: Duration::ZERO,
-        }
-    }
-
-    /// That somebody else has done it, and marked it, before the work that is done here could be marked.
+    /// Builds the error for a job that finished here after another client had already marked it as done.
     pub(crate) fn done_before(&self, mark: &Mark) -> Error {
         let message =
-            format!("the work is done, but {} had marked it as done before: both have done it", mark.by);
+            format!("the work is done, but {} had already marked it as done, so it ran twice", mark.by);
         StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, self.client.store())
             .about(&self.name)
             .saying(message)
             .code(Code::LOST)
-            .help("see whether its effect is there twice; tokens sent with the effect would have kept one of them out")
+            .help(
+                "check for duplicate effects; a resource that checks fencing tokens would have \
+                     rejected one of the runs",
+            )
             .into()
     }
 
-    /// That there may be no mark although it was done, or was about to start.
+    /// Builds the error for a marker write that failed or has an unknown outcome.
     fn unmarked(&self, failed: Option<Error>, lost: Option<Lost>) -> Error {
         let (what, help) = match self.after {
             OnceAfter::Success => (
-                "the work is done, but could not be marked as done, so that it may be done again",
-                "see whether its effect is there before it is done again",
+                "the work is done, but could not be marked as done, so it may run again",
+                "check whether the work took effect before running it again",
             ),
-            OnceAfter::Start => ("the work was not started: it could not be marked as started", "ask again"),
+            OnceAfter::Start => (
+                "the work was not started: it could not be marked as started",
+                "try again; if the work is then reported as done by this client, call Once::forget",
+            ),
         };
         let code = lost.as_ref().map(|_| Code::LOST).or(failed.as_ref().map(Error::code));
         let unknown = failed.as_ref().is_some_and(Error::outcome_unknown);
-        // The end of the lease is what decided; what the store said before is why there was no mark by then.
+        // The lost lease comes first because it ended the retries. The store error explains why they failed.
         let why: Vec<String> =
             lost.iter().map(ToString::to_string).chain(failed.iter().map(ToString::to_string)).collect();
         let error = StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, self.client.store())
@@ -157,7 +124,7 @@ impl Slot {
     }
 }
 
-/// What a run left in the text of its mark, to be remembered.
+/// Extracts the remembered result from a marker's text.
 pub(crate) fn remembered(text: &str) -> Option<String> {
     let text: Value = serde_json::from_str(text).ok()?;
     text["remembered"].as_str().map(str::to_owned)

@@ -1,4 +1,4 @@
-//! What happens to locks as counters and histograms, through the facade `metrics`.
+//! Reports lock events as counters and histograms through the `metrics` crate.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -9,31 +9,30 @@ use metrics::{Label, Unit};
 
 use crate::event::{self, Event, Observer};
 
-/// Puts a name into one of a few classes.
+/// Maps a lock name to its `class` label.
 type Classify = dyn Fn(&LockName) -> Cow<'static, str> + Send + Sync;
 
-/// An [`Observer`] that counts, through the facade [`metrics`]: whichever exporter the program has installed shows it.
-/// Needs the feature `metrics`.
+/// An [`Observer`] that reports to the [`metrics`] crate, and so to whichever exporter the program has
+/// installed. Requires the `metrics` feature.
 ///
-/// | metric | kind | labels | tells |
+/// | Metric | Type | Labels | Description |
 /// |---|---|---|---|
-/// | `leasehold_acquire_total` | counter | `store`, `outcome`: `granted`, `busy`, `timed_out`, `failed` | acquires that were answered |
-/// | `leasehold_acquire_wait_seconds` | histogram | `store`, `outcome` | how long they waited |
-/// | `leasehold_hold_seconds` | histogram | `store` | how long leases were held that were given back |
-/// | `leasehold_release_total` | counter | `store`, `outcome`: `acknowledged`, `handed_on`, `unanswered` | leases given back; an unanswered one is tried again |
-/// | `leasehold_renew_total` | counter | `store`, `outcome`: `kept`, `failed` | renewals; `failed` ones are tried again |
-/// | `leasehold_renew_left_seconds` | histogram | `store` | how much was left when a renewal was answered: what to put an alarm on, since it shrinks long before anything is lost |
-/// | `leasehold_endangered_total` | counter | `store` | leases whose holder was warned |
-/// | `leasehold_lost_total` | counter | `store`, `reason`: `expired`, `broken`, `superseded`, `store_forgot`, `held_too_long`, `other` | leases that were lost |
-/// | `leasehold_stuck_total` | counter | `store`, `kind`: `itself`, `circle` | waits that only the program itself can end |
-/// | `leasehold_open_run_total` | counter | `store` | work that was done without a lease, since the store was down |
-/// | `leasehold_store_request_seconds` | histogram | `store`, `op`: `claim`, `wait`, `renew`, `release`, `inspect`, `list`, `ledger` ..; `outcome`: `done`, `failed`, `unknown` | how long the store took |
+/// | `leasehold_acquire_total` | counter | `store`, `outcome`: `granted`, `busy`, `timed_out`, `failed` | Completed acquires |
+/// | `leasehold_acquire_wait_seconds` | histogram | `store`, `outcome` | Wait time of completed acquires |
+/// | `leasehold_hold_seconds` | histogram | `store` | Hold time of released leases |
+/// | `leasehold_release_total` | counter | `store`, `outcome`: `acknowledged`, `handed_on`, `unanswered` | Releases; `unanswered` ones are retried |
+/// | `leasehold_renew_total` | counter | `store`, `outcome`: `kept`, `failed` | Renewals; `failed` ones are retried |
+/// | `leasehold_renew_left_seconds` | histogram | `store` | Lease time left when a renewal succeeded. Alert on this: it drops long before leases are lost |
+/// | `leasehold_endangered_total` | counter | `store` | Leases that became endangered |
+/// | `leasehold_lost_total` | counter | `store`, `reason`: `expired`, `broken`, `superseded`, `store_forgot`, `held_too_long`, `other` | Lost leases |
+/// | `leasehold_stuck_total` | counter | `store`, `kind`: `itself`, `circle` | Self-deadlocks and deadlock cycles in this process |
+/// | `leasehold_open_run_total` | counter | `store` | Acquires that failed open or fell back because the store was unreachable |
+/// | `leasehold_store_request_seconds` | histogram | `store`, `op`: `claim`, `wait`, `renew`, `release`, `inspect`, `list`, `ledger` ..; `outcome`: `done`, `failed`, `unknown` | Store request latency |
 ///
-/// # No names
+/// # Cardinality
 ///
-/// Each label takes one of a few values, however many locks there are: a lock for each order would be a time series for
-/// each order. Where that is too coarse, [`classes`](Self::classes) puts names into classes of your own, as the label
-/// `class`.
+/// Lock names are not used as labels, because one lock per order would create one time series per order. For
+/// more detail, use [`classes`](Self::classes) to group names under a `class` label.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -51,25 +50,33 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// For a client of this kind of store. Several clients may share one.
+    /// Creates an observer whose `store` label is `scheme`. Several clients may share it.
     #[must_use]
     pub fn new(scheme: Scheme) -> Self {
-        metrics::describe_counter!("leasehold_acquire_total", "acquires that were answered");
+        metrics::describe_counter!("leasehold_acquire_total", "completed acquire calls");
         describe("leasehold_acquire_wait_seconds", "how long acquires waited");
-        describe("leasehold_hold_seconds", "how long leases were held that were given back");
-        metrics::describe_counter!("leasehold_release_total", "leases given back");
+        describe("leasehold_hold_seconds", "how long released leases were held");
+        metrics::describe_counter!("leasehold_release_total", "leases released");
         metrics::describe_counter!("leasehold_renew_total", "renewals");
-        describe("leasehold_renew_left_seconds", "how much was left when a renewal was answered");
-        metrics::describe_counter!("leasehold_endangered_total", "leases whose holder was warned");
+        describe("leasehold_renew_left_seconds", "time left on a lease when its renewal succeeded");
+        metrics::describe_counter!("leasehold_endangered_total", "leases that became endangered");
         metrics::describe_counter!("leasehold_lost_total", "leases that were lost");
-        metrics::describe_counter!("leasehold_stuck_total", "waits that only the program itself can end");
-        metrics::describe_counter!("leasehold_open_run_total", "work that was done without a lease");
-        describe("leasehold_store_request_seconds", "how long the store took");
+        metrics::describe_counter!(
+            "leasehold_stuck_total",
+            "deadlocks and waits for a lock that the same task holds"
+        );
+        metrics::describe_counter!(
+            "leasehold_open_run_total",
+            "acquires that failed open or used a fallback store"
+        );
+        describe("leasehold_store_request_seconds", "duration of store requests");
         Self { scheme: scheme.as_str(), classify: None }
     }
 
-    /// Adds the label `class`, which is what this gives for the name of the lock. Defaults to no such label. It must
-    /// give one of a few values, and return at once: it is called on the thread that renews.
+    /// Adds a `class` label, computed from the lock name by `classify`. By default there is no such label.
+    ///
+    /// `classify` must return one of a few values. It must not block, because it runs on the thread that
+    /// delivers events.
     #[must_use]
     pub fn classes(
         mut self,
@@ -124,7 +131,7 @@ fn describe(histogram: &'static str, what: &'static str) {
 impl Observer for Metrics {
     fn on(&self, event: &Event) {
         match event {
-            Event::Waiting { .. } | Event::Reshaped { .. } => {}
+            Event::Waiting { .. } | Event::Reshaped { .. } | Event::OptionsIgnored { .. } => {}
             Event::WaitsForItself { name, .. } => {
                 self.count("leasehold_stuck_total", name, [("kind", "itself")]);
             }
@@ -194,7 +201,7 @@ fn reason_word(reason: LostReason) -> &'static str {
         LostReason::Superseded => "superseded",
         LostReason::StoreForgot => "store_forgot",
         LostReason::HeldTooLong => "held_too_long",
-        // What was given back or forked was not lost by mishap.
+        // Includes `Released` and `Forked`, which are not failures.
         _ => "other",
     }
 }

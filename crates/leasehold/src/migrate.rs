@@ -1,4 +1,4 @@
-//! Two locks held as one: the old name and the new, or the old store and the new, until everybody has moved.
+//! Lock pairs, for migrating from one lock name or store to another.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,30 +11,31 @@ use crate::lease::Lease;
 use crate::lock::{self, Lock, Outcome};
 use crate::news::LeaseState;
 
-/// Two locks, of one client or of two, that are held as one: all or none, and the loss of one is the loss of both.
+/// A pair of locks, from one client or two, that are held together. Both are acquired or neither, and losing
+/// one counts as losing both.
 ///
-/// Made by [`Lock::and`], for the time in which some programs still ask for the old lock and some for the new one
-/// alone. First all programs are changed from the old lock to `old.and(new)`; when the last has been, they may be
-/// changed to the new one alone.
+/// Created by [`Lock::and`], to migrate to a new lock name or store. First change every program from the old
+/// lock to `old.and(new)`. Once all are deployed, change them to the new lock alone.
 ///
-/// They are always taken in one order (by store, then by name), whichever was written first, so that two who take
-/// the same two never wait for each other. That holds as long as all spell the stores' URLs alike.
+/// The locks are always acquired in the same order (by store, then by name), regardless of argument order, so
+/// two clients that acquire the same pair cannot deadlock. This requires that all clients spell the store
+/// URLs the same way.
 #[derive(Debug, Clone)]
-#[must_use = "a lock is only a description: acquire it, or run something under it"]
+#[must_use = "a lock does nothing until you call `acquire` or `run`"]
 pub struct Both {
     first: Lock,
     second: Lock,
 }
 
-/// The proof that [both](Both) locks are held. Dropping it gives both back.
+/// The leases on a [lock pair](Both). Dropping it releases both.
 #[derive(Debug)]
-#[must_use = "a lease that is not kept is given back at once"]
+#[must_use = "dropping a lease releases it immediately"]
 pub struct LeasePair {
     first: Lease,
     second: Lease,
 }
 
-/// How long somebody waits.
+/// How long an acquire waits.
 #[derive(Debug, Clone, Copy)]
 enum Wait {
     Not,
@@ -43,7 +44,7 @@ enum Wait {
 }
 
 impl Lock {
-    /// Takes another lock with this one, as one: see [`Both`].
+    /// Combines this lock with another, so that both are held together. See [`Both`].
     ///
     /// ```
     /// # leasehold::doc_test(async {
@@ -59,54 +60,56 @@ impl Lock {
 }
 
 impl Both {
-    /// Waits for both as long as it takes.
+    /// Acquires both locks, waiting indefinitely.
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire`], of either; and the same lock twice.
+    /// Same as [`Lock::acquire`], for either lock. Also fails if both are the same lock.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`], for both.
+    /// Same as [`Lock::acquire`], for both locks.
     pub async fn acquire(&self) -> Result<LeasePair> {
         self.ask(Wait::AsLongAsItTakes).await
     }
 
-    /// Waits for both for at most `wait`, in all.
+    /// Acquires both locks, waiting up to `wait` in total.
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire_within`], of either; and the same lock twice. Then none of them is held.
+    /// Same as [`Lock::acquire_within`], for either lock. Also fails if both are the same lock. Neither is
+    /// held after an error.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`], for both.
+    /// Same as [`Lock::acquire`], for both locks.
     pub async fn acquire_within(&self, wait: Duration) -> Result<LeasePair> {
         self.ask(Wait::Within(wait)).await
     }
 
-    /// Takes both if both are free, and says who has the one that is not.
+    /// Acquires both locks if both are free, and otherwise returns an error that identifies the holder.
     ///
     /// # Errors
     ///
-    /// As [`Lock::attempt`], of either; and the same lock twice. Then none of them is held.
+    /// Same as [`Lock::attempt`], for either lock. Also fails if both are the same lock. Neither is held
+    /// after an error.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`], for both.
+    /// Same as [`Lock::acquire`], for both locks.
     pub async fn attempt(&self) -> Result<LeasePair> {
         self.ask(Wait::Not).await
     }
 
-    /// Takes both if both are free.
+    /// Acquires both locks if both are free, and returns `None` otherwise.
     ///
     /// # Errors
     ///
-    /// As [`attempt`](Self::attempt), but for [`Error::Busy`].
+    /// Same as [`attempt`](Self::attempt), except for [`Error::Busy`].
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`], for both.
+    /// Same as [`Lock::acquire`], for both locks.
     pub async fn try_acquire(&self) -> Result<Option<LeasePair>> {
         match self.attempt().await {
             Ok(pair) => Ok(Some(pair)),
@@ -115,42 +118,44 @@ impl Both {
         }
     }
 
-    /// As [`Lock::run`], under both.
+    /// Like [`Lock::run`], but holds both locks.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire), and [`Error::Lost`] if the work was stopped since one of them was lost.
+    /// Same as [`acquire`](Self::acquire), plus [`Error::Lost`] if either lease was lost before `work`
+    /// finished.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::run`].
+    /// Same as [`Lock::run`].
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&LeasePair) -> T) -> Result<T> {
         lock::run_under(self.acquire().await?, work).await
     }
 
-    /// As [`Lock::run_within`], under both.
+    /// Like [`Lock::run_within`], but holds both locks.
     ///
     /// # Errors
     ///
-    /// As [`acquire_within`](Self::acquire_within), and [`Error::Lost`] if the work was stopped since one of them was
-    /// lost.
+    /// Same as [`acquire_within`](Self::acquire_within), plus [`Error::Lost`] if either lease was lost before
+    /// `work` finished.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::run`].
+    /// Same as [`Lock::run`].
     pub async fn run_within<T>(&self, wait: Duration, work: impl AsyncFnOnce(&LeasePair) -> T) -> Result<T> {
         lock::run_under(self.acquire_within(wait).await?, work).await
     }
 
-    /// As [`Lock::try_run`], under both.
+    /// Like [`Lock::try_run`], but holds both locks.
     ///
     /// # Errors
     ///
-    /// As [`try_acquire`](Self::try_acquire), and [`Error::Lost`] if the work was stopped since one of them was lost.
+    /// Same as [`try_acquire`](Self::try_acquire), plus [`Error::Lost`] if either lease was lost before
+    /// `work` finished.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::run`].
+    /// Same as [`Lock::run`].
     pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&LeasePair) -> T) -> Result<Outcome<T>> {
         match self.attempt().await {
             Ok(pair) => lock::run_under(pair, work).await.map(Outcome::Ran),
@@ -173,25 +178,27 @@ impl Both {
             error => error,
         };
         loop {
-            let had = take(one, left()).await.map_err(in_all)?;
+            let had = Partial(Some(take(one, left()).await.map_err(in_all)?));
             let got = {
                 let lost = pin!(had.lost());
                 let taking = pin!(take(other, left()));
                 match select(lost, taking).await {
-                    // Lost while waiting for the other: from the beginning, under the same deadline.
+                    // The first lease was lost while waiting for the second. Start over with the same
+                    // deadline.
                     Either::Left(_) => continue,
                     Either::Right((got, _)) => got,
                 }
             };
+            let Some(had) = had.into_inner() else { continue };
             match got {
-                Ok(_) if had.check().is_err() => {}
+                Ok(got) if had.check().is_err() => drop([had, got].map(Lease::unused)),
                 Ok(got) if swapped => return Ok(LeasePair { first: got, second: had }),
                 Ok(got) => return Ok(LeasePair { first: had, second: got }),
                 Err(error) => {
                     if fault!("half_of_both_stays") {
                         had.keep();
-                    } else if let Err(error) = had.release().await {
-                        tracing::debug!(%error, "one of two was taken, and could not be given back at once");
+                    } else if let Err(error) = had.unused().release().await {
+                        tracing::debug!(%error, "could not release the first lock of a pair");
                     }
                     return Err(in_all(error));
                 }
@@ -199,18 +206,41 @@ impl Both {
         }
     }
 
-    /// Whether the one that was written second is to be taken first.
+    /// Returns whether `second` must be acquired before `first`.
     fn swapped(&self) -> Result<bool> {
         let (first, second) = (self.first.full_name()?, self.second.full_name()?);
         let (one, other) = (self.first.client(), self.second.client());
         if first == second && one.shares_store_with(other) {
-            let message =
-                format!("{first} in {} is the same lock twice: it would wait for itself", one.store_name());
-            return Err(ConfigError::new(message).help("take it once").into());
+            let message = format!(
+                "{first} in {} is the same lock twice: the pair would wait for itself",
+                one.store_name()
+            );
+            return Err(ConfigError::new(message).help("acquire it as a single lock").into());
         }
-        // Two stores within this process are told apart by where they are.
+        // In-process stores can have the same name, so the client address breaks ties.
         let (here, there) = (Arc::as_ptr(one).addr(), Arc::as_ptr(other).addr());
         Ok((other.store_name(), second, there) < (one.store_name(), first, here))
+    }
+}
+
+/// The first lease of an incomplete pair. If the acquire is cancelled, it is released without a cooldown.
+struct Partial(Option<Lease>);
+
+impl Partial {
+    async fn lost(&self) {
+        if let Some(lease) = &self.0 {
+            lease.lost().await;
+        }
+    }
+
+    fn into_inner(mut self) -> Option<Lease> {
+        self.0.take()
+    }
+}
+
+impl Drop for Partial {
+    fn drop(&mut self) {
+        drop(self.0.take().map(Lease::unused));
     }
 }
 
@@ -223,34 +253,34 @@ async fn take(lock: &Lock, wait: Wait) -> Result<Lease> {
 }
 
 impl LeasePair {
-    /// The lease of the lock that was written first.
+    /// Returns the lease of the lock on which `and` was called.
     pub fn first(&self) -> &Lease {
         &self.first
     }
 
-    /// The lease of the lock that was written second.
+    /// Returns the lease of the lock that was passed to `and`.
     pub fn second(&self) -> &Lease {
         &self.second
     }
 
-    /// The tokens, if both hold right now; as [`Lease::check`].
+    /// Returns both fencing tokens if both leases are still valid. See [`Lease::check`].
     ///
     /// # Errors
     ///
-    /// [`Lost`], for good, if one of them is lost.
+    /// Returns [`Lost`] if either lease is lost. A loss is permanent.
     pub fn check(&self) -> Result<(Token, Token), Lost> {
         Ok((self.first.check()?, self.second.check()?))
     }
 
-    /// Makes sure that at least `least` is left of both; as [`Lease::ensure`].
+    /// Ensures that both leases are valid for at least `least`. See [`Lease::ensure`].
     ///
     /// # Errors
     ///
-    /// As [`Lease::ensure`], of either.
+    /// Same as [`Lease::ensure`], for either lease.
     ///
     /// # Cancel safety
     ///
-    /// The renewals go on.
+    /// Renewals that have started continue in the background.
     pub async fn ensure(&self, least: Duration) -> Result<()> {
         self.first.ensure(least).await?;
         self.second.ensure(least).await?;
@@ -258,13 +288,13 @@ impl LeasePair {
         Ok(())
     }
 
-    /// For how long both still hold if no renewal succeeds any more.
+    /// Returns the time until the first of the two leases expires if no further renewal succeeds.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.first.remaining().min(self.second.remaining())
     }
 
-    /// Held, endangered or lost: the worse of the two.
+    /// Returns the worse of the two leases' states.
     #[must_use]
     pub fn state(&self) -> LeaseState {
         match (self.first.state(), self.second.state()) {
@@ -274,24 +304,24 @@ impl LeasePair {
         }
     }
 
-    /// Returns once one of them is lost, with the reason; for `select!`.
+    /// Waits until either lease is lost and returns the reason. Suitable for `select!`.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped.
+    /// Dropping the future has no effect.
     pub async fn lost(&self) -> Lost {
         lock::first_lost(&[&self.first, &self.second]).await
     }
 
-    /// Gives both back.
+    /// Releases both leases.
     ///
     /// # Errors
     ///
-    /// As [`Lease::release`], of the first that fails; the other is given back all the same.
+    /// Returns the first error from [`Lease::release`]. The other lease is still released.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lease::release`], for both.
+    /// Same as [`Lease::release`], for both leases.
     pub async fn release(self) -> Result<()> {
         let Self { first, second } = self;
         let (first, second) = futures_util::future::join(first.release(), second.release()).await;

@@ -1,8 +1,8 @@
-//! What an acquire stands in, as far as that is certain: the task that polls it, the scope that asks, and the runs
-//! whose work it is part of.
+//! Tracks the context of an acquire: the task that polls it, the scope that requests it, and the runs that
+//! enclose it.
 //!
-//! Async Rust has no identity of its own. A lease may have moved to another task, and one task may poll several
-//! that have nothing to do with each other. What is known for certain is only what is written down here.
+//! Async Rust has no task identity. A lease may have moved to another task, and one task may poll several
+//! unrelated futures. Only the context recorded here is certain.
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
@@ -18,9 +18,9 @@ use crate::hold::Hold;
 use crate::lease::Lease;
 
 thread_local! {
-    /// The runs whose work is being polled on this thread right now, outermost first.
+    /// The runs whose work is currently being polled on this thread, outermost first.
     static AROUND: RefCell<Vec<Frame>> = const { RefCell::new(Vec::new()) };
-    /// Whom the blocking wait wakes that polls on this thread right now.
+    /// The waker of the blocking call that is currently polling on this thread.
     static BLOCKED: Cell<Option<WakerMark>> = const { Cell::new(None) };
 }
 
@@ -35,21 +35,23 @@ struct Frame {
     task: TaskMark,
 }
 
-/// Tells tasks apart, on any executor, by whom they wake: two futures with the same waker are polled by one task.
+/// Identifies a task on any executor by its waker: two futures with the same waker are polled by the same
+/// task.
 ///
-/// Only the address: a waker that is kept would keep its task, which may own the very lease that keeps the waker.
+/// Only the address is stored. Keeping the waker would keep its task alive, and the task may own the lease
+/// that keeps the waker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TaskMark {
     Waker(WakerMark),
-    /// A thread that blocks until it has its answer. Each wait makes a waker of its own, whose address may have been
-    /// that of another thread's a moment ago.
+    /// A thread in a blocking call. Each call creates a new waker, whose address another thread may have just
+    /// used, so the thread id is used instead.
     Thread(ThreadId),
 }
 
 impl TaskMark {
     fn of(waker: &Waker) -> Self {
         let mark = mark(waker);
-        // A thread that is ending has no place for it any more; then it is a task like any other.
+        // Thread-locals are unavailable while a thread exits. It then counts as an ordinary task.
         if BLOCKED.try_with(Cell::get).ok().flatten() == Some(mark) {
             Self::this_thread()
         } else {
@@ -61,8 +63,8 @@ impl TaskMark {
         Self::Thread(thread::current().id())
     }
 
-    /// Whether who asks is certainly part of a work that is being polled as this task. A thread that blocks does
-    /// nothing else until it has its answer, whoever polls the runs on its stack.
+    /// Returns whether this task is certainly part of the work that `work` is polling. A blocked thread does
+    /// nothing else until its call returns, so it is part of every run on its stack.
     fn is_part_of(self, work: Self) -> bool {
         matches!(self, Self::Thread(_)) || self == work
     }
@@ -72,37 +74,39 @@ fn mark(waker: &Waker) -> WakerMark {
     (waker.data().addr(), std::ptr::from_ref(waker.vtable()).addr())
 }
 
-/// A scope, as others need to know it.
+/// The identity of a scope.
 #[derive(Debug, Clone)]
 pub(crate) struct ScopeMark {
     pub(crate) id: usize,
     pub(crate) label: Arc<str>,
 }
 
-/// Who asks for a lease.
+/// The caller that requests a lease.
 #[derive(Debug, Clone)]
 pub(crate) struct Asker {
     pub(crate) task: TaskMark,
-    /// How much it asks for.
+    /// The requested share.
     pub(crate) share: Share,
-    /// None for most, who stand in nothing.
+    /// `None` in the common case of no enclosing scope or run.
     nest: Option<Arc<Nest>>,
 }
 
-/// What somebody who asks stands in.
+/// The scope and runs that enclose an acquire.
 #[derive(Debug)]
 pub(crate) struct Nest {
     pub(crate) scope: Option<ScopeMark>,
-    /// The holds of the runs that certainly cannot end before this has an answer: it is part of their work.
+    /// The holds of runs that certainly cannot end before this acquire does, because it is part of their
+    /// work.
     pub(crate) within: Vec<u64>,
-    /// The holds of runs inside which it was polled by somebody else's waker: most likely a part of their work, as in
-    /// a `FuturesUnordered`; perhaps another task of an executor that this work drives.
+    /// The holds of runs inside which the acquire was polled with a different waker. It is most likely part
+    /// of their work, as in a `FuturesUnordered`, but may be another task of an executor that the work
+    /// drives.
     pub(crate) perhaps_within: Vec<u64>,
 }
 
 impl Asker {
-    /// The asker whose future is being polled now, and whether a run around it holds what excludes the share that
-    /// it wants: then it would wait for itself.
+    /// Returns the caller whose future is being polled, and whether it would deadlock because an enclosing
+    /// run holds a conflicting share of the same lock.
     pub(crate) fn now(
         waker: &Waker,
         client: &Arc<Client>,
@@ -140,7 +144,7 @@ fn address(client: &Arc<Client>) -> usize {
     Arc::as_ptr(client).addr()
 }
 
-/// Polls the work of a run under these leases, so that an acquire inside it knows where it stands.
+/// Polls a run's work with its leases recorded, so that a nested acquire can see them.
 pub(crate) async fn polled_under<T>(leases: &[&Lease], work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     poll_fn(|context| {
@@ -150,13 +154,13 @@ pub(crate) async fn polled_under<T>(leases: &[&Lease], work: impl Future<Output 
     .await
 }
 
-/// Does the work of a run under these leases, in this thread.
+/// Calls a run's blocking work with its leases recorded, so that a nested acquire can see them.
 pub(crate) fn called_under<T>(leases: &[&Lease], work: impl FnOnce() -> T) -> T {
     let _around = Around::enter(leases, TaskMark::this_thread());
     work()
 }
 
-/// Polls what this thread blocks for, so that an acquire in it knows that.
+/// Polls a future that this thread blocks on, so that an acquire inside it is attributed to the thread.
 pub(crate) async fn blocked_for<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     poll_fn(|context| {
@@ -166,7 +170,7 @@ pub(crate) async fn blocked_for<T>(future: impl Future<Output = T>) -> T {
     .await
 }
 
-/// Takes back on drop who blocks this thread, also when the future panics.
+/// Restores the previous `BLOCKED` value on drop, including on a panic.
 struct Blocked(Option<WakerMark>);
 
 impl Blocked {
@@ -181,14 +185,14 @@ impl Drop for Blocked {
     }
 }
 
-/// Takes back on drop what it put around, also when the work panics.
+/// Removes the frames that it added to `AROUND` on drop, including on a panic.
 struct Around(usize);
 
 impl Around {
     fn enter(leases: &[&Lease], task: TaskMark) -> Self {
         let frame =
             |lease: &&Lease| Frame { client: address(lease.client()), hold: lease.hold().clone(), task };
-        // A thread that is ending has no place for it any more; then nothing inside is known to be inside.
+        // Thread-locals are unavailable while a thread exits. Nesting then goes undetected.
         let entered = AROUND.try_with(|around| {
             let mut around = around.borrow_mut();
             let before = around.len();
@@ -206,7 +210,7 @@ impl Drop for Around {
             let keep = around.len().saturating_sub(self.0);
             around.split_off(keep)
         };
-        // The frames are dropped outside the borrow: with the last handle of a hold anything may run.
+        // Drop the frames outside the borrow: dropping the last reference to a hold may run arbitrary code.
         drop(AROUND.try_with(left));
     }
 }
@@ -224,9 +228,9 @@ mod tests {
     #[test]
     fn a_thread_that_blocks_is_one_task_and_no_other_is_the_same() {
         assert_eq!(task(), task());
-        // One after the other, so that the second's waker may well lie where the first's did.
+        // Run them in sequence, so that the second waker is likely to reuse the first one's address.
         assert_ne!(task(), std::thread::spawn(task).join().unwrap());
         let driven = pollster::block_on(blocked_for(async { TaskMark::of(Waker::noop()) }));
-        assert_ne!(driven, task(), "what it drives meanwhile may be anybody's");
+        assert_ne!(driven, task(), "a future polled by a blocking call must not count as the calling task");
     }
 }

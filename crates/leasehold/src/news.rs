@@ -1,4 +1,4 @@
-//! What became of a lease, for whoever asks and for whoever listens. Listening costs those who do it.
+//! A lease's status, for polling and for listeners. The notification channels are created only on demand.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -6,27 +6,30 @@ use leasehold_core::LostReason;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// Where a lease stands.
+use crate::panics;
+
+/// The state of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum LeaseState {
-    /// It holds.
+    /// The lease is valid.
     Held,
-    /// Renewals fail and the end is near: wind down.
+    /// The lease is still valid but may be lost soon, for example because renewals are failing. Wind the work
+    /// down.
     Endangered,
-    /// It no longer holds, and never will again.
+    /// The lease has ended, permanently.
     Lost,
 }
 
-/// What the holder is told.
+/// A lease's status, as its listeners see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct News {
     pub(crate) state: LeaseState,
     pub(crate) reason: Option<LostReason>,
-    /// Each renewal is news, too, though it changes nothing else.
+    /// A sequence number. Renewals increment it too, so they notify listeners.
     number: u64,
 }
 
-/// Where the news stand.
+/// Holds a lease's status and its listeners.
 #[derive(Debug)]
 pub(crate) struct Board(Mutex<Inner>);
 
@@ -37,8 +40,8 @@ struct Inner {
     cancelled: Option<CancellationToken>,
 }
 
-/// News that stand on the board, and that nobody was told yet.
-#[must_use = "who listens hears nothing until they are told"]
+/// A status change that is recorded but not yet sent to the listeners.
+#[must_use = "listeners are not notified until this is sent"]
 pub(crate) struct Untold {
     news: News,
     listeners: Option<watch::Sender<News>>,
@@ -46,6 +49,12 @@ pub(crate) struct Untold {
 }
 
 impl Board {
+    /// Creates the status of a lost lease.
+    pub(crate) fn lost(reason: LostReason) -> Self {
+        let news = News { state: LeaseState::Lost, reason: Some(reason), number: 0 };
+        Self(Mutex::new(Inner { news, listeners: None, cancelled: None }))
+    }
+
     pub(crate) fn new() -> Self {
         let news = News { state: LeaseState::Held, reason: None, number: 0 };
         Self(Mutex::new(Inner { news, listeners: None, cancelled: None }))
@@ -59,8 +68,8 @@ impl Board {
         self.lock().news
     }
 
-    /// Writes what `change` makes of the news, if it says that there are any. They are told later, by the caller, who may
-    /// hold locks now: whoever is woken may run right there.
+    /// Applies `change` if it returns `true`, and returns the notification. The caller sends it after
+    /// releasing its own locks, because a woken task may run inline.
     pub(crate) fn write(&self, change: impl FnOnce(&mut News) -> bool) -> Option<Untold> {
         let mut inner = self.lock();
         let mut news = inner.news;
@@ -79,7 +88,7 @@ impl Board {
         inner.listeners.get_or_insert_with(|| watch::Sender::new(news)).subscribe()
     }
 
-    /// A token that is cancelled when it is lost.
+    /// Returns a token that is cancelled when the lease is lost.
     pub(crate) fn cancelled(&self) -> CancellationToken {
         let mut inner = self.lock();
         let over = inner.news.reason.is_some();
@@ -96,17 +105,18 @@ impl Untold {
     pub(crate) fn tell(self) {
         let Self { news, listeners, cancelled } = self;
         if let Some(listeners) = listeners {
-            listeners.send_if_modified(|seen| {
-                // Two who write at once may tell in the other order.
+            let update = |seen: &mut News| {
+                // Concurrent writers may send their notifications out of order.
                 let newer = news.number > seen.number;
                 if newer {
                     *seen = news;
                 }
                 newer
-            });
+            };
+            panics::contain(|| listeners.send_if_modified(update));
         }
         if let Some(token) = cancelled {
-            token.cancel();
+            panics::contain(|| token.cancel());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Doing something once: a mark in the store says that it was done, and a lock that only one does it at a time.
+//! Running a job once. A marker in the store records completion, and a lock prevents concurrent runs.
 
 use std::ops::ControlFlow;
 use std::sync::{Mutex, PoisonError};
@@ -12,48 +12,50 @@ use crate::client::Leasehold;
 use crate::config::OnceAfter;
 use crate::lease::Lease;
 use crate::lock::{Lock, work_under};
-use crate::marks::{self, Slot};
+use crate::marks::{self, OnceSpec, Slot};
 use crate::period::{Period, Zone};
 
-/// The mark of something that is done once and for all, rather than once in a period. The command's
-/// `run NAME --once done` makes the same.
+/// The marker key of a job that has no period. `leasehold run NAME --once done` uses the same key.
 const DONE: &str = "done";
-/// For more there are databases.
+/// Maximum size of a remembered result, in bytes. Larger results belong in a database.
 const MOST_REMEMBERED: usize = 64 << 10;
 
-/// Describes something that is to be done once. It does nothing until asked, and may be used any number of times.
+/// A handle to a job that should run once. The handle does nothing by itself and can be reused.
 ///
-/// | verb | when somebody is at it |
+/// | Method | If the job is running elsewhere |
 /// |---|---|
-/// | [`run`](Self::run) | [`OnceOutcome::InProgress`] |
-/// | [`run_within`](Self::run_within) | waits for the end, then knows that it is done, or does it |
+/// | [`run`](Self::run) | Returns [`OnceOutcome::InProgress`] |
+/// | [`run_within`](Self::run_within) | Waits for that run, then runs the job if it is still not done |
 ///
-/// # What *once* means
+/// # Guarantees
 ///
-/// Nobody starts it after it was marked as done, and no two do it at a time (as far as leases can tell). Who dies
-/// between the effect and the mark leaves no mark, and the next one starts again: *started* may be more than once. So
-/// send [`OnceRun::token`] with the effect, and let what you write to refuse smaller tokens, and a second effect for
-/// the same key: then the effect is there once.
+/// The job does not start after it has been marked as done, and a lease prevents concurrent runs. If a
+/// process dies after the job's side effect but before writing the marker, the next caller runs the job
+/// again, so it can *start* more than once.
 ///
-/// # With the command
+/// For an exactly-once effect, send [`OnceRun::token`] with each write, and have the receiver reject both
+/// lower tokens and a second write for the same key.
 ///
-/// The marks are those of `leasehold run NAME --once PERIOD`, so that the library and the command keep each other from
-/// doing it twice; `leasehold status NAME` shows them.
+/// # Interoperability with the CLI
+///
+/// The library uses the same markers as `leasehold run NAME --once PERIOD`, so each sees the other's
+/// completed runs. `leasehold status NAME` shows the markers.
 #[derive(Debug, Clone)]
-#[must_use = "it is only a description: run something"]
+#[must_use = "this does nothing until you call `run`"]
 pub struct Once {
     client: Leasehold,
     lock: Lock,
     name: Result<LockName, NameError>,
-    period: Result<Period, ConfigError>,
-    zone: Result<Zone, ConfigError>,
+    period: Result<OnceSpec, ConfigError>,
+    /// `None` for the period's default.
+    zone: Result<Option<Zone>, ConfigError>,
     remember: Option<Duration>,
     after: OnceAfter,
 }
 
 impl Leasehold {
-    /// Describes something that is done once for this key, such as an order or a report of a day; nothing happens until
-    /// it is asked for. The key is a lock's name too. A bad one is reported then.
+    /// Returns a handle to a job that runs once for `key`, such as an order ID or a report date. This does
+    /// not contact the store. The key is also the lock name; an invalid key is reported on first use.
     ///
     /// ```
     /// # leasehold::doc_test(async {
@@ -68,7 +70,7 @@ impl Leasehold {
     /// let client = leasehold::Leasehold::memory();
     /// let report = client.once("report:2025-06-03").remember(Duration::from_secs(3 * 86_400));
     /// match report.run(build_report).await? {
-    ///     // An error leaves no mark: the next one may try.
+    ///     // An error leaves no marker, so the next caller can try.
     ///     OnceOutcome::Ran(result) => assert_eq!(result, Ok(17)),
     ///     OnceOutcome::AlreadyDone { by, .. } => println!("done by {by}"),
     ///     OnceOutcome::InProgress(busy) => println!("running elsewhere: {busy}"),
@@ -77,14 +79,18 @@ impl Leasehold {
     /// # Ok(()) });
     /// ```
     pub fn once(&self, key: impl AsRef<str>) -> Once {
-        self.once_in(key.as_ref(), Ok(Period::Text(DONE.to_owned())))
+        self.once_in(key.as_ref(), Ok(Period::Text(DONE.to_owned()).into()))
     }
 
-    /// Describes something that is done once in each period: `hourly`, `daily`, `weekly`, `monthly`, a duration such as
-    /// `15m`, or any text. A bad period or name is reported when it is asked for.
+    /// Returns a handle to a job that runs once per period. An invalid period or name is reported on first
+    /// use.
     ///
-    /// The slot is told by this host's wall clock at the moment of asking (cron fires by that), in [UTC unless told
-    /// otherwise](Once::tz). The marks are those of `leasehold run NAME --once PERIOD`.
+    /// `period` is `hourly`, `daily`, `weekly`, `monthly`, a duration such as `15m`, or a crontab schedule
+    /// such as `@daily` or `30 2 * * 1-5`. Any other text is a constant key, and logs a warning if it looks
+    /// like a schedule.
+    ///
+    /// Like cron, each run determines the current period from this host's wall clock. See [`Once::tz`] for
+    /// the time zone. The markers are the same as those of `leasehold run NAME --once PERIOD`.
     ///
     /// ```
     /// # leasehold::doc_test(async {
@@ -94,7 +100,7 @@ impl Leasehold {
     /// let outcome = client
     ///     .once_per("daily", "report")
     ///     .run(async |run: &OnceRun| {
-    ///         run.remember_text("17 pages")?; // read by who comes later today
+    ///         run.remember_text("17 pages")?; // returned to later callers today
     ///         Ok::<_, leasehold::Error>(())
     ///     })
     ///     .await?;
@@ -105,63 +111,64 @@ impl Leasehold {
         self.once_in(name.as_ref(), period.as_ref().parse())
     }
 
-    fn once_in(&self, typed: &str, period: Result<Period, ConfigError>) -> Once {
+    fn once_in(&self, typed: &str, period: Result<OnceSpec, ConfigError>) -> Once {
         let settings = self.config.as_ref().map(|config| config.lock(typed)).unwrap_or_default();
         Once {
             client: self.clone(),
             lock: self.lock(typed),
             name: LockName::parse(typed).and_then(|name| name.within(&self.namespace)),
             period,
-            zone: settings.tz.map_or_else(|| Ok(Zone::default()), |zone| zone.value.parse()),
+            zone: settings.tz.map(|zone| zone.value.parse()).transpose(),
             remember: settings.once_keep.map(|keep| keep.value),
             after: settings.once_after.map_or(OnceAfter::Success, |after| after.value),
         }
     }
 }
 
-/// What became of a [`Once`].
+/// The result of running a [`Once`].
 #[derive(Debug, Clone)]
 pub enum OnceOutcome<T, E> {
-    /// It ran here. An `Err` left no mark, unless it [counts from its start](Once::after).
+    /// The job ran in this call. An `Err` leaves no marker, unless the job is [marked at its
+    /// start](Once::after).
     Ran(Result<T, E>),
-    /// It was done before.
+    /// The job was already done.
     #[non_exhaustive]
     AlreadyDone {
-        /// By whom: the public id `host/pid/tag`.
+        /// The public ID of the client that ran it: `host/pid/tag`.
         by: String,
-        /// How long ago.
+        /// The time since it was marked as done.
         age: Duration,
-        /// What was left to be remembered.
+        /// The result that the run stored, if any.
         remembered: Option<Remembered>,
     },
-    /// Somebody is at it.
+    /// The job is running elsewhere.
     InProgress(Box<Busy>),
 }
 
-/// What a run left for those who come later.
+/// A result that a completed run stored for later callers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remembered(String);
 
 impl Remembered {
-    /// As it was given to [`OnceRun::remember_text`]; JSON if it was [`OnceRun::remember_value`].
+    /// Returns the text passed to [`OnceRun::remember_text`], or the JSON from [`OnceRun::remember_value`].
     #[must_use]
     pub fn text(&self) -> &str {
         &self.0
     }
 
-    /// What was given to [`OnceRun::remember_value`].
+    /// Deserializes the value passed to [`OnceRun::remember_value`].
     ///
     /// # Errors
     ///
-    /// When it is something else.
+    /// Returns an error if the stored text is not valid JSON for `T`.
     pub fn value<T: DeserializeOwned>(&self) -> Result<T> {
-        let wrong = |error| ConfigError::new(format!("what was remembered is something else: {error}"));
-        let help = "was it remembered by another version of the program?";
+        let wrong = |error| ConfigError::new(format!("cannot deserialize the remembered value: {error}"));
+        let help = "check whether another version of the program stored it";
         Ok(serde_json::from_str(&self.0).map_err(|error| wrong(error).code(Code::VALUE).help(help))?)
     }
 }
 
-/// One run of a [`Once`], as its work sees it.
+/// The context that a [`Once`] passes to its job.
 #[derive(Debug)]
 pub struct OnceRun {
     lease: Lease,
@@ -169,22 +176,22 @@ pub struct OnceRun {
 }
 
 impl OnceRun {
-    /// The lease that keeps others from doing it meanwhile.
+    /// Returns the lease that prevents concurrent runs.
     pub fn lease(&self) -> &Lease {
         &self.lease
     }
 
-    /// The fencing token: send it with every effect.
+    /// Returns the fencing token. Send it with every write.
     #[must_use]
     pub fn token(&self) -> Token {
         self.lease.token()
     }
 
-    /// The token, if it may still go on; put it before each step that matters.
+    /// Returns the fencing token if the lease is still valid. Call it before each critical step.
     ///
     /// # Errors
     ///
-    /// As [`Lease::check`].
+    /// Same as [`Lease::check`].
     pub fn check(&self) -> Result<Token, Lost> {
         self.lease.check()
     }
@@ -193,90 +200,98 @@ impl OnceRun {
         self.remembered.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Leaves a text for those who ask once it is done, such as a receipt: at most 64 KiB. The last one counts. Everybody
-    /// who may read the store may read it.
+    /// Stores a text, such as a receipt, for callers that later find the job done. A second call replaces it.
+    /// Anyone with read access to the store can read the text.
     ///
     /// # Errors
     ///
-    /// When it is longer.
+    /// Returns an error if the text is longer than 64 KiB.
     pub fn remember_text(&self, text: impl Into<String>) -> Result<()> {
         let text = text.into();
         if text.len() > MOST_REMEMBERED {
-            let message =
-                format!("{} bytes are to be remembered, and {MOST_REMEMBERED} are the most", text.len());
-            let help = "keep it elsewhere, and remember where";
+            let message = format!(
+                "the result is too large to remember: {} bytes, the limit is {MOST_REMEMBERED}",
+                text.len()
+            );
+            let help = "store it elsewhere and remember its location";
             return Err(ConfigError::new(message).code(Code::VALUE).help(help).into());
         }
         *self.remembered.lock().unwrap_or_else(PoisonError::into_inner) = Some(text);
         Ok(())
     }
 
-    /// Leaves a value for those who ask once it is done, as [`remember_text`](Self::remember_text); it is read by
+    /// Like [`remember_text`](Self::remember_text), but stores a value as JSON. Read it with
     /// [`Remembered::value`].
     ///
     /// # Errors
     ///
-    /// When it cannot be written as JSON, or is longer than 64 KiB as such.
+    /// Returns an error if the value cannot be serialized, or its JSON is longer than 64 KiB.
     pub fn remember_value(&self, value: &impl Serialize) -> Result<()> {
-        let wrong = |error| ConfigError::new(format!("it cannot be remembered: {error}")).code(Code::VALUE);
+        let wrong = |error| {
+            ConfigError::new(format!("cannot serialize the value to remember: {error}")).code(Code::VALUE)
+        };
         self.remember_text(serde_json::to_string(value).map_err(wrong)?)
     }
 }
 
 impl Once {
-    /// How long it is known that it was done. Defaults to two periods, and to 30 days where there is no period.
+    /// Sets how long the marker is kept. Defaults to two periods, or to 30 days if there is no period.
     pub fn remember(mut self, lasting: Duration) -> Self {
         self.remember = Some(lasting);
         self
     }
 
-    /// The zone of a period, such as `Europe/Berlin`. Defaults to UTC.
+    /// Sets the time zone of the period, such as `Europe/Berlin`, or `local` for the host's zone. Defaults to
+    /// UTC, or to the host's zone for a five-field cron expression.
     pub fn tz(mut self, zone: impl AsRef<str>) -> Self {
-        self.zone = zone.as_ref().parse();
+        self.zone = zone.as_ref().parse().map(Some);
         self
     }
 
-    /// When it counts as done: once it has gone well (the default), or from its start, so that it is never started
-    /// twice and may never be finished.
+    /// Sets when the marker is written: after success (the default), or before the job starts. In the second
+    /// case the job never starts twice, but may never finish.
     pub fn after(mut self, after: OnceAfter) -> Self {
         self.after = after;
         self
     }
 
-    /// If this machine dies while it runs, others get in after this long. As [`Lock::ttl`].
+    /// Sets how long other callers are blocked if this machine dies during the job. See [`Lock::ttl`].
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.lock = self.lock.ttl(ttl);
         self
     }
 
-    /// After this long the run is stopped and others may try. Defaults to no limit. As [`Lock::max_hold`].
+    /// Cancels the job after `most`, so that another caller can try. Defaults to no limit. See
+    /// [`Lock::max_hold`].
     pub fn max_hold(mut self, most: Duration) -> Self {
         self.lock = self.lock.max_hold(most);
         self
     }
 
-    /// What others may read while it runs. As [`Lock::note`].
+    /// Attaches a note that other clients can read while the job runs. See [`Lock::note`].
     pub fn note(mut self, note: impl AsRef<str>) -> Self {
         self.lock = self.lock.note(note);
         self
     }
 
-    /// Does it, unless it was done before or somebody is at it.
+    /// Runs the job unless it is already done or running elsewhere.
     ///
-    /// The mark is made under the lease, and again until the store acknowledges it or the lease ends. Then the lease is
-    /// given back; a release that fails is logged.
+    /// The marker is written while the lease is held, with retries until the store acknowledges it or the
+    /// lease ends. The lease is then released; a release failure is logged.
     ///
     /// # Errors
     ///
-    /// As [`Lock::attempt`], except for [`Error::Busy`]; a store that keeps no marks; a bad period or zone.
-    /// [`Error::Lost`] if the work was stopped since its lease was lost. And when the work is done but could not be
-    /// marked: that is an [`Error::Store`] whose message says so, with [`Code::LOST`] if it was the lease that ended
-    /// first; then somebody else may do it again, or has.
+    /// - The errors of [`Lock::attempt`], except [`Error::Busy`].
+    /// - An error if the period or time zone is invalid, or the store does not support markers.
+    /// - [`Error::Lost`] if the job was cancelled because its lease was lost.
+    /// - [`Error::Store`] if the job finished but the marker could not be written, with [`Code::LOST`] if the
+    ///   lease ended first. The message says that the job finished. Another caller may run it again, or may
+    ///   already have.
     ///
     /// # Cancel safety
     ///
-    /// The work is dropped and the lease given back in the background; no mark is left, unless it
-    /// [counts from its start](Self::after) or the mark was already under way.
+    /// Dropping the future drops the job and releases the lease in the background. No marker is left, unless
+    /// the job is [marked at its start](Self::after) or the write was already in flight.
     ///
     /// # Examples
     ///
@@ -287,7 +302,7 @@ impl Once {
     ///
     /// let pay = client.once("payment:10017");
     /// let charge = async |run: &OnceRun| {
-    ///     // The card provider gets the business id as its idempotency key, and the database the token.
+    ///     // Send the business ID to the card provider as its idempotency key, and the token to the database.
     ///     run.remember_value(&("receipt", 4711))?;
     ///     Ok::<_, leasehold::Error>(4711)
     /// };
@@ -306,16 +321,16 @@ impl Once {
         self.run_when(None, work).await
     }
 
-    /// As [`run`](Self::run), but waits for at most `wait` for the end of a run in progress: then it knows that it is
-    /// done, or does it. [`OnceOutcome::InProgress`] if that run is still not over.
+    /// Like [`run`](Self::run), but waits up to `wait` for a run in progress elsewhere, then runs the job if
+    /// it is still not done. Returns [`OnceOutcome::InProgress`] on timeout.
     ///
     /// # Errors
     ///
-    /// As [`run`](Self::run).
+    /// Same as [`run`](Self::run).
     ///
     /// # Cancel safety
     ///
-    /// As [`run`](Self::run); while it waits, dropping it leaves the line.
+    /// Same as [`run`](Self::run). Dropping the future while it waits leaves the queue.
     pub async fn run_within<T, E>(
         &self,
         wait: Duration,
@@ -324,40 +339,35 @@ impl Once {
         self.run_when(Some(wait), work).await
     }
 
-    /// Forgets that it was done, so that the next one does it again; says whether it was.
+    /// Deletes the marker, so that the next caller runs the job again. Returns whether there was a marker.
     ///
     /// # Errors
     ///
-    /// A bad name, period or zone, and a store that cannot be asked or keeps no marks.
+    /// Returns an error if the name, period or time zone is invalid, the store request fails, or the store
+    /// does not support markers.
     ///
     /// # Cancel safety
     ///
-    /// It may have been forgotten.
+    /// If the future is dropped, the marker may have been deleted.
     pub async fn forget(&self) -> Result<bool> {
         self.slot()?.forget().await
     }
 
-    /// Finds out once which slot is meant: a long wait must not move a run into the next.
+    /// Resolves the current period. Called once per run, so that a long wait cannot move the run into the
+    /// next period.
     fn slot(&self) -> Result<Slot> {
         let (period, zone) = (self.period.clone()?, self.zone.clone()?);
-        let key = period.slot(self.client.clock().wall_micros(), &zone);
-        let keep = self.remember.unwrap_or_else(|| period.keep());
+        let zone = zone.unwrap_or_else(|| period.period().default_zone());
+        let slot = period.slot(self.client.clock().wall_micros(), &zone);
+        let keep = self.remember.unwrap_or_else(|| slot.keep());
         if keep.is_zero() {
-            let error = ConfigError::new("what is remembered for no time would be done by everybody");
+            let error = ConfigError::new("the marker's lifetime is 0, so every caller would repeat the work");
             return Err(error
                 .code(Code::VALUE)
-                .help("remember it for longer than anybody may ask for it")
+                .help("keep the marker for as long as the work may be requested again")
                 .into());
         }
-        Ok(Slot {
-            client: self.client.clone(),
-            name: self.name.clone()?,
-            period,
-            zone,
-            key,
-            keep,
-            after: self.after,
-        })
+        Ok(Slot { client: self.client.clone(), name: self.name.clone()?, slot, keep, after: self.after })
     }
 
     async fn run_when<T, E>(
@@ -373,12 +383,15 @@ impl Once {
         self.end(&slot, run, result).await
     }
 
-    /// What comes before the work: a run, if there is anything to do.
+    /// Checks the marker and acquires the lock. Returns `Break` with the outcome if the job must not run.
     pub(crate) async fn begin<T, E>(
         &self,
         wait: Option<Duration>,
     ) -> Result<ControlFlow<OnceOutcome<T, E>, (Slot, OnceRun)>> {
         let slot = self.slot()?;
+        if let Some(warning) = self.period.as_ref().ok().and_then(OnceSpec::lookalike_warning) {
+            tracing::warn!(name = %slot.name, "{warning}");
+        }
         if let Some(mark) = slot.mark().await? {
             return Ok(ControlFlow::Break(already(mark)));
         }
@@ -393,7 +406,7 @@ impl Once {
             }
             Err(error) => return Err(error),
         };
-        // Whoever held it before may just have done it.
+        // The previous holder may have just completed the job.
         if let Some(mark) = slot.mark().await? {
             unused(lease).await;
             return Ok(ControlFlow::Break(already(mark)));
@@ -408,7 +421,7 @@ impl Once {
         Ok(ControlFlow::Continue((slot, run)))
     }
 
-    /// What comes after the work: the mark, if it is due, and the lease is given back.
+    /// Writes the marker if the result calls for one, and releases the lease.
     pub(crate) async fn end<T, E>(
         &self,
         slot: &Slot,
@@ -416,24 +429,27 @@ impl Once {
         result: Result<T, E>,
     ) -> Result<OnceOutcome<T, E>> {
         if result.is_ok() && self.after == OnceAfter::Success {
-            // One that stands is of somebody who was let in when our lease ended while the mark was under way.
+            // An existing marker means that this lease ended during the write, and the next holder also ran
+            // the job.
             if let Some(mark) = slot.make_mark(&run.lease, run.remembered()).await? {
                 return Err(slot.done_before(&mark));
             }
         }
         let (name, token) = (run.lease.name().clone(), run.token());
         if let Err(error) = run.lease.release().await {
-            tracing::warn!(%name, %token, %error, "the work is done, but its lease could not be given back");
+            tracing::warn!(%name, %token, %error, "the work is done, but its lease could not be released");
+        } else if result.is_ok() || self.after == OnceAfter::Start {
+            slot.warn_of_eviction().await;
         }
         Ok(OnceOutcome::Ran(result))
     }
 }
 
-/// Gives back a lease under which nothing was done.
+/// Releases a lease under which no work ran.
 async fn unused(lease: Lease) {
     let (name, token) = (lease.name().clone(), lease.token());
     if let Err(error) = lease.unused().release().await {
-        tracing::warn!(%name, %token, %error, "a lease that was not needed could not be given back");
+        tracing::warn!(%name, %token, %error, "an unused lease could not be released");
     }
 }
 

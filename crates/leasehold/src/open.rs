@@ -1,4 +1,4 @@
-//! From a URL to a store: the only file that names store crates.
+//! Opens a store from its URL. This is the only module that refers to the store crates.
 
 use std::sync::Arc;
 
@@ -7,17 +7,22 @@ use leasehold_core::{Clock, Code, ConfigError, MemoryStore, Result, Scheme, Stor
 #[cfg(feature = "redis")]
 use crate::Quorum;
 
-/// A store, and the file that was made for it.
+#[cfg(test)]
+#[cfg(all(feature = "etcd", feature = "mysql", feature = "postgres"))]
+#[cfg(all(feature = "redis", feature = "sqlite", feature = "zookeeper"))]
+mod feature_table;
+
+/// An open store, and the path of its file if opening created it.
 pub(crate) struct Opened {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) created: Option<String>,
 }
 
-/// Opens the store that a URL names; its leases are tied to the life of this process, where they can be, unless they
-/// are to be `detached`. May block for as long as its files take.
+/// Opens the store at `url`. Unless `detached` is set, its leases end when this process exits, if the store
+/// supports that. May block on file I/O.
 #[cfg_attr(
     not(feature = "sqlite"),
-    expect(unused_variables, reason = "only a lease in a file is tied to a life")
+    expect(unused_variables, reason = "only SQLite ties leases to the life of the process")
 )]
 pub(crate) fn open(url: &StoreUrl, clock: Clock, detached: bool) -> Result<Opened> {
     match url.scheme {
@@ -72,29 +77,30 @@ pub(crate) fn open(url: &StoreUrl, clock: Clock, detached: bool) -> Result<Opene
             let store = leasehold_postgres::PostgresStore::open_with(url, clock)?;
             Ok(Opened { store: Arc::new(store), created: None })
         }
-        other => Err(ConfigError::new(format!("this build has no store for {}: URLs", other.as_str()))
+        other => Err(ConfigError::new(format!("this build does not support {}: URLs", other.as_str()))
             .code(Code::URL)
-            .help(format!("it has: {}", built_in().join(" ")))
+            .help(format!("supported: {}", built_in().join(" ")))
             .into()),
     }
 }
 
-/// What an administrator does to a database before it keeps locks, where the user of the locks may not.
+/// The SQL that an administrator runs to prepare a database when the lock user cannot create tables.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Setup {
-    /// The statements that make the tables.
+    /// The statements that create the tables.
     pub schema: String,
-    /// What the user of the URL must be granted, and no more.
+    /// The minimum grants for the URL's user.
     pub grants: String,
 }
 
-/// What has to be done to the database of a URL before it keeps locks. Nothing has to, where its user may make tables:
-/// whoever comes first does. Connects to nothing.
+/// Returns the SQL that prepares the database at `url` for locks. Does not connect.
+///
+/// This is needed only if the URL's user cannot create tables. Otherwise the first client creates them.
 ///
 /// # Errors
 ///
-/// A URL that cannot be used, or of a store that has no tables of ours on a server.
+/// Returns an error if the URL is invalid or does not name a PostgreSQL, MySQL or MariaDB store.
 ///
 /// ```
 /// # #[cfg(feature = "postgres")] {
@@ -115,17 +121,14 @@ pub fn setup(url: &StoreUrl) -> Result<Setup> {
             let setup = leasehold_postgres::PostgresStore::setup(url)?;
             Ok(Setup { schema: setup.schema, grants: setup.grants })
         }
-        other => Err(ConfigError::new(format!(
-            "{}: has no tables that somebody would have to make",
-            other.as_str()
-        ))
-        .code(Code::URL)
-        .help("name a database: postgres://user@host/database")
-        .into()),
+        other => Err(ConfigError::new(format!("{}: has no tables to set up", other.as_str()))
+            .code(Code::URL)
+            .help("use a database URL, such as postgres://user@host/database")
+            .into()),
     }
 }
 
-/// The schemes that this build can open.
+/// Returns the URL schemes that this build supports.
 pub(crate) fn built_in() -> Vec<&'static str> {
     let sqlite = cfg!(feature = "sqlite").then_some("sqlite:");
     let redis: &[&str] = if cfg!(feature = "redis") {

@@ -1,13 +1,13 @@
-//! Who this process is, as others will read it.
+//! Builds the default owner identity of a client.
 
 use std::path::Path;
 
 use leasehold_core::Owner;
 
-/// How many characters tell two clients of one process apart.
+/// Length of the random tag that distinguishes clients in one process.
 const TAG: usize = 4;
 
-/// This process, with a tag of its own for one client.
+/// Returns this process's identity with a new random tag.
 pub(crate) fn this_process() -> Owner {
     let uname = rustix::system::uname();
     let host = uname.nodename().to_string_lossy().into_owned();
@@ -22,8 +22,8 @@ pub(crate) fn this_process() -> Owner {
     }
 }
 
-/// The name of the effective user. `/etc/passwd` rather than `$USER`: under sudo and cron the variable is
-/// another user's, or not there.
+/// Returns the effective user's name. Reads `/etc/passwd`, because under sudo and cron `$USER` may be wrong
+/// or unset.
 fn user() -> String {
     let uid = rustix::process::geteuid().as_raw();
     let named = |passwd: String| {
@@ -34,7 +34,7 @@ fn user() -> String {
     std::fs::read_to_string("/etc/passwd").ok().and_then(named).unwrap_or_else(|| format!("uid {uid}"))
 }
 
-/// What is printed in other people's terminals is short and has no control characters.
+/// Truncates the text and replaces control characters, because it is printed in other users' terminals.
 fn shown(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '?' } else { c }).take(128).collect()
 }

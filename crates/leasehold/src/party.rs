@@ -1,7 +1,7 @@
-//! The tasks of this process that want one name: a line of their own, with one claim in the store.
+//! The local wait queue: the tasks of this process that want the same lock share one claim in the store.
 //!
-//! They join and leave by themselves, on whatever thread; the client's thread pursues the name for whoever is first, and
-//! goes by what it finds.
+//! Tasks join and leave the queue directly, from any thread. The engine runs the acquire loop for whichever
+//! waiter is first at the time.
 
 mod baton;
 
@@ -19,17 +19,17 @@ use crate::nesting::Asker;
 use crate::terms::Terms;
 use crate::ticket::Ticket;
 
-/// One task that waits.
+/// A task that waits for a lock.
 #[derive(Debug, Clone)]
 pub(crate) struct Waiter {
-    /// Tells the acquires of one client apart.
+    /// Identifies the acquire within its client.
     pub(crate) seq: u64,
     pub(crate) ticket: Arc<Ticket>,
     pub(crate) terms: Arc<Terms>,
     pub(crate) asked: BootTime,
-    /// How long he will wait, from `asked`.
+    /// The timeout, counted from `asked`.
     pub(crate) wait: Option<Duration>,
-    /// Whether a "no" should say who has it.
+    /// Whether a failure should look up the holder.
     pub(crate) wants_busy: bool,
     pub(crate) asker: Asker,
 }
@@ -40,40 +40,42 @@ impl Waiter {
     }
 }
 
-/// One whose time was up, and what was known then.
+/// A waiter that has timed out, and what was known at that time.
 #[derive(Debug)]
 pub(crate) struct Late {
     pub(crate) waiter: Waiter,
-    /// How many were before him, holders included.
+    /// The number of holders and waiters that were ahead of it.
     pub(crate) ahead: Option<u32>,
-    /// The last failure of the store that no good answer has followed.
+    /// The store's last error, if no request has succeeded since.
     pub(crate) trouble: Option<Error>,
-    /// Whether the store has said nothing at all since the name is pursued.
+    /// Whether the store had not yet responded in the current acquire loop.
     pub(crate) unheard: bool,
+    /// Whether a task of this process holds the lock.
+    pub(crate) held_here: bool,
 }
 
-/// What the party does.
+/// The state of a local queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// Nothing is under way.
+    /// No claim is in progress.
     Idle,
-    /// A claim is in the store for the first of the line.
+    /// The acquire loop is running for the first waiter.
     Pursuing,
-    /// One of them has the lease.
+    /// A local task holds the lease.
     Held,
 }
 
-/// The tasks of this process that want one name.
+/// The local wait queue of one lock.
 #[derive(Debug)]
 pub(crate) struct Party {
     pub(crate) name: LockName,
-    /// The number of the acquire that stands alone here, as a try, a reader or a taker of permits does. Where there is none,
-    /// later tasks may join.
+    /// The sequence number of the only waiter, if the queue is private to one acquire: a try, a reader or a
+    /// semaphore. If `None`, other tasks may join.
     pub(crate) alone: Option<u64>,
     state: Mutex<State>,
     turned: Notify,
     moved: Notify,
-    /// Somebody joined who waits less long than all others.
+    /// Notified when a deadline may have moved earlier.
     hurried: Notify,
 }
 
@@ -81,23 +83,23 @@ pub(crate) struct Party {
 struct State {
     stage: Stage,
     line: VecDeque<Waiter>,
-    /// What goes from one to the next, while one of them has it and others may get it.
+    /// The handoff state, while a local task holds the lease and can pass it on.
     baton: Option<Box<Baton>>,
-    /// How many tokens to reserve for the next run.
+    /// How many tokens to reserve with the next claim.
     reserve: u32,
-    /// Whether the lease has gone from task to task before.
+    /// Whether this queue has already had a lease with local handoffs enabled.
     had_a_run: bool,
-    /// When those whose time is up are looked for next, if somebody does.
+    /// The next deadline of the timeout task, if that task is running.
     alarm: Option<BootTime>,
-    /// Who looks for them.
+    /// The timeout task.
     timekeeper: Option<AbortHandle>,
-    /// Whether somebody looks for those who do not take what they were handed.
+    /// Whether a task is watching for unclaimed handoffs.
     ushered: bool,
-    /// The last failure of the store that no good answer has followed.
+    /// The store's last error, if no request has succeeded since.
     trouble: Option<Box<Error>>,
-    /// Whether the store has answered at all since the present pursuit began.
+    /// Whether the store has responded in the current acquire loop.
     heard: bool,
-    /// How many the store last said are before the party's claim.
+    /// The number of claims ahead of this queue's claim, as last reported by the store.
     ahead: Option<u32>,
 }
 
@@ -113,7 +115,7 @@ impl Party {
             timekeeper: None,
             ushered: false,
             trouble: None,
-            heard: true,
+            heard: false,
             ahead: None,
         };
         let (turned, moved, hurried) = (Notify::new(), Notify::new(), Notify::new());
@@ -133,17 +135,21 @@ impl Party {
         self.turned.notify_waiters();
     }
 
-    /// Returns once no pursuit is under way.
+    /// Waits until the acquire loop has ended.
     pub(crate) async fn pursued(&self) {
         while self.stage() == Stage::Pursuing {
             self.turned.notified().await;
         }
     }
 
-    /// Joins at the end. Says whether the client's thread has to be told.
+    /// Appends a waiter. Returns whether the engine must be notified.
     pub(crate) fn join(&self, waiter: Waiter) -> bool {
         let mut state = self.lock();
         let deadline = waiter.deadline();
+        if state.stage == Stage::Pursuing && state.head().is_none() {
+            // The last response was for waiters that have left.
+            state.heard = false;
+        }
         state.line.push_back(waiter);
         let untimed = deadline.is_some() && state.alarm.is_none();
         if deadline.zip(state.alarm).is_some_and(|(deadline, alarm)| deadline < alarm) {
@@ -152,16 +158,17 @@ impl Party {
         untimed || state.stage == Stage::Idle
     }
 
-    /// The first who still waits.
+    /// Returns the first task that is still waiting.
     pub(crate) fn head(&self) -> Option<Waiter> {
         self.lock().head().cloned()
     }
 
-    /// Begins to pursue the name if somebody waits for it; if nobody does the party is over.
+    /// Moves to `Pursuing` if there is a waiter, and otherwise to `Idle`. Returns whether there is a waiter.
     pub(crate) fn goes_on(&self) -> bool {
         let mut state = self.lock();
         let wanted = state.head().is_some();
         state.stage = if wanted { Stage::Pursuing } else { Stage::Idle };
+        state.heard = false;
         if !wanted {
             state.alarm = None;
             state.timekeeper.take().iter().for_each(AbortHandle::abort);
@@ -171,102 +178,114 @@ impl Party {
         wanted
     }
 
-    /// The first who still waits and agrees with these terms.
+    /// Returns the first waiter whose options are compatible with `terms`.
     pub(crate) fn first_on(&self, terms: &Terms) -> Option<Waiter> {
         let state = self.lock();
         state.first_on(terms).and_then(|index| state.line.get(index)).cloned()
     }
 
-    /// Takes somebody out of the line.
+    /// Removes a waiter.
     pub(crate) fn leave(&self, seq: u64) {
         let mut state = self.lock();
         if let Some(index) = state.line.iter().position(|waiter| waiter.seq == seq) {
             state.line.remove(index);
         }
         if state.line.is_empty() {
-            // Most leases are held for long with nobody behind them.
+            // Free the buffer: most leases are held for a long time without waiters.
             state.line = VecDeque::new();
         }
         drop(state);
         self.moved.notify_one();
     }
 
-    /// Whether nobody waits, nor will before somebody joins: who is handed a lease and does not take it waits again.
+    /// Returns whether the queue will stay empty until a task joins. That requires handoffs to be off,
+    /// because a task that does not claim its handoff is queued again.
     pub(crate) fn rests(&self) -> bool {
         let state = self.lock();
         state.line.is_empty() && state.baton.is_none()
     }
 
-    /// Who waits.
+    /// Returns the tasks that are still waiting.
     pub(crate) fn waiting(&self) -> Vec<Waiter> {
         let state = self.lock();
         state.line.iter().filter(|waiter| waiter.ticket.is_waiting()).cloned().collect()
     }
 
-    /// Answers all with this error; gives those who still waited for it.
+    /// Fails all waiters with this error. Returns those that were still waiting.
     pub(crate) fn fail(&self, error: &Error) -> Vec<Waiter> {
         let line = std::mem::take(&mut self.lock().line);
         self.moved.notify_one();
         line.into_iter().filter(|waiter| waiter.ticket.fail(error)).collect()
     }
 
-    /// Returns once nobody is left who agrees with these terms and could be the first.
+    /// Waits until the queue is empty or its first waiter's options are incompatible with `terms`.
     pub(crate) async fn turned_away_from(&self, terms: &Terms) {
         while self.lock().head().is_some_and(|head| head.terms.agree(terms)) {
             self.moved.notified().await;
         }
     }
 
-    /// What the store has said, or not: `None` for a good answer.
+    /// Records the store's last error, or `None` after a success.
     pub(crate) fn troubled_by(&self, trouble: Option<Error>) {
-        self.lock().trouble = trouble.map(Box::new);
+        self.update_attempt(|state| state.trouble = trouble.map(Box::new));
     }
 
-    /// Whether the store has answered since the present pursuit began.
+    /// Records whether the store has responded in the current acquire loop.
     pub(crate) fn hears(&self, heard: bool) {
-        self.lock().heard = heard;
+        self.update_attempt(|state| state.heard = heard);
+    }
+
+    /// Applies a change, and has the deadlines checked again if it completes the first attempt.
+    fn update_attempt(&self, change: impl FnOnce(&mut State)) {
+        let mut state = self.lock();
+        let pending = state.attempt_pending();
+        change(&mut state);
+        if pending && !state.attempt_pending() && state.alarm.is_some() {
+            self.hurried.notify_one();
+        }
     }
 
     pub(crate) fn stands_behind(&self, ahead: Option<u32>) {
         self.lock().ahead = ahead;
     }
 
-    /// Whether somebody has to begin to look for those whose time is up.
+    /// Returns whether a waiter has a timeout but no timeout task is running.
     pub(crate) fn is_untimed(&self) -> bool {
         let state = self.lock();
         state.alarm.is_none() && state.line.iter().any(|waiter| waiter.wait.is_some())
     }
 
-    /// Remembers who looks for them.
+    /// Records the timeout task.
     pub(crate) fn is_timed_by(&self, timekeeper: AbortHandle) {
         self.lock().timekeeper = Some(timekeeper);
     }
 
-    /// When somebody's time is up next. From `None` on nobody looks any more.
-    pub(crate) fn next_deadline(&self) -> Option<BootTime> {
+    /// Records and returns the earliest deadline. On `None`, the timeout task must end.
+    pub(crate) fn next_deadline(&self, first_attempt: Duration) -> Option<BootTime> {
         let mut state = self.lock();
-        state.alarm = state.line.iter().filter_map(Waiter::deadline).min();
+        state.alarm = state.line.iter().filter_map(|waiter| state.deadline(waiter, first_attempt)).min();
         state.alarm
     }
 
-    /// Returns when somebody joined whose time is up sooner.
+    /// Waits until a deadline may have moved earlier.
     pub(crate) async fn hurried(&self) {
         self.hurried.notified().await;
     }
 
-    /// Takes those out of the line whose time is up.
-    pub(crate) fn late(&self, now: BootTime) -> Vec<Late> {
+    /// Removes and returns the waiters that have timed out.
+    pub(crate) fn late(&self, now: BootTime, first_attempt: Duration) -> Vec<Late> {
         let mut state = self.lock();
         let mut late = Vec::new();
         let mut index = 0;
         while let Some(waiter) = state.line.get(index) {
-            if waiter.deadline().is_none_or(|deadline| now < deadline) {
+            if state.deadline(waiter, first_attempt).is_none_or(|deadline| now < deadline) {
                 index += 1;
                 continue;
             }
             let (ahead, trouble) = (state.ahead_of(index), state.trouble.as_deref().cloned());
-            let unheard = state.stage == Stage::Pursuing && !state.heard;
-            late.extend(state.line.remove(index).map(|waiter| Late { waiter, ahead, trouble, unheard }));
+            let (unheard, held_here) = (!state.heard, state.stage == Stage::Held);
+            let waiter = state.line.remove(index);
+            late.extend(waiter.map(|waiter| Late { waiter, ahead, trouble, unheard, held_here }));
         }
         drop(state);
         if !late.is_empty() {
@@ -277,6 +296,17 @@ impl Party {
 }
 
 impl State {
+    /// Returns whether the first claim has neither been answered nor failed yet.
+    fn attempt_pending(&self) -> bool {
+        !self.heard && self.trouble.is_none()
+    }
+
+    /// Returns when a wait ends. Until the first attempt is complete, it lasts at least `first_attempt`.
+    fn deadline(&self, waiter: &Waiter, first_attempt: Duration) -> Option<BootTime> {
+        let least = if self.attempt_pending() { first_attempt } else { Duration::ZERO };
+        Some(waiter.deadline()?.max(waiter.asked.after(least)))
+    }
+
     fn head(&mut self) -> Option<&Waiter> {
         while self.line.front().is_some_and(|waiter| waiter.ticket.is_over()) {
             self.line.pop_front();
@@ -288,7 +318,7 @@ impl State {
         self.line.iter().position(|waiter| waiter.ticket.is_waiting() && waiter.terms.agree(terms))
     }
 
-    /// How many are before the one at this place, holders included, as far as it is known.
+    /// Returns the number of holders and waiters ahead of the waiter at `index`, if known.
     fn ahead_of(&self, index: usize) -> Option<u32> {
         let others = match self.stage {
             Stage::Idle => return None,

@@ -1,4 +1,5 @@
-//! How often a store is asked again that fails or says nothing new, and when to give up.
+//! Exponential backoff with jitter, for a store that fails or wakes a waiter needlessly, and the decision to
+//! give up.
 
 use std::time::Duration;
 
@@ -7,40 +8,40 @@ use leasehold_core::{BootTime, Cursor, Error, LockName, Op, Result};
 use crate::engine::Engine;
 use crate::terms;
 
-/// How long to wait before a failed claim is stated again; it doubles up to [`MOST_PAUSE`].
+/// The initial backoff. It doubles up to [`MOST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const MOST_PAUSE: Duration = Duration::from_secs(1);
 
-/// A wait that ended sooner than this was none.
+/// A wait shorter than this counts as an immediate wake-up.
 const NO_WAIT: Duration = Duration::from_millis(1);
-/// So many of those in a row are busy neighbours; more are a store that always says "changed".
+/// Maximum consecutive immediate wake-ups before the loop backs off. A few are normal on a busy lock.
 const MOST_HASTY: u32 = 16;
 
-/// The patience with which one thing is asked for.
+/// The backoff state of one operation.
 #[derive(Debug, Default)]
 pub(crate) struct Patience {
     failing_since: Option<BootTime>,
     pauses: u32,
-    /// How many waits in a row ended at once.
+    /// The number of consecutive immediate wake-ups.
     hasty: u32,
 }
 
 impl Patience {
-    /// That of a question which was asked then, and is told within the client's timeout whatever comes.
+    /// Creates a backoff whose timeout counts from `asked`, not from the first failure.
     pub(crate) fn since(asked: BootTime) -> Self {
         Self { failing_since: Some(asked), ..Self::default() }
     }
 
-    /// The store has answered.
+    /// Resets the backoff after a successful response.
     pub(crate) fn restore(&mut self) {
         *self = Self { hasty: self.hasty, ..Self::default() };
     }
 
-    /// Whether it is time to give up: the store has been silent for too long, or said no for good. What may have been
-    /// done all the same is asked again until then, with the same id.
+    /// Returns whether to give up: the store has been failing for the whole timeout, or the error is
+    /// permanent. Until then, a request with an unknown outcome is retried with the same id.
     pub(crate) fn ends(&mut self, engine: &Engine, error: &Error) -> bool {
         if !error.outcome_unknown() {
-            // The store's clock may have stepped, which makes a claim look late.
+            // The store's clock may have stepped, which makes claims look late. Discard the estimate.
             engine.tick(None);
         }
         let now = engine.clock.now();
@@ -49,24 +50,25 @@ impl Patience {
         silent || !(error.is_retryable() || error.outcome_unknown())
     }
 
-    /// How long to wait before the next try: twice as long as before the last one.
+    /// Returns the delay before the next attempt, and doubles it for the one after.
     pub(crate) fn next(&mut self) -> Duration {
         let pause = FIRST_PAUSE.saturating_mul(1 << self.pauses.min(10)).min(MOST_PAUSE);
         self.pauses += 1;
         terms::jitter(pause)
     }
 
-    /// Waits before the next try.
+    /// Sleeps until the next attempt.
     pub(crate) async fn pause(&mut self, engine: &Engine) {
         let now = engine.clock.now();
         let next = now.after(self.next());
-        // The last try is made when the time is up, not some pause later.
+        // Make the last attempt at the timeout, not a whole delay after it.
         let last =
             self.failing_since.map(|since| since.after(engine.settings.timeout)).filter(|last| *last > now);
         engine.clock.sleep_until(last.map_or(next, |last| last.min(next))).await;
     }
 
-    /// Waits until a standing may be out of date, `until` at the latest; says whether it was the latter.
+    /// Waits until the claim's status may have changed, or until `until`. Returns `true` if `until` came
+    /// first.
     pub(crate) async fn listen(
         &mut self,
         engine: &Engine,
@@ -83,12 +85,12 @@ impl Patience {
             Ok(()) if engine.clock.now().since(started) >= NO_WAIT => (self.pauses, self.hasty) = (0, 0),
             Ok(()) => {
                 self.hasty += 1;
-                // A store that always says "changed" must not make us spin.
+                // Do not spin on a store that always reports a change.
                 if self.hasty > MOST_HASTY {
                     self.pause(engine).await;
                 }
             }
-            // Not being able to listen is no reason to stop asking.
+            // If notifications fail, keep polling.
             Err(error) => {
                 engine.asked(Op::Wait, Some(name), started, Some(&error));
                 self.pause(engine).await;
@@ -98,7 +100,36 @@ impl Patience {
     }
 }
 
-/// Waits, for somebody who stands in no line, until what was seen of a name may be out of date; for so long at most.
+/// Sends an idempotent request, and retries it until it succeeds, fails permanently or the client's timeout ends.
+pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(
+    engine: &Engine,
+    op: Op,
+    name: Option<&LockName>,
+    request: impl Fn() -> F,
+) -> Result<T> {
+    let (timeout, asked) = (engine.settings.timeout, engine.clock.now());
+    let left = || timeout.saturating_sub(engine.clock.now().since(asked));
+    let mut patience = Patience::since(asked);
+    let mut previous = None;
+    loop {
+        let error = match engine.call(op, name, left(), request()).await {
+            Err(error) => error,
+            answer => return answer,
+        };
+        if patience.ends(engine, &error) {
+            // The last attempt may have been cut short by the deadline, so prefer the previous error.
+            return Err(previous.filter(|_| left().is_zero()).unwrap_or(error));
+        }
+        patience.pause(engine).await;
+        if left().is_zero() {
+            return Err(error);
+        }
+        previous = Some(error);
+    }
+}
+
+/// Waits for at most `most` until a lock may have changed since `cursor`. For callers that have no queue
+/// entry.
 pub(crate) async fn watch(engine: &Engine, name: &LockName, cursor: &Cursor, most: Duration) -> Result<()> {
     let started = engine.clock.now();
     let heard = tokio::select! {

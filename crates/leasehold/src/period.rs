@@ -1,5 +1,9 @@
-//! The periods in which something is done once, and which slot of one this host's wall clock is in: one law for
-//! `run --once` and for [`Leasehold::once_per`](crate::Leasehold::once_per), whose marks are the same.
+//! Periods of run-once jobs, and the slot that a wall-clock time falls in. `run --once` and
+//! [`Leasehold::once_per`](crate::Leasehold::once_per) share this code, so their markers match.
+
+mod aligned;
+pub(crate) mod cron;
+pub(crate) mod lookalike;
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,20 +15,21 @@ use leasehold_core::{Code, ConfigError};
 
 use crate::config::{exact, parse_duration};
 
-/// How long the mark of a free text stands: nobody can tell when its period ends.
+/// Default marker lifetime for a constant key, which has no period to derive one from.
 const KEEP_TEXT: Duration = Duration::from_secs(30 * DAY);
+const HOUR: Duration = Duration::from_secs(3600);
 const DAY: u64 = 86_400;
-/// A longer text is a mistake, such as a whole file.
+/// Maximum key length. A longer key is probably a mistake, such as a whole file.
 const MOST_BYTES: usize = 200;
-/// The shortest period: cron and people count in seconds at best.
+/// Minimum period. Schedules have at most one-second resolution.
 const LEAST: Duration = Duration::from_secs(1);
-/// Units that people write and durations do not have.
+/// Common unit names that durations do not accept.
 const MISSPELT: [&str; 20] = [
     "sec", "secs", "second", "seconds", "min", "mins", "minute", "minutes", "hr", "hrs", "hour", "hours",
     "day", "days", "w", "wk", "week", "weeks", "month", "months",
 ];
 
-/// In what something is done once.
+/// The period in which a job runs once. Each occurrence of the period is a *slot*.
 ///
 /// ```
 /// use leasehold::{Clock, Period, Zone};
@@ -37,25 +42,40 @@ const MISSPELT: [&str; 20] = [
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Period {
-    /// Each hour of a zone's clock.
+    /// Each hour in a time zone.
     Hourly,
-    /// Each day of a zone's calendar.
+    /// Each calendar day in a time zone.
     Daily,
-    /// Each week, from Monday on (ISO 8601).
+    /// Each ISO 8601 week, starting on Monday.
     Weekly,
-    /// Each month.
+    /// Each calendar month.
     Monthly,
-    /// Of this length, counted from 1970.
+    /// Fixed-length slots, aligned to the start of 1970 in a time zone.
     Every(Duration),
-    /// Whatever this text stands for.
+    /// A constant key, which has a single slot.
     Text(String),
+    /// From one firing of a five-field crontab(5) expression to the next.
+    Cron(String),
 }
 
 impl FromStr for Period {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
-        let wrong = |message: &str, help: &str| ConfigError::new(message).code(Code::VALUE).help(help);
+        Ok(match Self::parse_plain(text)? {
+            Self::Text(key) => Self::parse_schedule(key.trim()).unwrap_or(Self::Text(key)),
+            period => period,
+        })
+    }
+}
+
+fn wrong(message: &str, help: &str) -> ConfigError {
+    ConfigError::new(message).code(Code::VALUE).help(help)
+}
+
+impl Period {
+    /// Parses a period word or a duration. Any other text is a key, unless it is a likely typo.
+    pub(crate) fn parse_plain(text: &str) -> Result<Self, ConfigError> {
         match text {
             "hourly" => return Ok(Self::Hourly),
             "daily" => return Ok(Self::Daily),
@@ -65,17 +85,12 @@ impl FromStr for Period {
         }
         if let Ok(length) = parse_duration(text) {
             if length < LEAST {
-                return Err(wrong("a period lasts at least 1s", "write one such as 15m"));
+                return Err(wrong("the period must be at least 1s", "write a duration such as 15m"));
             }
             return Ok(Self::Every(length));
         }
-        if text.trim().is_empty() {
-            return Err(wrong("it is empty", "write a period or a text; is a variable of the script unset?"));
-        }
-        if text.len() > MOST_BYTES || text.chars().any(char::is_control) {
-            return Err(wrong("it must be one line of at most 200 bytes", "write one such as order-10017"));
-        }
-        // A slip would be a text like any other, and the job would run once in thirty days.
+        let key = Self::parse_key(text)?;
+        // Reject likely typos. As a constant key, one would make the job run only once in 30 days.
         let unit = text.trim_start_matches(|c: char| c.is_ascii_digit()).trim_start();
         let letters = text.chars().all(|c| c.is_ascii_alphabetic());
         let slip = (letters && text.to_ascii_lowercase().ends_with("ly"))
@@ -83,11 +98,37 @@ impl FromStr for Period {
             || (letters && MISSPELT.contains(&text.to_ascii_lowercase().as_str()));
         if slip {
             return Err(wrong(
-                "not a period",
-                "write hourly, daily, weekly, monthly, a duration such as 15m, or a text of your own",
+                "invalid period",
+                "write hourly, daily, weekly, monthly, a duration such as 15m, or a custom key",
             ));
         }
+        Ok(key)
+    }
+
+    /// Takes the text as a literal key.
+    pub(crate) fn parse_key(text: &str) -> Result<Self, ConfigError> {
+        if text.trim().is_empty() {
+            return Err(wrong("it is empty", "write a period or a key; check for an unset shell variable"));
+        }
+        if text.len() > MOST_BYTES || text.chars().any(char::is_control) {
+            return Err(wrong("it must be one line of at most 200 bytes", "write a key such as order-10017"));
+        }
         Ok(Self::Text(text.to_owned()))
+    }
+
+    /// Parses crontab syntax, and periods that had surrounding whitespace.
+    fn parse_schedule(text: &str) -> Option<Self> {
+        match text {
+            "@hourly" => Some(Self::Hourly),
+            "@daily" | "@midnight" => Some(Self::Daily),
+            "@weekly" => Some(Self::Weekly),
+            "@monthly" => Some(Self::Monthly),
+            "@yearly" | "@annually" => Some(Self::Cron("0 0 1 1 *".to_owned())),
+            _ => match Self::parse_plain(text) {
+                Ok(Self::Text(_)) | Err(_) => cron::normalize(text).map(Self::Cron),
+                Ok(period) => Some(period),
+            },
+        }
     }
 }
 
@@ -99,61 +140,95 @@ impl fmt::Display for Period {
             Self::Weekly => f.write_str("weekly"),
             Self::Monthly => f.write_str("monthly"),
             Self::Every(length) => f.write_str(&exact(*length)),
-            Self::Text(text) => f.write_str(text),
+            Self::Text(text) | Self::Cron(text) => f.write_str(text),
         }
     }
 }
 
 impl Period {
-    /// The slot that a wall clock is in, as the key of its mark.
+    /// Returns the marker key of the slot that contains `wall_micros`.
     ///
-    /// By the clock of the host that asks, not by the store's: cron fires by it. A host that is half a minute
-    /// ahead and one that is half a minute behind both read 02:00 when they fire, and so agree.
-    ///
-    /// `wall_micros` are microseconds since 1970, as [`Clock::wall_micros`](crate::Clock::wall_micros) tells them.
+    /// `wall_micros` is microseconds since 1970, as returned by
+    /// [`Clock::wall_micros`](crate::Clock::wall_micros). Use the calling host's clock rather than the
+    /// store's, because cron fires by the host's clock: hosts that are 30 s fast and 30 s slow both read
+    /// 02:00 when their jobs start, and so agree on the slot.
     #[must_use]
     pub fn slot(&self, wall_micros: u64, zone: &Zone) -> String {
+        self.slot_at(timestamp(wall_micros), zone)
+    }
+
+    pub(crate) fn slot_at(&self, now: Timestamp, zone: &Zone) -> String {
         let zone = &zone.rules;
-        let millis = i64::try_from(wall_micros / 1000).unwrap_or(i64::MAX);
-        let now = |millis| Timestamp::from_millisecond(millis).unwrap_or(Timestamp::MAX);
-        let in_zone = |format: &str| now(millis).to_zoned_datetime(zone.clone()).strftime(format).to_string();
         match self {
-            // An hour that the clocks repeat in autumn is two hours, so its offset belongs to it.
-            Self::Hourly if *zone == TimeZone::UTC => in_zone("%Y-%m-%dT%H"),
-            Self::Hourly => in_zone("%Y-%m-%dT%H%:z"),
-            Self::Daily => in_zone("%Y-%m-%d"),
-            Self::Weekly => in_zone("%G-W%V"),
-            Self::Monthly => in_zone("%Y-%m"),
-            Self::Every(length) => {
-                let length = i64::try_from(length.as_millis()).unwrap_or(i64::MAX).max(1);
-                now(millis - millis.rem_euclid(length)).to_string()
-            }
+            Self::Hourly => hour_key(aligned::start(now, HOUR, zone)),
+            Self::Daily => format_in(zone, now, "%Y-%m-%d"),
+            Self::Weekly => format_in(zone, now, "%G-W%V"),
+            Self::Monthly => format_in(zone, now, "%Y-%m"),
+            Self::Every(length) => aligned::start(now, *length, zone).to_string(),
+            Self::Cron(expression) => cron::Schedule::parse(expression)
+                .and_then(|schedule| schedule.latest(now, zone))
+                .map_or_else(|| expression.clone(), |firing| firing.to_string()),
             Self::Text(text) => text.clone(),
         }
     }
 
-    /// How long a mark stands unless told otherwise: two periods, so that it is there while any host, however
-    /// late its cron, still asks for the slot.
+    /// Returns the default time zone: the host's for a cron expression, because cron uses it, and UTC
+    /// otherwise.
+    #[must_use]
+    pub fn default_zone(&self) -> Zone {
+        if matches!(self, Self::Cron(_)) { Zone::local() } else { Zone::default() }
+    }
+
+    /// Returns the default marker lifetime. It is two periods, so that the marker still exists for a host
+    /// whose cron runs late, or 30 days for a constant key.
     #[must_use]
     pub fn keep(&self) -> Duration {
         let period = match self {
-            Self::Hourly => Duration::from_secs(3600),
+            Self::Hourly => HOUR,
             Self::Daily => Duration::from_secs(DAY),
             Self::Weekly => Duration::from_secs(7 * DAY),
             Self::Monthly => Duration::from_secs(31 * DAY),
             Self::Every(length) => *length,
+            Self::Cron(expression) => cron::longest_gap(expression),
             Self::Text(_) => return KEEP_TEXT,
         };
         period.saturating_mul(2)
     }
 }
 
-/// A time zone, by its name: `UTC`, `Europe/Berlin`. Its rules are the system's if it has them, as cron goes by those,
-/// else the ones built in. Defaults to UTC.
+/// Converts a wall-clock reading to a timestamp with millisecond precision.
+pub(crate) fn timestamp(wall_micros: u64) -> Timestamp {
+    let millis = i64::try_from(wall_micros / 1000).unwrap_or(i64::MAX);
+    Timestamp::from_millisecond(millis).unwrap_or(Timestamp::MAX)
+}
+
+pub(crate) fn format_in(zone: &TimeZone, time: Timestamp, format: &str) -> String {
+    time.to_zoned_datetime(zone.clone()).strftime(format).to_string()
+}
+
+/// Names an hour by its start in UTC, so that every zone with the same hour has the same key.
+pub(crate) fn hour_key(start: Timestamp) -> String {
+    let on_the_hour = start.as_millisecond() % 3_600_000 == 0;
+    format_in(&TimeZone::UTC, start, if on_the_hour { "%Y-%m-%dT%H" } else { "%Y-%m-%dT%H:%MZ" })
+}
+
+/// A time zone, parsed from a name such as `UTC`, `Europe/Berlin`, or `local` for the host's zone. Defaults
+/// to UTC.
+///
+/// Uses the system's time zone database, as cron does, and falls back to a built-in copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Zone {
     name: String,
-    rules: TimeZone,
+    pub(crate) rules: TimeZone,
+}
+
+impl Zone {
+    /// The host's zone, from `TZ` or `/etc/localtime`. Like libc, it is UTC if neither names a zone.
+    #[must_use]
+    pub fn local() -> Self {
+        let Ok(rules) = TimeZone::try_system() else { return Self::default() };
+        Self { name: rules.iana_name().unwrap_or("local").to_owned(), rules }
+    }
 }
 
 impl Default for Zone {
@@ -169,10 +244,13 @@ impl FromStr for Zone {
         if name == "UTC" {
             return Ok(Self::default());
         }
+        if name == "local" {
+            return Ok(Self::local());
+        }
         let rules = TimeZone::get(name).map_err(|_| {
-            ConfigError::new(format!("no time zone {name:?} is known"))
+            ConfigError::new(format!("unknown time zone {name:?}"))
                 .code(Code::VALUE)
-                .help("write one such as UTC or Europe/Berlin")
+                .help("write a time zone such as UTC, Europe/Berlin or local")
         })?;
         Ok(Self { name: name.to_owned(), rules })
     }
@@ -185,77 +263,4 @@ impl fmt::Display for Zone {
 }
 
 #[cfg(test)]
-mod tests {
-    use leasehold_core::Clock;
-
-    use super::*;
-
-    fn at(time: &str) -> u64 {
-        let time: Timestamp = time.parse().unwrap();
-        u64::try_from(time.as_microsecond()).unwrap()
-    }
-
-    fn slot(period: &str, time: &str, zone_name: &str) -> String {
-        period.parse::<Period>().unwrap().slot(at(time), &zone_name.parse().unwrap())
-    }
-
-    #[test]
-    fn check_19_hosts_whose_clocks_differ_agree_when_each_fires_by_its_own() {
-        let utc = Zone::default();
-        for (period, fires, expected) in [
-            ("daily", "2026-01-03T02:00:00Z", "2026-01-03"),
-            ("hourly", "2026-01-03T02:00:00Z", "2026-01-03T02"),
-            ("1m", "2026-01-03T02:07:00Z", "2026-01-03T02:07:00Z"),
-        ] {
-            let period: Period = period.parse().unwrap();
-            for offset in [-25_i64, -8, -3, 0, 3, 8, 25] {
-                let clock = Clock::frozen();
-                clock.step_wall(offset * 1_000_000);
-                // Cron fires when this very clock reads the time: earlier or later than on other hosts.
-                let wait = at(fires) - clock.wall_micros();
-                clock.advance(Duration::from_micros(wait));
-                assert_eq!(period.slot(clock.wall_micros(), &utc), expected, "{offset}");
-                // And late by what cron and the start of a process take.
-                clock.advance(Duration::from_millis(1900));
-                assert_eq!(period.slot(clock.wall_micros(), &utc), expected, "{offset}");
-            }
-        }
-    }
-
-    #[test]
-    fn slots_start_where_people_say_they_do() {
-        assert_eq!(slot("daily", "2025-06-03T23:59:59.999Z", "UTC"), "2025-06-03");
-        assert_eq!(slot("weekly", "2024-12-30T00:00:00Z", "UTC"), "2025-W01");
-        assert_eq!(slot("weekly", "2024-12-29T23:59:59Z", "UTC"), "2024-W52");
-        assert_eq!(slot("monthly", "2025-06-30T23:00:00Z", "UTC"), "2025-06");
-        assert_eq!(slot("15m", "2025-06-03T02:29:59Z", "UTC"), "2025-06-03T02:15:00Z");
-        assert_eq!(slot("order-10017", "2025-06-03T02:29:59Z", "UTC"), "order-10017");
-        assert_eq!(slot("2025-W23", "2025-06-03T02:29:59Z", "UTC"), "2025-W23");
-    }
-
-    #[test]
-    fn a_zone_moves_the_day_and_an_hour_that_comes_twice_is_two() {
-        assert_eq!(slot("daily", "2025-06-03T22:30:00Z", "Europe/Berlin"), "2025-06-04");
-        assert_eq!(slot("monthly", "2025-06-30T22:30:00Z", "Europe/Berlin"), "2025-07");
-        let summer = slot("hourly", "2025-10-26T00:30:00Z", "Europe/Berlin");
-        let winter = slot("hourly", "2025-10-26T01:30:00Z", "Europe/Berlin");
-        assert_eq!((summer.as_str(), winter.as_str()), ("2025-10-26T02+02:00", "2025-10-26T02+01:00"));
-        assert!("Mars/Olympus".parse::<Zone>().is_err());
-    }
-
-    #[test]
-    fn what_is_almost_a_period_is_refused() {
-        for slip in
-            ["Daily", "dayly", "yearly", "15min", "2 hours", "day", "1w", "", " ", "0", "10ms", "a\nb"]
-        {
-            assert!(slip.parse::<Period>().is_err(), "{slip:?}");
-        }
-        for text in ["2025", "order-10017", "2025-06-03", "batch 7"] {
-            assert_eq!(text.parse::<Period>().unwrap(), Period::Text(text.to_owned()));
-        }
-        for (text, days) in [("daily", 2), ("weekly", 14), ("order-10017", 30), ("12h", 1)] {
-            assert_eq!(text.parse::<Period>().unwrap().keep(), Duration::from_secs(days * DAY), "{text}");
-            assert_eq!(text.parse::<Period>().unwrap().to_string(), text);
-        }
-    }
-}
+mod tests;

@@ -1,5 +1,5 @@
-//! What to do when the store cannot be reached: nothing, by default; to go on without a lease, or to ask another
-//! store, if the lock says so. Which of them it was stands in the type of what comes back.
+//! Fail-open and fallback locks, for when the store is unreachable. By default a lock fails closed. The
+//! return type tells the caller which path was taken.
 
 use std::time::Duration;
 
@@ -9,32 +9,33 @@ use crate::event::Event;
 use crate::lease::Lease;
 use crate::lock::{self, Lock, Outcome};
 
-/// A lock that fails *open*: where its store cannot be reached, the work goes on without a lease.
+/// A fail-open lock: if the store is unreachable, the caller proceeds without a lease.
 ///
-/// Made by [`Lock::or_open`]. For work that had better be done twice than not at all. Nothing else opens it: a lock
-/// that somebody has is waited for, and a store that refuses us or is damaged is an error as ever.
+/// Created by [`Lock::or_open`]. Use it for work that is better done twice than not at all. Only an
+/// unreachable store triggers it: a busy lock is waited for as usual, and a store that denies access or is
+/// corrupt is still an error.
 ///
-/// "Cannot be reached" is: no answer but failures until the client's timeout, or until the end of the wait if that is
-/// shorter. So a wait shorter than the store's usual answer opens it too: give it seconds. A claim that may have been
-/// executed all the same is given back by its id, in the background.
+/// The store counts as unreachable if every request fails until the client's timeout or the end of the wait,
+/// whichever comes first. The [first attempt](Lock::acquire_within) always completes, however short the wait.
+/// A claim that the store may have granted anyway is released by its ID in the background.
 #[derive(Debug, Clone)]
-#[must_use = "a lock is only a description: acquire it, or run something under it"]
+#[must_use = "a lock does nothing until you call `acquire` or `run`"]
 pub struct OpenLock {
     lock: Lock,
 }
 
-/// What an [`OpenLock`] gives.
+/// The result of acquiring an [`OpenLock`].
 #[derive(Debug)]
-#[must_use = "a lease that is not kept is given back at once"]
+#[must_use = "dropping a lease releases it immediately"]
 pub enum Held {
     /// The lock is held.
     Lease(Lease),
-    /// Nothing is held: the store could not be reached.
+    /// The store was unreachable, so no lock is held.
     Open(OpenRun),
 }
 
-/// Leave to go on without a lease. It keeps nobody out, is never lost, and has no fencing token: what checks tokens
-/// must refuse it, or be told to let it pass.
+/// Permission to proceed without a lease. It excludes no other client, is never lost, and has no fencing
+/// token, so a resource that checks tokens must either reject the write or be configured to allow it.
 #[derive(Debug)]
 pub struct OpenRun {
     name: LockName,
@@ -42,13 +43,13 @@ pub struct OpenRun {
 }
 
 impl OpenRun {
-    /// What is *not* locked.
+    /// Returns the name of the lock that is *not* held.
     #[must_use]
     pub fn name(&self) -> &LockName {
         &self.name
     }
 
-    /// Why the store could not be used.
+    /// Returns the store error that caused the lock to fail open.
     #[must_use]
     pub fn why(&self) -> &Error {
         &self.why
@@ -56,7 +57,7 @@ impl OpenRun {
 }
 
 impl Held {
-    /// The lease, if there is one.
+    /// Returns the lease, or `None` if the lock failed open.
     #[must_use]
     pub fn lease(&self) -> Option<&Lease> {
         match self {
@@ -65,15 +66,15 @@ impl Held {
         }
     }
 
-    /// Gives the lease back, if there is one.
+    /// Releases the lease, if there is one.
     ///
     /// # Errors
     ///
-    /// As [`Lease::release`].
+    /// Same as [`Lease::release`].
     ///
     /// # Cancel safety
     ///
-    /// As [`Lease::release`].
+    /// Same as [`Lease::release`].
     pub async fn release(self) -> Result<()> {
         match self {
             Self::Lease(lease) => lease.release().await,
@@ -82,38 +83,38 @@ impl Held {
     }
 }
 
-/// A lock in two stores: the second is asked where the first cannot be reached.
+/// A lock with a fallback: if the first store is unreachable, it is acquired in a second store.
 ///
-/// Made by [`Lock::or_else`]. A lease of the second store keeps out only those who ask the second store. While one
-/// host reaches the first store and another does not, both may hold the lock, each in another store; their tokens are
-/// not comparable. So this is for work that had better be done twice than not at all, and less often twice than with
-/// [`Lock::or_open`].
+/// Created by [`Lock::or_else`]. A lease in the second store excludes only clients that also use the second
+/// store. If one host can reach the first store and another cannot, both may hold the lock, and their tokens
+/// are not comparable. Use it for work that is better done twice than not at all. Duplicate runs are less
+/// likely than with [`Lock::or_open`].
 #[derive(Debug, Clone)]
-#[must_use = "a lock is only a description: acquire it, or run something under it"]
+#[must_use = "a lock does nothing until you call `acquire` or `run`"]
 pub struct BackedLock {
     first: Lock,
     second: Lock,
 }
 
-/// What a [`BackedLock`] gives.
+/// The result of acquiring a [`BackedLock`].
 #[derive(Debug)]
-#[must_use = "a lease that is not kept is given back at once"]
+#[must_use = "dropping a lease releases it immediately"]
 pub enum Backed {
-    /// It is held in the first store.
+    /// The lock is held in the first store.
     First(Lease),
-    /// It is held in the second store, since the first could not be reached.
+    /// The lock is held in the fallback store, because the first was unreachable.
     Second(Lease),
 }
 
 impl Backed {
-    /// The lease, from whichever store.
+    /// Returns the lease, regardless of which store granted it.
     pub fn lease(&self) -> &Lease {
         match self {
             Self::First(lease) | Self::Second(lease) => lease,
         }
     }
 
-    /// The lease, from whichever store.
+    /// Converts into the lease, regardless of which store granted it.
     pub fn into_lease(self) -> Lease {
         match self {
             Self::First(lease) | Self::Second(lease) => lease,
@@ -121,7 +122,7 @@ impl Backed {
     }
 }
 
-/// Whether a store could not be reached, as against having said something.
+/// Returns whether the error means that the store was unreachable, as opposed to an error response.
 fn cannot_be_reached(error: &Error) -> bool {
     match error {
         Error::Store(error) => error.kind == StoreErrorKind::Unavailable,
@@ -130,7 +131,7 @@ fn cannot_be_reached(error: &Error) -> bool {
     }
 }
 
-/// "No" as a value.
+/// Moves a busy error into the inner `Result`.
 fn unless_busy<T>(answer: Result<T>) -> Result<Result<T, Box<Busy>>> {
     match answer {
         Ok(value) => Ok(Ok(value)),
@@ -140,8 +141,8 @@ fn unless_busy<T>(answer: Result<T>) -> Result<Result<T, Box<Busy>>> {
 }
 
 impl Lock {
-    /// Goes on without a lease where the store cannot be reached. By default a lock fails *closed*: then there is an
-    /// error, and nothing runs.
+    /// Makes the lock fail open: if the store is unreachable, the caller proceeds without a lease. By default
+    /// a lock fails closed and returns an error.
     ///
     /// ```
     /// # leasehold::doc_test(async {
@@ -158,7 +159,7 @@ impl Lock {
         OpenLock { lock: self }
     }
 
-    /// Asks another lock, of a client of another store, where the store of this one cannot be reached.
+    /// Falls back to `second`, a lock in another store, if this lock's store is unreachable.
     ///
     /// ```
     /// # leasehold::doc_test(async {
@@ -173,80 +174,80 @@ impl Lock {
 }
 
 impl OpenLock {
-    /// As [`Lock::acquire`], or open.
+    /// Like [`Lock::acquire`], but fails open.
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire`], but for a store that cannot be reached.
+    /// Same as [`Lock::acquire`], except for an unreachable store.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`].
+    /// Same as [`Lock::acquire`].
     pub async fn acquire(&self) -> Result<Held> {
         self.held(self.lock.acquire().await)
     }
 
-    /// As [`Lock::acquire_within`], or open.
+    /// Like [`Lock::acquire_within`], but fails open.
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire_within`], but for a store that cannot be reached.
+    /// Same as [`Lock::acquire_within`], except for an unreachable store.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`].
+    /// Same as [`Lock::acquire`].
     pub async fn acquire_within(&self, wait: Duration) -> Result<Held> {
         self.held(self.lock.acquire_within(wait).await)
     }
 
-    /// As [`Lock::attempt`], or open.
+    /// Like [`Lock::attempt`], but fails open.
     ///
     /// # Errors
     ///
-    /// As [`Lock::attempt`], but for a store that cannot be reached.
+    /// Same as [`Lock::attempt`], except for an unreachable store.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`].
+    /// Same as [`Lock::acquire`].
     pub async fn attempt(&self) -> Result<Held> {
         self.held(self.lock.attempt().await)
     }
 
-    /// As [`Lock::run`], under a lease or open.
+    /// Like [`Lock::run`], but runs `work` without a lease if the store is unreachable.
     ///
     /// # Errors
     ///
-    /// As [`Lock::run`], but for a store that cannot be reached.
+    /// Same as [`Lock::run`], except for an unreachable store.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::run`].
+    /// Same as [`Lock::run`].
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Held) -> T) -> Result<T> {
         run_held(self.acquire().await?, work).await
     }
 
-    /// As [`Lock::run_within`], under a lease or open.
+    /// Like [`Lock::run_within`], but runs `work` without a lease if the store is unreachable.
     ///
     /// # Errors
     ///
-    /// As [`Lock::run_within`], but for a store that cannot be reached.
+    /// Same as [`Lock::run_within`], except for an unreachable store.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::run`].
+    /// Same as [`Lock::run`].
     pub async fn run_within<T>(&self, wait: Duration, work: impl AsyncFnOnce(&Held) -> T) -> Result<T> {
         run_held(self.acquire_within(wait).await?, work).await
     }
 
-    /// As [`Lock::try_run`], under a lease or open.
+    /// Like [`Lock::try_run`], but runs `work` without a lease if the store is unreachable.
     ///
     /// # Errors
     ///
-    /// As [`Lock::try_run`], but for a store that cannot be reached.
+    /// Same as [`Lock::try_run`], except for an unreachable store.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::run`].
+    /// Same as [`Lock::run`].
     pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&Held) -> T) -> Result<Outcome<T>> {
         match unless_busy(self.attempt().await)? {
             Ok(held) => run_held(held, work).await.map(Outcome::Ran),
@@ -274,21 +275,21 @@ async fn run_held<T>(held: Held, work: impl AsyncFnOnce(&Held) -> T) -> Result<T
         None => work(&held).await,
     };
     if let Held::Lease(lease) = held {
-        lock::give_back(lease).await;
+        lock::give_back(lease).await?;
     }
     Ok(value)
 }
 
 impl BackedLock {
-    /// As [`Lock::acquire`], in the first store or the second.
+    /// Like [`Lock::acquire`], with fallback to the second store.
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire`]: of the first store if that could be reached, else of the second.
+    /// Same as [`Lock::acquire`]. The error is from the second store if the first was unreachable.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`].
+    /// Same as [`Lock::acquire`].
     pub async fn acquire(&self) -> Result<Backed> {
         match self.first.acquire().await {
             Err(error) if self.goes_on(&error)? => self.second.acquire().await.map(Backed::Second),
@@ -296,16 +297,16 @@ impl BackedLock {
         }
     }
 
-    /// As [`Lock::acquire_within`], in the first store or the second: at most `wait` in each, so at most twice that
-    /// in all.
+    /// Like [`Lock::acquire_within`], with fallback to the second store. Waits up to `wait` in each store, so
+    /// up to twice that in total.
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire_within`]: of the first store if that could be reached, else of the second.
+    /// Same as [`Lock::acquire_within`]. The error is from the second store if the first was unreachable.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`].
+    /// Same as [`Lock::acquire`].
     pub async fn acquire_within(&self, wait: Duration) -> Result<Backed> {
         match self.first.acquire_within(wait).await {
             Err(error) if self.goes_on(&error)? => self.second.acquire_within(wait).await.map(Backed::Second),
@@ -313,15 +314,15 @@ impl BackedLock {
         }
     }
 
-    /// As [`Lock::attempt`], in the first store or the second.
+    /// Like [`Lock::attempt`], with fallback to the second store.
     ///
     /// # Errors
     ///
-    /// As [`Lock::attempt`]: of the first store if that could be reached, else of the second.
+    /// Same as [`Lock::attempt`]. The error is from the second store if the first was unreachable.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`].
+    /// Same as [`Lock::acquire`].
     pub async fn attempt(&self) -> Result<Backed> {
         match self.first.attempt().await {
             Err(error) if self.goes_on(&error)? => self.second.attempt().await.map(Backed::Second),
@@ -329,41 +330,43 @@ impl BackedLock {
         }
     }
 
-    /// As [`Lock::run`], under a lease of the first store or the second.
+    /// Like [`Lock::run`], with fallback to the second store.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire), and [`Error::Lost`] if the work was stopped.
+    /// Same as [`acquire`](Self::acquire), plus [`Error::Lost`] if the lease was lost before `work` finished.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::run`].
+    /// Same as [`Lock::run`].
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Backed) -> T) -> Result<T> {
         run_backed(self.acquire().await?, work).await
     }
 
-    /// As [`Lock::run_within`], under a lease of the first store or the second.
+    /// Like [`Lock::run_within`], with fallback to the second store.
     ///
     /// # Errors
     ///
-    /// As [`acquire_within`](Self::acquire_within), and [`Error::Lost`] if the work was stopped.
+    /// Same as [`acquire_within`](Self::acquire_within), plus [`Error::Lost`] if the lease was lost before
+    /// `work` finished.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::run`].
+    /// Same as [`Lock::run`].
     pub async fn run_within<T>(&self, wait: Duration, work: impl AsyncFnOnce(&Backed) -> T) -> Result<T> {
         run_backed(self.acquire_within(wait).await?, work).await
     }
 
-    /// As [`Lock::try_run`], under a lease of the first store or the second.
+    /// Like [`Lock::try_run`], with fallback to the second store.
     ///
     /// # Errors
     ///
-    /// As [`attempt`](Self::attempt) but for [`Error::Busy`], and [`Error::Lost`] if the work was stopped.
+    /// Same as [`attempt`](Self::attempt) without [`Error::Busy`], plus [`Error::Lost`] if the lease was lost
+    /// before `work` finished.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::run`].
+    /// Same as [`Lock::run`].
     pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&Backed) -> T) -> Result<Outcome<T>> {
         match unless_busy(self.attempt().await)? {
             Ok(backed) => run_backed(backed, work).await.map(Outcome::Ran),
@@ -371,7 +374,7 @@ impl BackedLock {
         }
     }
 
-    /// Whether the second store is to be asked after this answer of the first.
+    /// Returns whether this error from the first store triggers the fallback, and emits an event if so.
     fn goes_on(&self, error: &Error) -> Result<bool> {
         if !cannot_be_reached(error) {
             return Ok(false);
@@ -385,6 +388,6 @@ impl BackedLock {
 
 async fn run_backed<T>(backed: Backed, work: impl AsyncFnOnce(&Backed) -> T) -> Result<T> {
     let value = lock::work_under(&[backed.lease()], work(&backed)).await?;
-    lock::give_back(backed.into_lease()).await;
+    lock::give_back(backed.into_lease()).await?;
     Ok(value)
 }

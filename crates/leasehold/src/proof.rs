@@ -1,4 +1,4 @@
-//! What work is done under: a lease, or several of them as one.
+//! A common interface for one lease or a group of leases.
 
 use leasehold_core::Result;
 
@@ -6,11 +6,11 @@ use crate::lease::Lease;
 use crate::lease_set::LeaseSet;
 use crate::migrate::LeasePair;
 
-/// A proof that something is held. It is lost when one of its leases is.
+/// One or more leases that are held together. Losing any of them counts as losing all.
 pub(crate) trait Proof {
-    /// What it consists of.
+    /// Returns the individual leases.
     fn leases(&self) -> Vec<&Lease>;
-    /// Gives it back.
+    /// Releases all the leases.
     fn release(self) -> impl Future<Output = Result<()>> + Send;
 }
 

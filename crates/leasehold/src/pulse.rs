@@ -1,5 +1,5 @@
-//! Signs of life of a future that has gathered some of its leases and waits for the others: what it holds meanwhile
-//! is renewed only while it is polled.
+//! Tracks whether a future that holds some of its locks and waits for the rest is still polled. Its leases
+//! are renewed only while it is.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Waker};
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock};
 
-/// The pulse of one future.
+/// The last poll time and the waker of one future.
 #[derive(Debug)]
 pub(crate) struct Pulse {
     clock: Clock,
@@ -20,20 +20,22 @@ impl Pulse {
         Arc::new(Self { clock, beat })
     }
 
-    /// Called by the future whenever it is polled.
+    /// Records a poll. Called by the future each time that it is polled.
     pub(crate) fn beat(&self, context: &Context<'_>) {
         let beat = (self.clock.now(), Some(context.waker().clone()));
         *self.beat.lock().unwrap_or_else(PoisonError::into_inner) = beat;
     }
 
-    /// Called by the engine before it renews: whether the future was polled in so long a time, and wakes it, so that
-    /// one that is well says yes the next time. One that nobody polls must not keep others out for ever with half of
-    /// what it wants. (By the time, since one future has the pulse of many leases, which are asked for together.)
+    /// Returns whether the future was polled in the last `within`, and wakes it so that a live one passes the
+    /// next check. The engine calls this before a renewal, so that an unpolled future cannot hold some of its
+    /// locks forever.
+    ///
+    /// This uses a timestamp instead of a flag because the future's leases share it and are checked together.
     pub(crate) fn shows_life(&self, within: Duration) -> bool {
         let (last, waker) = self.beat.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        // Outside the lock: a waker may run the future right here.
+        // Wake outside the lock, because a waker may poll the future inline.
         if let Some(waker) = waker {
-            waker.wake();
+            crate::panics::wake(waker);
         }
         self.clock.now().since(last) <= within || leasehold_core::fault!("half_gathered_lives_on")
     }

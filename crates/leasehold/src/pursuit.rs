@@ -1,15 +1,18 @@
-//! The one acquire loop: states a claim, waits for its turn, and states it again until it is granted.
+//! The acquire loop: submits a claim, waits for its turn, and repeats until the claim is granted.
+
+mod latency;
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    Busy, Claim, ClaimId, Cursor, Error, Grant, Leave, Lost, LostReason, Op, PLACE_LIFE, Queueing, Result,
-    Standing, State, Turn, fault,
+    BootTime, Busy, Claim, ClaimId, Cursor, Error, Grant, Leave, Lost, LostReason, Op, PLACE_LIFE, Queueing,
+    Renew, Renewal, Result, Standing, State, Turn, fault,
 };
 use tokio::sync::oneshot;
 
+use self::latency::Latency;
 use crate::bell::Call;
 use crate::engine::Engine;
 use crate::event::Event;
@@ -20,32 +23,35 @@ use crate::patience::Patience;
 use crate::terms::{self, Terms};
 use crate::watchdog::Tenancy;
 
-/// How often a waiter's place is refreshed: three times in its life, so that one lost request costs no place.
+/// The interval for refreshing a queue entry: three times per waiter TTL, so that the entry survives one lost
+/// request.
 pub(crate) const REFRESH: Duration = PLACE_LIFE.checked_div(3).unwrap();
 
-/// How one claim ended.
+/// How one claim's part of the acquire loop ended.
 enum Ended {
-    /// Somebody has the lease.
+    /// A waiter received the lease.
     Given,
-    /// Nobody wants it on these terms any more: look who is first now.
+    /// The first waiter no longer wants these terms. Start over with the new first waiter.
     Again,
-    /// It was granted, and nobody has it: the same, once the store knows.
+    /// The claim was granted, but no waiter received the lease. Start over once it is released.
     Unwanted,
-    /// Its id is spent, so the next one is new. A store that failed before has not served us by saying so.
+    /// The claim's id is spent, so retry with a new one. The backoff carries over: this response does not
+    /// count as a success.
     Spent(Patience),
     /// A try that was not granted.
     Busy(Box<Busy>),
-    /// The store failed for too long, or for good.
+    /// The store kept failing until the timeout, or failed permanently.
     Failed(Error),
 }
 
-/// Acquires the name for whoever of the party is first, until somebody has it or nobody wants it.
+/// Acquires the lock for the first waiter in a local queue. Runs until a waiter has the lease or none is
+/// left.
 pub(crate) async fn pursue(engine: Rc<Engine>, party: Arc<Party>) {
-    let mut patience = Patience::default();
+    let (mut patience, mut latency) = (Patience::default(), Latency::default());
     while let Some(head) = party.head() {
-        match pursue_for(&engine, &party, &head, std::mem::take(&mut patience)).await {
+        match pursue_for(&engine, &party, &head, std::mem::take(&mut patience), &mut latency).await {
             Ended::Given => {
-                // Nobody stands behind it who could go on with the party.
+                // A single-waiter queue has no other waiter to serve.
                 if party.alone.is_some() {
                     engine.settings.lines.forget(&party);
                 }
@@ -60,13 +66,20 @@ pub(crate) async fn pursue(engine: Rc<Engine>, party: Arc<Party>) {
     engine.go_on(&party);
 }
 
-async fn pursue_for(engine: &Rc<Engine>, party: &Arc<Party>, head: &Waiter, patience: Patience) -> Ended {
+async fn pursue_for(
+    engine: &Rc<Engine>,
+    party: &Arc<Party>,
+    head: &Waiter,
+    patience: Patience,
+    latency: &mut Latency,
+) -> Ended {
     let mut claim = match new_claim(engine, &head.terms, party.run()) {
         Ok(claim) => claim,
         Err(error) => return Ended::Failed(error),
     };
     let capabilities = engine.store.capabilities();
-    // Tasks that had it among themselves ask again before any other process has heard that it is free, and would keep it.
+    // After local handoffs, this process claims again before other processes hear of the release, and would
+    // starve them. Go to the back of the store's queue.
     if claim.tokens > 1
         && party.had_a_run()
         && capabilities.queueing == Queueing::OnRequest
@@ -77,7 +90,7 @@ async fn pursue_for(engine: &Rc<Engine>, party: &Arc<Party>, head: &Waiter, pati
     if let Err(error) = capabilities.check(&claim) {
         return Ended::Failed(error);
     }
-    let mut chase = Chase { engine, party, head, claim, stated: false, patience, told: false };
+    let mut chase = Chase { engine, party, head, claim, stated: false, patience, latency, told: false };
     let ended = tokio::select! {
         ended = chase.run() => ended,
         () = party.turned_away_from(&head.terms) => Ended::Again,
@@ -87,13 +100,14 @@ async fn pursue_for(engine: &Rc<Engine>, party: &Arc<Party>, head: &Waiter, pati
     }
     let given_back = chase.withdraw();
     if let (Ended::Unwanted, Some(given_back)) = (&ended, given_back) {
-        // Stated at once, the next claim would be there before that: a try would find the name taken, by nobody but us.
+        // Wait for the release. Otherwise the next claim could arrive first, and a try would be blocked by
+        // our own claim.
         drop(given_back.await);
     }
     ended
 }
 
-/// A claim that nobody has stated yet.
+/// Creates a claim with a new id.
 pub(crate) fn new_claim(engine: &Engine, terms: &Terms, tokens: u32) -> Result<Claim> {
     Ok(Claim {
         name: terms.name.clone(),
@@ -114,15 +128,16 @@ pub(crate) fn new_claim(engine: &Engine, terms: &Terms, tokens: u32) -> Result<C
     })
 }
 
-/// The chase of one claim.
+/// The acquire loop's state for one claim.
 struct Chase<'a> {
     engine: &'a Rc<Engine>,
     party: &'a Arc<Party>,
     head: &'a Waiter,
     claim: Claim,
-    /// Whether the store may have heard of it, and not said that it is gone.
+    /// Whether the store may have the claim: it was sent, and the store has not reported it gone.
     stated: bool,
     patience: Patience,
+    latency: &'a mut Latency,
     told: bool,
 }
 
@@ -133,11 +148,14 @@ impl Chase<'_> {
             let sent = self.engine.clock.now();
             self.claim.not_after = self.engine.not_after();
             let before = std::mem::replace(&mut self.stated, true);
-            let ask = self.engine.store.claim(&self.claim);
+            let ask = match self.latency.allowance().filter(|_| self.claim.turn != Turn::Now) {
+                Some(allowance) => self.engine.store.claim_with_allowance(&self.claim, allowance),
+                None => self.engine.store.claim(&self.claim),
+            };
             let deadline = self.engine.settings.timeout;
             match self.engine.call(Op::Claim, Some(&self.claim.name), deadline, ask).await {
-                // Where there is no line no place is lost with the id: it is asked for under another one, and whoever waits
-                // is no closer to the end of his patience, nor farther from it.
+                // A store without a queue has no position to lose, so retry with a new id. This leaves the
+                // backoff unchanged.
                 Ok(Standing { state: State::Spent, .. }) if self.stands_in_no_line() => {
                     self.stated = false;
                     match ClaimId::random() {
@@ -147,22 +165,30 @@ impl Chase<'_> {
                 }
                 Ok(Standing { state, cursor, server_time }) => {
                     self.engine.tick(server_time);
+                    self.latency.record(self.engine.clock.now().since(sent));
                     if state != State::Spent {
                         self.patience.restore();
                         self.party.troubled_by(None);
                     }
-                    self.party.hears(true);
-                    let sent = if fault!("validity_from_reply") { self.engine.clock.now() } else { sent };
-                    if let State::Granted(grant) = state {
-                        return self.granted(sent, grant);
+                    // A short wait times out once this is set, so set it only when the lock is really busy.
+                    if matches!(state, State::Waiting { .. } | State::Closed(_)) {
+                        self.party.hears(true);
                     }
-                    // On the heap, or each acquire would carry the room for a wait about.
-                    if let Some(ended) = Box::pin(self.stands(state, &cursor)).await {
+                    let sent = if fault!("validity_from_reply") { self.engine.clock.now() } else { sent };
+                    // Boxed, so that the slow paths do not enlarge the future of every acquire.
+                    let ended = match state {
+                        State::Granted(grant) if self.is_usable(sent, grant) => {
+                            Some(self.granted(sent, grant, 0))
+                        }
+                        State::Granted(grant) => Box::pin(self.confirm(grant)).await,
+                        state => Box::pin(self.stands(state, &cursor, sent)).await,
+                    };
+                    if let Some(ended) = ended {
                         return ended;
                     }
                 }
                 Err(error) => {
-                    // What surely was not executed has left nothing to be given back.
+                    // A request that was certainly not executed left nothing to release.
                     if !error.outcome_unknown() {
                         self.stated = before;
                     }
@@ -174,16 +200,44 @@ impl Chase<'_> {
         }
     }
 
+    /// Returns whether a grant can go straight to its waiter: it has the full TTL, or ample time for its
+    /// first renewal.
+    fn is_usable(&self, sent: BootTime, grant: Grant) -> bool {
+        let left = terms::valid_until(sent, grant.ttl).since(self.engine.clock.now());
+        grant.ttl >= self.claim.ttl || self.latency.leaves_margin(left)
+    }
+
+    /// Renews a short grant before its waiter gets it. A successful renewal proves that the grant still held, even if
+    /// its time had run out by this host's clock. Returns `None` if the claim must be sent again.
+    async fn confirm(&mut self, grant: Grant) -> Option<Ended> {
+        let (engine, name) = (self.engine, &self.claim.name);
+        let (sent, deadline) = (engine.clock.now(), engine.settings.timeout);
+        let batch = [Renew::first(&self.claim, grant.token)];
+        let renew = async {
+            let answer = engine.store.renew(&batch).await.pop();
+            answer.unwrap_or_else(|| Err(engine.no_answer(Op::Renew, Some(name), deadline)))
+        };
+        match engine.call(Op::Renew, Some(name), deadline, renew).await {
+            Ok(Renewal::Kept { ttl, server_time }) => {
+                engine.tick(server_time);
+                Some(self.granted(sent, Grant { ttl, ..grant }, 1))
+            }
+            // It expired first: queue again under a new id.
+            Ok(Renewal::Lost) => Some(Ended::Unwanted),
+            Err(error) => self.failed(error).await,
+        }
+    }
+
     fn stands_in_no_line(&self) -> bool {
         self.claim.succeeds.is_none() && self.engine.store.capabilities().queueing == Queueing::Never
     }
 
-    /// What follows from where a claim stands that is not granted; `None` once it is time to state it again.
-    async fn stands(&mut self, state: State, cursor: &Cursor) -> Option<Ended> {
+    /// Handles a response that is not a grant. Returns `None` when the claim should be sent again.
+    async fn stands(&mut self, state: State, cursor: &Cursor, sent: BootTime) -> Option<Ended> {
         match state {
             State::Spent => {
                 self.stated = false;
-                // What was to be taken over is held no longer, and never will be again.
+                // The lease to take over is no longer held, and never will be again.
                 let gone = || Ended::Failed(Lost::new(LostReason::StoreForgot).into());
                 let spent = Ended::Spent(std::mem::take(&mut self.patience));
                 Some(self.claim.succeeds.map_or(spent, |_| gone()))
@@ -200,16 +254,16 @@ impl Chase<'_> {
             }
             State::Waiting { ahead, .. } => {
                 self.tell(ahead);
-                self.wait(cursor).await;
+                self.wait(cursor, sent).await;
                 None
             }
             State::Closed(_) => {
                 self.tell(None);
-                self.wait(cursor).await;
+                self.wait(cursor, sent).await;
                 None
             }
-            // Nothing is proposed yet; a store that refuses all the same, or says what we do not know, is asked
-            // again no faster than one that fails.
+            // This loop proposes no token. If the store refuses anyway, or returns an unknown state, back off
+            // as for a failure.
             _ => {
                 self.patience.pause(self.engine).await;
                 None
@@ -232,21 +286,23 @@ impl Chase<'_> {
         }
     }
 
-    /// Waits until it may be our turn, or the place has to be refreshed. A place is refreshed only for a future
-    /// that is polled: one that lies about unpolled would take no lease when its turn came.
-    async fn wait(&mut self, cursor: &Cursor) {
+    /// Waits until it may be this claim's turn, or its queue entry needs a refresh. The entry is refreshed
+    /// only while the waiter's future is polled, because an unpolled future would not take the lease.
+    async fn wait(&mut self, cursor: &Cursor, sent: BootTime) {
         let clock = &self.engine.clock;
-        let refresh = clock.now().after(terms::jitter(REFRESH));
+        // The entry's lifetime may have started as soon as the claim was sent.
+        let refresh = sent.after(terms::jitter(REFRESH));
         if self.patience.listen(self.engine, &self.claim.name, cursor, refresh).await {
-            // Whoever the chase began for may have gone, and others go on waiting under his claim.
+            // Check the current first waiter: the original one may have left while others still wait under
+            // its claim.
             while self.party.first_on(&self.head.terms).is_some_and(|first| !first.ticket.shows_life()) {
                 clock.sleep_until(clock.now().after(REFRESH)).await;
             }
         }
     }
 
-    /// A claim that failed is stated again with the same id, since it may have been granted: until the store has
-    /// been silent for too long, or said no for good.
+    /// Backs off after a failed request, or gives up on a timeout or a permanent error. The retry uses the
+    /// same id, because the claim may have been granted.
     async fn failed(&mut self, error: Error) -> Option<Ended> {
         self.party.troubled_by(Some(error.clone()));
         if self.patience.ends(self.engine, &error) {
@@ -259,20 +315,22 @@ impl Chase<'_> {
         None
     }
 
-    fn granted(&mut self, sent: leasehold_core::BootTime, grant: Grant) -> Ended {
+    fn granted(&mut self, sent: BootTime, grant: Grant, renewals: u32) -> Ended {
         let Grant { token, tokens, ttl } = grant;
         let engine = self.engine;
         engine.saw(token.after(tokens.saturating_sub(1)).unwrap_or(token));
         let until = terms::valid_until(sent, ttl);
         if engine.clock.now() >= until {
-            // Granted, but the answer came too late: it is given back, and asked for again under a new id.
+            // The grant expired before its response arrived. Release it and retry with a new id.
             return Ended::Unwanted;
         }
+        self.party.hears(true);
         let claim = Arc::new(self.claim.clone());
         while let Some(waiter) = self.party.first_on(&self.head.terms) {
             let party = self.party.alone.is_none().then(|| self.party.clone());
             let limits = waiter.terms.limits();
-            let mut tenancy = Tenancy { party, ..Tenancy::begun(claim.clone(), limits, grant, sent) };
+            let mut tenancy =
+                Tenancy { party, renewals, ..Tenancy::begun(claim.clone(), limits, grant, sent) };
             tenancy.tenure.note = waiter.terms.note.clone();
             let hold = tenancy.hold(engine);
             self.party.leave(waiter.seq);
@@ -294,7 +352,7 @@ impl Chase<'_> {
         Ended::Unwanted
     }
 
-    /// Gives back what the store may hold of this claim. Who wants to know hears of the outcome.
+    /// Releases the claim if the store may have it. The receiver gets the result.
     fn withdraw(&self) -> Option<oneshot::Receiver<Result<GivenBack>>> {
         if !self.stated || fault!("no_release_on_drop") {
             return None;

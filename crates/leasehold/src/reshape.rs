@@ -1,4 +1,4 @@
-//! How a held lease comes to take more or less, and how a wish for more that nobody has any longer is taken back.
+//! Upgrades and downgrades a held lease, and cancels pending upgrades that the caller has abandoned.
 
 use std::cell::RefCell;
 use std::pin::pin;
@@ -15,7 +15,7 @@ use leasehold_core::{
 use tokio::sync::{OwnedMutexGuard, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::{BUSY_DEADLINE, Engine};
+use crate::engine::Engine;
 use crate::event::Event;
 use crate::hold::Hold;
 use crate::janitor;
@@ -24,24 +24,24 @@ use crate::pursuit::REFRESH;
 use crate::terms;
 use crate::watchdog;
 
-/// How long somebody waits for more.
+/// How long an upgrade may wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wait {
-    /// Not at all.
+    /// Try once.
     Try,
-    /// As long as it takes, or at most so long.
+    /// Wait for at most this long, or indefinitely if `None`.
     For(Option<Duration>),
 }
 
-/// What somebody who wants more got.
+/// The result of a successful upgrade.
 #[derive(Debug)]
 pub(crate) struct Grown {
     pub(crate) token: Token,
-    /// Says that it was taken: one who was answered and gone before he heard it has wished for nothing.
+    /// Confirms that the caller received the result. If it is dropped instead, the upgrade is undone.
     pub(crate) taken: oneshot::Sender<()>,
 }
 
-/// Makes a reader the writer, as soon as the other readers have left.
+/// Upgrades a reader to a writer once the other readers have left.
 pub(crate) async fn grow(
     engine: Rc<Engine>,
     hold: Arc<Hold>,
@@ -60,15 +60,15 @@ async fn grow_counted(
 ) {
     let change = Change::of(engine, hold);
     let limit = if let Wait::For(limit) = wait { limit } else { None };
-    let deadline = limit.map(|limit| (limit, engine.clock.now().after(limit)));
     let mut more = pin!(change.more(wait));
-    // Stopped, never dropped: a request that was sent and is no longer listened to may arrive after its own undoing.
+    // Stop `more` instead of dropping it: an abandoned request could reach the store after the request that
+    // undoes it.
     tokio::select! {
         biased;
         lost = ended(hold) => drop(reply.send(Err(lost.into()))),
         () = engine.closing.cancelled() => drop(reply.send(Err(janitor::ended()))),
         () = reply.closed() => {}
-        () = passed(engine, deadline) => {
+        () = change.wait_ends(limit) => {
             change.stop.cancel();
             let tell = async { drop(reply.send(Err(change.timed_out(limit.unwrap_or_default()).await))) };
             join(tell, async { change.undo(more.await.ok()).await }).await;
@@ -87,15 +87,16 @@ async fn grow_counted(
     change.undo(more.await.ok()).await;
 }
 
-/// Makes a writer a reader. It counts as one from here on; the reply says when the store has acknowledged it.
+/// Downgrades a lease by one step. The downgrade takes effect locally at once; `reply` is sent when the store
+/// has acknowledged it.
 pub(crate) async fn shrink(engine: Rc<Engine>, hold: Arc<Hold>, reply: oneshot::Sender<Result<()>>) {
     let work = async {
         let change = Change::of(&engine, &hold);
         change.begin().await;
         match hold.shape.less() {
-            // It must not count as a reader here, and be the writer there.
+            // The lease must not be a reader locally while it remains the writer in the store.
             Some(less) if less != hold.shape.share() && !engine.store.capabilities().reshaping => {
-                let cannot = Unsupported::new("downgrades: give it back, and acquire it for reading");
+                let cannot = Unsupported::new("downgrades: release the lock, then acquire it for reading");
                 drop(reply.send(Err(cannot.into())));
             }
             Some(less) => {
@@ -108,7 +109,7 @@ pub(crate) async fn shrink(engine: Rc<Engine>, hold: Arc<Hold>, reply: oneshot::
             None => {
                 let message =
                     format!("{}: {} is neither a reader nor a writer", hold.name, hold.shape.share());
-                let error = ConfigError::new(message).help("give it back, and ask for less");
+                let error = ConfigError::new(message).help("release the lease, then acquire fewer permits");
                 drop(reply.send(Err(error.into())));
             }
         }
@@ -122,26 +123,22 @@ async fn ended(hold: &Hold) -> Lost {
     Lost::new(reason.unwrap_or(LostReason::Expired))
 }
 
-async fn passed(engine: &Engine, deadline: Option<(Duration, BootTime)>) {
-    match deadline {
-        Some((_, deadline)) => engine.clock.sleep_until(deadline).await,
-        None => std::future::pending().await,
-    }
-}
-
-/// One change of what a lease takes.
+/// One conversion (upgrade or downgrade) of a lease.
 struct Change<'a> {
     engine: &'a Rc<Engine>,
     hold: &'a Arc<Hold>,
-    /// Nobody else changes it meanwhile.
+    /// Excludes other conversions of the same lease.
     turn: RefCell<Option<OwnedMutexGuard<()>>>,
-    /// Nobody wants more any longer.
+    /// Cancelled when the caller no longer wants the upgrade.
     stop: CancellationToken,
-    /// The last failure of the store that no good answer has followed.
+    /// The store's last error, if no request has succeeded since.
     trouble: RefCell<Option<Error>>,
+    started: BootTime,
+    /// Cancelled once the store has answered or failed the first request.
+    attempted: CancellationToken,
 }
 
-/// What was wanted is wanted no longer.
+/// Returns the error for an upgrade that was cancelled.
 fn stopped() -> Error {
     Lost::new(LostReason::Released).into()
 }
@@ -149,10 +146,22 @@ fn stopped() -> Error {
 impl<'a> Change<'a> {
     fn of(engine: &'a Rc<Engine>, hold: &'a Arc<Hold>) -> Self {
         let (turn, stop, trouble) = (RefCell::default(), CancellationToken::new(), RefCell::default());
-        Self { engine, hold, turn, stop, trouble }
+        let (started, attempted) = (engine.clock.now(), CancellationToken::new());
+        Self { engine, hold, turn, stop, trouble, started, attempted }
     }
 
-    /// Waits for its turn.
+    /// Returns once the wait is over and the first attempt has completed or timed out.
+    async fn wait_ends(&self, limit: Option<Duration>) {
+        let Some(limit) = limit else { return std::future::pending().await };
+        let Engine { clock, latency, .. } = &**self.engine;
+        clock.sleep_until(self.started.after(limit)).await;
+        tokio::select! {
+            () = self.attempted.cancelled() => {}
+            () = clock.sleep_until(self.started.after(latency.first_attempt())) => {}
+        }
+    }
+
+    /// Waits until no other conversion of this lease is in progress.
     async fn begin(&self) {
         if self.turn.borrow().is_some() {
             return;
@@ -163,11 +172,11 @@ impl<'a> Change<'a> {
         self.turn.replace(Some(turn));
     }
 
-    /// The claim behind the lease, for a restatement that changes what holds and creates nothing.
+    /// Returns the lease's claim, prepared so that resending it can convert the lease but never create one.
     fn claim(&self) -> Option<Claim> {
         let claim = self.engine.watchdog.restate(self.hold)?;
-        // It succeeds itself: a store that has forgotten the lease then says so. Asked for as a claim like any other
-        // it would be granted anew, or stand in the line, and what was lost would seem to have been held throughout.
+        // The claim succeeds itself, so a store that has lost the lease reports that. An ordinary claim would
+        // be granted again or queued, and a lost lease would seem to have been held throughout.
         let succeeds = Some(claim.id);
         Some(Claim { succeeds, tokens: 1, seen: self.engine.seen.get(), ..claim })
     }
@@ -183,7 +192,7 @@ impl<'a> Change<'a> {
         answer
     }
 
-    /// Asks for all of it until it is granted.
+    /// Requests the exclusive share until it is granted, the request fails or `stop` is cancelled.
     async fn more(&self, wait: Wait) -> Result<Token> {
         let (engine, shape) = (self.engine, &self.hold.shape);
         tokio::select! {
@@ -197,19 +206,21 @@ impl<'a> Change<'a> {
             share => {
                 let name = &self.hold.name;
                 let message = format!("{name}: a lease that is {share} cannot become the writer");
-                let help =
-                    "take it with `rwlock(name).upgradeable()`: two plain readers would wait for each other";
+                let help = "acquire it with `rwlock(name).upgradeable()`: two plain readers that upgrade would \
+                     deadlock";
                 return Err(ConfigError::new(message).help(help).into());
             }
         }
         if !engine.store.capabilities().reshaping {
-            return Err(Unsupported::new("upgrades: give it back, and acquire it for writing").into());
+            return Err(Unsupported::new("upgrades: release the lock, then acquire it for writing").into());
         }
         claim.share = Share::EXCLUSIVE;
         let mut patience = Patience::default();
         while !self.stop.is_cancelled() {
             shape.unsettled.store(true, Ordering::SeqCst);
-            match self.ask(&mut claim).await {
+            let answer = self.ask(&mut claim).await;
+            self.attempted.cancel();
+            match answer {
                 Ok(Standing { state, cursor, server_time: _ }) => {
                     patience.restore();
                     self.trouble.replace(None);
@@ -245,13 +256,13 @@ impl<'a> Change<'a> {
         Err(stopped())
     }
 
-    /// The store no longer knows the lease.
+    /// Marks the lease as lost because the store no longer has it.
     fn forgotten(&self) -> Lost {
         watchdog::lose(self.engine, self.hold.watch, LostReason::StoreForgot);
         Lost::new(self.hold.reason().unwrap_or(LostReason::StoreForgot))
     }
 
-    /// Takes this much from now on.
+    /// Records the lease's new share locally.
     fn becomes(&self, share: Share, token: Option<Token>) {
         let party = self.engine.watchdog.reshape(self.hold, share, token);
         if let Some(token) = token {
@@ -259,13 +270,13 @@ impl<'a> Change<'a> {
         }
         let (name, token) = (self.hold.name.clone(), self.hold.token());
         self.engine.emit(&Event::Reshaped { name, token, share });
-        // Those who stood behind it go to the store's line: there they hold newcomers back.
+        // Local waiters move to the store's queue, where they keep new claims from overtaking them.
         if let Some(party) = party {
             self.engine.go_on(&party);
         }
     }
 
-    /// Gives the grown lease to whoever asked, or makes it what it was if he has gone.
+    /// Returns the upgraded lease to the caller, or undoes the upgrade if the caller has gone.
     async fn hand_over(&self, token: Token, reply: oneshot::Sender<Result<Grown>>) {
         let shape = &self.hold.shape;
         let before = shape.share();
@@ -274,7 +285,7 @@ impl<'a> Change<'a> {
             shape.unsettled.store(false, Ordering::SeqCst);
         }
         if let Err(lost) = self.hold.check() {
-            // Its time ran out before the answer came.
+            // The lease ended before the response arrived.
             drop(reply.send(Err(lost.into())));
             return;
         }
@@ -292,7 +303,8 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// A try that did not succeed has left nothing behind when it says so, unless the store is silent.
+    /// Reports a failed try after cancelling its pending upgrade, or after the timeout if the store does not
+    /// respond.
     async fn refuse(&self, error: Error, reply: oneshot::Sender<Result<Grown>>) {
         let patience = self.engine.clock.now().after(self.engine.settings.timeout);
         let mut settled = pin!(self.settle(None));
@@ -306,23 +318,23 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Makes it what it was, though it may have been granted more after all.
+    /// Restores the previous share. The store may have `granted` the upgrade in the meantime.
     async fn undo(&self, granted: Option<Token>) {
         if let Some(token) = granted.filter(|_| self.hold.shape.share() != Share::EXCLUSIVE) {
-            // The store has given it a new token, which stays.
+            // Keep the new token that the store issued.
             self.becomes(self.hold.shape.share(), Some(token));
         }
         self.settle(None).await;
     }
 
-    /// States what is held until the store has acknowledged it, or the lease has ended: a wish for more that nobody
-    /// has would hold newcomers back for as long as the lease lives.
+    /// Resends the held share until the store acknowledges it or the lease ends. An abandoned pending upgrade
+    /// would otherwise block new claims for the rest of the lease.
     async fn settle(&self, mut reply: Option<oneshot::Sender<Result<()>>>) {
         let (engine, shape) = (self.engine, &self.hold.shape);
         let mut patience = Patience::default();
         let mut answer = |result| {
             if let Some(reply) = reply.take() {
-                // Whoever asked may have stopped waiting.
+                // The caller may have stopped waiting.
                 drop(reply.send(result));
             }
         };
@@ -335,7 +347,8 @@ impl<'a> Change<'a> {
             };
             let again = match self.ask(&mut claim).await.map(|standing| standing.state) {
                 Ok(State::Granted(_)) => {
-                    // What was sent before and never answered has a lower number: should it arrive yet, nothing is done.
+                    // Earlier unanswered requests have lower sequence numbers, so they have no effect if they
+                    // still arrive.
                     shape.unsettled.store(false, Ordering::SeqCst);
                     return answer(Ok(()));
                 }
@@ -357,7 +370,7 @@ impl<'a> Change<'a> {
                     engine.clock.now().after(patience.next())
                 }
             };
-            // Whoever wants another share now states that, and settles it.
+            // Yield to a waiting conversion, which sends its own share and settles it.
             let mut waiting = shape.turns().waiting.subscribe();
             tokio::select! {
                 () = engine.clock.sleep_until(again) => {}
@@ -374,15 +387,19 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// What to say at the end of the wait: who is in the way, besides the lease itself.
+    /// Returns the error for an upgrade that timed out, naming a holder other than this lease.
     async fn timed_out(&self, waited: Duration) -> Error {
         let trouble = self.trouble.borrow().clone();
         if let Some(trouble) = trouble {
             return trouble;
         }
         let (engine, name) = (self.engine, &self.hold.name);
+        if !self.attempted.is_cancelled() {
+            return engine.no_answer(Op::Claim, Some(name), engine.clock.now().since(self.started));
+        }
         let id = engine.watchdog.claim(self.hold).map(|claim| claim.id);
-        let looked = engine.call(Op::Inspect, Some(name), BUSY_DEADLINE, engine.store.inspect(name)).await;
+        let looked =
+            engine.call(Op::Inspect, Some(name), engine.latency.lookup(), engine.store.inspect(name)).await;
         let busy = match looked {
             Ok(mut snapshot) => {
                 snapshot.holders.retain(|holder| Some(holder.id) != id);
@@ -394,7 +411,7 @@ impl<'a> Change<'a> {
     }
 }
 
-/// Counts somebody who waits for his turn, for as long as he does.
+/// Counts one waiting conversion until it is dropped.
 struct Waits<'a>(&'a watch::Sender<u32>);
 
 impl<'a> Waits<'a> {

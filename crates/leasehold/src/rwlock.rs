@@ -1,29 +1,30 @@
-//! Readers and a writer: three ways to describe a lock of one name.
+//! The read-write lock.
 
 use leasehold_core::Share;
 
 use crate::client::Leasehold;
 use crate::lock::Lock;
 
-/// Describes a readers-writer lock: any number read at once, one writes alone. It holds nothing, and may be used any
-/// number of times.
+/// A handle to a read-write lock, which admits many readers or one writer. The handle holds nothing itself
+/// and can be reused.
 ///
-/// | | beside it |
+/// | Mode | Can be held together with |
 /// |---|---|
-/// | [`read`](Self::read) | readers, and one upgradeable reader |
+/// | [`read`](Self::read) | readers and one upgradeable reader |
 /// | [`upgradeable`](Self::upgradeable) | readers |
-/// | [`write`](Self::write) | nobody |
+/// | [`write`](Self::write) | nothing |
 ///
-/// Each is a [`Lock`] with all its verbs and options, and gives the same kind of [`Lease`](crate::Lease). All of them
-/// wait in strict order of arrival, so a writer that waits holds new readers back, and a reader that waits the next
-/// writer: neither starves. (Tasks of one process that write hand the lease on among themselves for at most half a
-/// second.)
+/// Each method returns a [`Lock`], with the usual options and the usual [`Lease`](crate::Lease). All modes
+/// wait in FIFO order: a waiting writer blocks later readers and a waiting reader blocks later writers, so
+/// neither starves. As an exception, writers in one process may hand the lease to each other for up to half a
+/// second.
 ///
-/// The name is the same one that [`Leasehold::lock`] locks: whoever has that excludes readers and writers.
+/// The mutex of the same name, from [`Leasehold::lock`], is the same lock: its holder excludes readers and
+/// writers.
 ///
-/// # Not re-entrant
+/// # Not reentrant
 ///
-/// Whoever reads and asks to write under the same name waits for himself: take it [`upgradeable`](Self::upgradeable).
+/// A reader that also requests the write lock deadlocks. Use [`upgradeable`](Self::upgradeable) instead.
 ///
 /// ```
 /// # leasehold::doc_test(async {
@@ -32,40 +33,40 @@ use crate::lock::Lock;
 /// # let client = leasehold::Leasehold::memory();
 /// let config = client.rwlock("config");
 /// let one = config.read().acquire().await?;
-/// let two = config.read().acquire().await?; // many
+/// let two = config.read().acquire().await?; // shared
 /// one.release().await?;
 /// two.release().await?;
-/// let writer = config.write().acquire_within(Duration::from_secs(30)).await?; // alone
+/// let writer = config.write().acquire_within(Duration::from_secs(30)).await?; // exclusive
 /// writer.release().await
 /// # });
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "a readers-writer lock is only a description: acquire `read()`, `write()` or `upgradeable()`"]
+#[must_use = "a read-write lock does nothing until you acquire `read()`, `write()` or `upgradeable()`"]
 pub struct RwLock {
     lock: Lock,
 }
 
 impl RwLock {
-    /// A reader: others may read beside it, nobody writes.
+    /// Returns the shared (read) lock, which excludes writers.
     pub fn read(&self) -> Lock {
         self.lock.clone().sharing(Ok(Share::SHARED)).fair()
     }
 
-    /// The writer: nobody else reads or writes.
+    /// Returns the exclusive (write) lock, which excludes readers and other writers.
     pub fn write(&self) -> Lock {
         self.lock.clone().sharing(Ok(Share::EXCLUSIVE)).fair()
     }
 
-    /// A reader that may become the writer by [`Lease::upgrade`](crate::Lease::upgrade). Others may read beside it, but
-    /// only one may be upgradeable, so no two ever wait for each other to stop reading.
+    /// Returns a read lock that [`Lease::upgrade`](crate::Lease::upgrade) can turn into the write lock. It
+    /// admits plain readers but no second upgradeable reader, so two upgrades cannot deadlock.
     pub fn upgradeable(&self) -> Lock {
         self.lock.clone().sharing(Ok(Share::UPGRADEABLE)).fair()
     }
 }
 
 impl Leasehold {
-    /// Describes the readers-writer lock of this name; nothing happens until it is asked for. A bad name is reported
-    /// then, and so is a store that knows exclusive locks only.
+    /// Returns a handle to the read-write lock `name`. This does not contact the store. An invalid name, or a
+    /// store that supports only exclusive locks, is reported on acquire.
     pub fn rwlock(&self, name: impl AsRef<str>) -> RwLock {
         RwLock { lock: self.lock(name) }
     }

@@ -1,4 +1,4 @@
-//! Re-entrancy: an identity that travels with a piece of work, and holds each name once however often it asks.
+//! Reentrant locking. A scope is an explicit owner identity that reference-counts the locks it holds.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -12,37 +12,40 @@ use tokio::sync::Notify;
 
 use crate::acquire::Acquire;
 use crate::client::{Client, Leasehold};
+use crate::event::Event;
 use crate::hold::Hold;
 use crate::lease::Lease;
 use crate::lock::Lock;
 use crate::nesting::ScopeMark;
 use crate::terms::Terms;
 
-/// An identity that travels with a piece of work: what it holds it may take again.
+/// An owner identity for reentrant locking: a scope can acquire a lock that it already holds.
 ///
-/// A plain lock is not re-entrant, and async Rust has no thread that could be asked "is it you?". A scope says it:
-/// pass it along (it is cheap to clone, and may go to other tasks and threads), and take locks through it.
+/// Plain locks are not reentrant, and async tasks have no thread ID to identify the owner by. Instead, pass a
+/// scope along and acquire locks through it. A scope is cheap to clone and can be sent to other tasks and
+/// threads.
 ///
-/// - An acquire of what the scope already holds gives another [`Lease`] of *the same hold*, at once and without
-///   asking the store: same token, counted. The store gets it back when the last of them is released or dropped.
-/// - A loss is a loss for all of them. What was lost is not re-entered: the next acquire asks the store anew, and
-///   has a new token.
-/// - Tasks of one scope that race for the first acquire get it together: the second joins the first's lease.
-/// - A scope holds a name *once*. It counts as one user of it, also of a semaphore: tasks that are to exclude each
-///   other need scopes of their own, or none.
-/// - The hold keeps the ttl, note and other options of the acquire that took it; those of a later one mean nothing
-///   while it is held.
-/// - Who holds a name exclusively, has it shared too. Who holds it shared cannot take it exclusively, since two such
-///   would wait for each other: that is an [`Error::Config`](crate::Error::Config) with [`Code::GROW`].
+/// - Acquiring a lock that the scope holds immediately returns another [`Lease`] with the same token, without
+///   contacting the store. The lock is released when the last of these leases is released or dropped.
+/// - These leases are lost together. A lost lock is not re-entered: the next acquire goes to the store and
+///   gets a new token.
+/// - If tasks of one scope race for the first acquire, they share the winner's lease.
+/// - A scope counts as *one* holder, also of a semaphore. Tasks that must exclude each other need separate
+///   scopes, or none.
+/// - The first acquire sets the TTL, note and other options; later options are ignored while the lock is
+///   held. If a later acquire asks for more (a longer `ttl`, `at_least` or `lock_delay`, a shorter
+///   `max_hold`, or `anchored`), the client warns with [`Event::OptionsIgnored`].
+/// - An exclusive lease also satisfies a shared acquire. The reverse could deadlock two readers, so it fails
+///   with [`Error::Config`](crate::Error::Config) and [`Code::GROW`].
 ///
-/// Where you can, pass `&Lease` to what needs the lock instead: then the compiler sees it.
+/// Where possible, pass `&Lease` to the code that needs the lock instead, so that the compiler checks it.
 ///
 /// ```
 /// # leasehold::doc_test(async {
 /// use leasehold::{Result, Scope};
 ///
 /// async fn charge(me: &Scope) -> Result<()> {
-///     let again = me.lock("customer:7").acquire().await?; // counted: no deadlock, no round trip
+///     let again = me.lock("customer:7").acquire().await?; // reentrant: no deadlock, no round trip
 ///     println!("charged under token {}", again.check()?);
 ///     again.release().await
 /// }
@@ -61,16 +64,17 @@ pub struct Scope {
     inner: Arc<Inner>,
 }
 
-/// What all clones of a scope share.
+/// State shared by all clones of a scope.
 pub(crate) struct Inner {
     label: Arc<str>,
     places: Mutex<HashMap<Key, Place>>,
 }
 
-/// A client, by its address, and a name in it. The address is good while a lease or a visit keeps the client.
+/// A client's address and a lock name. The address stays valid because each lease and `Visit` keeps the
+/// client alive.
 type Key = (usize, LockName);
 
-/// One name of a scope, while somebody holds it or asks for it.
+/// A scope's entry for one lock. It exists while the lock is held or being acquired.
 #[derive(Default)]
 struct Place {
     held: Option<Held>,
@@ -78,27 +82,28 @@ struct Place {
     moved: Arc<Notify>,
 }
 
-/// What the scope holds of a name.
+/// A lock that the scope holds.
 struct Held {
     hold: Arc<Hold>,
-    share: Share,
-    /// How many leases there are of it.
+    /// The options of the first acquire.
+    terms: Arc<Terms>,
+    /// The number of leases that share the hold.
     count: usize,
-    /// How it is to be given back in the end.
+    /// How the last lease will end the hold.
     end: End,
 }
 
-/// How the last of several leases ends the hold.
+/// How the last lease of a scope ends the hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum End {
-    /// It is given back.
+    /// Release the lock.
     GiveBack(Leave),
-    /// It is left to run out, since one of them was [kept](Lease::keep).
+    /// Let the lock expire, because one of the leases was [kept](Lease::keep).
     Keep,
 }
 
 impl End {
-    /// What is left of two ends: what shuts a name for longer stands over what opens it, and kept over both.
+    /// Merges two end modes. `Keep` wins over a cooldown, and a longer cooldown over a shorter one or none.
     fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Keep, _) | (_, Self::Keep) => Self::Keep,
@@ -115,23 +120,23 @@ impl End {
 
 impl Inner {
     fn places(&self) -> MutexGuard<'_, HashMap<Key, Place>> {
-        // Each change is whole before anything can panic.
+        // Poisoning is harmless: every update completes before anything can panic.
         self.places.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// What makes a lease one of several.
+/// A lease's share of its scope's reference count.
 pub(crate) struct Counted {
     scope: Arc<Inner>,
     key: Key,
 }
 
 impl Counted {
-    /// One lease less of this hold. Gives the way in which the hold is to end, if that was the last.
+    /// Decrements the reference count. Returns how to end the hold if this was its last lease.
     pub(crate) fn leave(&self, hold: &Hold, end: End) -> Option<End> {
         let mut places = self.scope.places();
         let Some(place) = places.get_mut(&self.key) else { return Some(end) };
-        // A hold that was lost, and that the scope has replaced since, has nobody who counts.
+        // A hold that was lost and has since been replaced is no longer counted.
         let Some(held) = place.held.as_mut().filter(|held| held.hold.id == hold.id) else { return Some(end) };
         held.end = held.end.clone().and(end);
         held.count -= 1;
@@ -145,7 +150,7 @@ impl Counted {
         held.map(|held| held.end)
     }
 
-    /// The hold has gone elsewhere: nobody enters it any more.
+    /// Removes a transferred hold from the scope, so that it cannot be re-entered.
     pub(crate) fn forget(&self, hold: &Hold) {
         let mut places = self.scope.places();
         let Some(place) = places.get_mut(&self.key) else { return };
@@ -158,7 +163,7 @@ impl Counted {
     }
 }
 
-/// Somebody of the scope who asks for a name.
+/// An acquire in progress in a scope. It keeps the lock's entry alive.
 struct Visit<'a> {
     scope: &'a Arc<Inner>,
     client: &'a Arc<Client>,
@@ -177,40 +182,47 @@ impl<'a> Visit<'a> {
         Self { scope, client, key, moved }
     }
 
-    /// Another lease of what the scope holds, if it does.
-    fn join(&self, share: Share) -> Result<Option<Lease>> {
+    /// Returns another lease on the lock if the scope already holds it.
+    fn join(&self, terms: &Terms) -> Result<Option<Lease>> {
         let hold = {
             let places = self.scope.places();
             let held = places.get(&self.key).and_then(|place| place.held.as_ref());
             held.map(|held| held.hold.clone())
         };
-        // Looked at outside the mutex: whoever hears of a loss may run anything.
+        // Check outside the mutex: detecting a loss wakes listeners, which may run arbitrary code.
         let Some(hold) = hold.filter(|hold| hold.check().is_ok()) else { return Ok(None) };
         let mut places = self.scope.places();
         let held = places.get_mut(&self.key).and_then(|place| place.held.as_mut());
         let Some(held) = held.filter(|held| held.hold.id == hold.id) else { return Ok(None) };
-        if !covers(held.share, share) {
-            return Err(cannot_grow(&self.key.1, held.share, share).into());
+        // Use the current mode, since the lease may have been upgraded or downgraded.
+        let share = hold.shape.share();
+        if !covers(share, terms.share) {
+            return Err(cannot_grow(&self.key.1, share, terms.share).into());
         }
         held.count += 1;
+        let options = ignored_options(&held.terms, terms);
         drop(places);
+        if !options.is_empty() {
+            self.client.announce(&Event::OptionsIgnored { name: terms.name.clone(), options });
+        }
         Ok(Some(self.lease(hold)))
     }
 
-    /// Makes a lease that was just granted the scope's.
-    fn admit(&self, lease: Lease, share: Share) -> Result<Lease> {
-        // Two readers of one scope may be granted at the same moment: the later gives his back and joins.
-        if let Some(joined) = self.join(share)? {
+    /// Registers a newly granted lease with the scope.
+    fn admit(&self, lease: Lease, terms: Arc<Terms>) -> Result<Lease> {
+        // Two readers in one scope may be granted concurrently. The second releases its lease and joins the
+        // first.
+        if let Some(joined) = self.join(&terms)? {
             return Ok(joined);
         }
         let hold = lease.hold().clone();
-        let held = Held { hold: hold.clone(), share, count: 1, end: End::GiveBack(Leave::Open) };
+        let held = Held { hold: hold.clone(), terms, count: 1, end: End::GiveBack(Leave::Open) };
         let before = {
             let mut places = self.scope.places();
             places.entry(self.key.clone()).or_default().held.replace(held)
         };
         drop(before);
-        // Outside the mutex: a waker may run the future right here.
+        // Notify outside the mutex: a waker may poll its future inline.
         self.moved.notify_waiters();
         Ok(lease.counted(Counted { scope: self.scope.clone(), key: self.key.clone() }))
     }
@@ -232,41 +244,54 @@ impl Drop for Visit<'_> {
     }
 }
 
-/// Whether who holds the one has the other too.
+/// Returns whether the `held` mode satisfies a request for `wanted`.
 fn covers(held: Share, wanted: Share) -> bool {
     held == Share::EXCLUSIVE || (held.of() == wanted.of() && held.take() >= wanted.take())
 }
 
+/// Returns the options in which a later acquire asks for more than the first.
+fn ignored_options(first: &Terms, later: &Terms) -> Vec<&'static str> {
+    let options = [
+        ("ttl", later.ttl > first.ttl),
+        ("at_least", later.aftermath.at_least > first.aftermath.at_least),
+        ("lock_delay", later.aftermath.delay > first.aftermath.delay),
+        ("max_hold", later.max_hold.is_some_and(|later| first.max_hold.is_none_or(|first| later < first))),
+        ("anchored", later.anchored && !first.anchored),
+    ];
+    options.into_iter().filter_map(|(option, ignored)| ignored.then_some(option)).collect()
+}
+
 fn cannot_grow(name: &LockName, held: Share, wanted: Share) -> ConfigError {
     let help = if held == Share::UPGRADEABLE {
-        "upgrade the lease that the scope holds instead of asking for another"
+        "upgrade the lease that the scope holds instead of acquiring another"
     } else {
-        "take it upgradeable, or in full, the first time; or give it back and ask anew"
+        "acquire it upgradeable, or in full, the first time; or release it and acquire it again"
     };
     let message = format!(
-        "{name}: this scope holds it {held} and cannot take it {wanted} besides: two such would wait for each other"
+        "{name}: this scope holds the lock as {held} and cannot also acquire it as {wanted}: two such \
+         scopes would deadlock"
     );
     ConfigError::new(message).code(Code::GROW).help(help)
 }
 
 impl Scope {
-    /// Describes the lock of this name, to be taken by this scope.
+    /// Returns a handle to the lock `name` that is acquired through this scope.
     pub fn lock(&self, name: impl AsRef<str>) -> Lock {
         self.client.lock(name).within(self)
     }
 
-    /// How it is called in reports and logs.
+    /// Returns the label that identifies this scope in reports and logs.
     #[must_use]
     pub fn label(&self) -> &str {
         &self.inner.label
     }
 
-    /// Its address tells it apart for as long as it holds or waits for anything.
+    /// Returns the scope's identity. Its address is unique while it holds or waits for a lock.
     fn mark(&self) -> ScopeMark {
         ScopeMark { id: Arc::as_ptr(&self.inner).addr(), label: self.inner.label.clone() }
     }
 
-    /// The acquire behind every verb of a lock that is taken by this scope.
+    /// Acquires a lock through this scope. All acquire methods of a scoped lock call this.
     pub(crate) async fn acquire(
         &self,
         client: &Arc<Client>,
@@ -274,21 +299,20 @@ impl Scope {
         wait: Option<Duration>,
         wants_busy: bool,
     ) -> Result<Lease> {
-        let share = terms.share;
         let visit = Visit::new(&self.inner, client, terms.name.clone());
-        let acquire = Acquire::new(client.clone(), terms, wait, wants_busy).of(self.mark());
-        // It asks for nothing before it is polled, and stands in the line of this process when it waits: so whoever
-        // of the scope is first in it is granted, and the others join him.
+        let acquire = Acquire::new(client.clone(), terms.clone(), wait, wants_busy).of(self.mark());
+        // The acquire does nothing until polled, and then waits in the local queue. The scope's first waiter
+        // gets the grant, and the others join its lease.
         let mut acquire = pin!(acquire);
         loop {
             let mut moved = pin!(visit.moved.notified());
-            // Before the look, so that a grant between the look and the wait is not missed.
+            // Register before checking, so that a grant between the check and the wait is not missed.
             moved.as_mut().enable();
-            if let Some(lease) = visit.join(share)? {
+            if let Some(lease) = visit.join(&terms)? {
                 return Ok(lease);
             }
             match select(acquire.as_mut(), moved).await {
-                Either::Left((lease, _)) => return visit.admit(lease?, share),
+                Either::Left((lease, _)) => return visit.admit(lease?, terms),
                 Either::Right(((), _)) => {}
             }
         }
@@ -296,8 +320,9 @@ impl Scope {
 }
 
 impl Leasehold {
-    /// A new identity that may take again what it holds; `label` says in reports whose it is. Two scopes are two
-    /// identities, whatever their labels: pass clones of one along.
+    /// Creates a scope for reentrant locking. `label` identifies it in reports.
+    ///
+    /// Each call creates a distinct identity, even with the same label. Clone the scope to share it.
     pub fn scope(&self, label: impl AsRef<str>) -> Scope {
         let inner = Inner { label: label.as_ref().into(), places: Mutex::default() };
         Scope { client: self.clone(), inner: Arc::new(inner) }
@@ -305,7 +330,7 @@ impl Leasehold {
 }
 
 impl Lock {
-    /// Has this lock taken by a scope: what the scope holds it may take again.
+    /// Acquires this lock through `scope`, which makes it reentrant within that scope.
     ///
     /// ```
     /// # leasehold::doc_test(async {

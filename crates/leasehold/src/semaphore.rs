@@ -1,4 +1,4 @@
-//! At most so many at once: a lock of a number of permits.
+//! The counting semaphore.
 
 use leasehold_core::{ConfigError, Share, ShareError};
 
@@ -6,20 +6,20 @@ use crate::client::Leasehold;
 use crate::lock::Lock;
 
 impl Leasehold {
-    /// Describes a semaphore: at most `permits` hold the name at once, on all hosts together. It is a [`Lock`] for one
-    /// permit, with all its verbs and options; [`Lock::permits`] asks for several at once. Nothing happens until it is
-    /// asked for.
+    /// Returns a handle to a semaphore with `permits` permits, shared across all hosts. This does not contact
+    /// the store.
     ///
-    /// A permit is a lease: renewed in the background, with a token of its own, and back after its ttl when its holder
-    /// dies.
+    /// The returned [`Lock`] acquires one permit; use [`Lock::permits`] for more. A permit is a lease: it has
+    /// its own token, is renewed in the background, and expires after its TTL if the holder dies.
     ///
-    /// All users of a name must say the same number. One who says another while somebody holds it or waits gets an
-    /// error (LH0132): 3 here and 5 there is a deployment gone wrong.
+    /// All users of a name must pass the same number of permits. While the semaphore has holders or waiters,
+    /// an acquire with a different number fails with LH0132, because a mismatch indicates an inconsistent
+    /// deployment.
     ///
     /// # Errors
     ///
-    /// Reported when it is asked for: a bad name, a number that is 0 or above 536,870,910, and a store that knows
-    /// exclusive locks only.
+    /// Acquiring fails if the name is invalid, `permits` is 0 or above 536,870,910, or the store supports
+    /// only exclusive locks.
     ///
     /// # Examples
     ///
@@ -40,12 +40,14 @@ impl Leasehold {
 }
 
 impl Lock {
-    /// Asks for so many permits of a [semaphore](Leasehold::semaphore) at once: all of them or none, and they are given
-    /// back together. Defaults to 1. Who asks for many is not passed for long by those who ask for few.
+    /// Sets how many permits of a [semaphore](Leasehold::semaphore) to acquire. Defaults to 1.
+    ///
+    /// The permits are acquired atomically and released together. Small requests cannot starve a large one.
     ///
     /// # Errors
     ///
-    /// Reported when it is asked for: a lock that is no semaphore, and a number that is 0 or more than there are.
+    /// Acquiring fails if this lock is not a semaphore, or if `permits` is 0 or exceeds the semaphore's
+    /// total.
     ///
     /// # Examples
     ///
@@ -63,8 +65,8 @@ impl Lock {
     pub fn permits(self, permits: u32) -> Self {
         let share = match self.share() {
             Ok(share) if share.of() == Share::EXCLUSIVE.of() => {
-                Err(ConfigError::new("this lock is no semaphore, so there are no permits to ask for")
-                    .help("describe it with `semaphore(name, permits)`"))
+                Err(ConfigError::new("cannot request permits: this lock is not a semaphore")
+                    .help("create it with `semaphore(name, permits)`"))
             }
             Ok(share) => Share::permits(permits, share.of()).map_err(bad),
             Err(error) => Err(error.clone()),
@@ -75,5 +77,5 @@ impl Lock {
 
 fn bad(error: ShareError) -> ConfigError {
     ConfigError::new(error.to_string())
-        .help("give the semaphore at least as many permits as one asks for at once")
+        .help("give the semaphore at least as many permits as one acquire requests")
 }

@@ -1,4 +1,4 @@
-//! What a lease takes, and under which token: the two facts of a hold that may change while it holds.
+//! A lease's share and token, which upgrades and downgrades change while it is held.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -6,25 +6,25 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use leasehold_core::{Share, Token};
 use tokio::sync;
 
-/// What a lease takes now, and under which token.
+/// The current share and token of a lease.
 #[derive(Debug)]
 pub(crate) struct Shape {
-    /// As it was acquired.
+    /// The share and token at acquisition.
     born: (Share, Token),
     share: Mutex<Share>,
     token: AtomicU64,
-    /// Whether the store may know of a share other than this one.
+    /// Whether the store may have a different share or a pending upgrade for this lease.
     pub(crate) unsettled: AtomicBool,
-    /// There once somebody wants to change it, which few leases see.
+    /// Allocated on the first conversion, which most leases never have.
     turns: OnceLock<Box<Turns>>,
 }
 
-/// How those who change a lease take their turns.
+/// Serialises the conversions of one lease.
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
-    /// Held by whoever changes it: one change at a time, in the order in which they were asked for.
+    /// Held during a conversion, so that conversions run one at a time in request order.
     pub(crate) turn: Arc<sync::Mutex<()>>,
-    /// How many wait for their turn, so that whoever only settles what was left makes room.
+    /// The number of waiting conversions, so that one that is only retrying its cleanup can yield to them.
     pub(crate) waiting: sync::watch::Sender<u32>,
 }
 
@@ -51,7 +51,7 @@ impl Shape {
         *self.share.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// It takes this much from now on, and has a new token if it takes more.
+    /// Sets the share and, for an upgrade, the new token.
     pub(crate) fn set(&self, share: Share, token: Option<Token>) {
         *self.share.lock().unwrap_or_else(PoisonError::into_inner) = share;
         if let Some(token) = token.filter(|_| !leasehold_core::fault!("upgrade_keeps_token")) {
@@ -59,8 +59,8 @@ impl Shape {
         }
     }
 
-    /// One step down: a writer that was taken as an upgradeable reader is one again, any other becomes a plain
-    /// reader. `None` for what is no reader and no writer.
+    /// Returns the share after a downgrade. A writer that was acquired as an upgradeable reader becomes one
+    /// again, and any other writer or reader becomes a plain reader. Returns `None` for permits.
     pub(crate) fn less(&self) -> Option<Share> {
         match self.share() {
             Share::EXCLUSIVE if self.born.0 == Share::UPGRADEABLE => Some(Share::UPGRADEABLE),

@@ -1,5 +1,5 @@
-//! Handing a live lease to another owner, without it ever being free: a new claim takes the place of the old one,
-//! with a higher token.
+//! Transfers a lease to another owner without freeing the lock. A new claim with a higher token replaces the
+//! old one.
 
 use std::fmt;
 use std::rc::Rc;
@@ -19,34 +19,38 @@ use crate::lease::Lease;
 use crate::terms::{self, Terms};
 use crate::watchdog;
 
-/// At most this often is the store asked whether a lease has been taken over.
+/// Minimum interval between checks for a completed takeover.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// A lease that its holder has let go of for somebody else, and that is renewed until that somebody takes it.
+/// A pending lease transfer. The lease is renewed until its successor takes it over.
 ///
-/// Made by [`Lease::hand_over`]. Dropping it before it was taken gives the lease back; dropping it afterwards does
-/// nothing.
-#[must_use = "dropping it gives the lease back instead of handing it over"]
+/// Created by [`Lease::hand_over`]. Dropping it before the takeover releases the lease; dropping it
+/// afterwards does nothing.
+#[must_use = "dropping it releases the lease instead of handing it over"]
 pub struct HandOver {
     lease: Lease,
     ticket: LeaseTicket,
 }
 
 impl Lease {
-    /// Lets go of the lease, and keeps it renewed until somebody with the [ticket](HandOver::ticket)
-    /// [takes it over](Leasehold::take_over), such as another process. In between nobody else gets in.
+    /// Starts transferring the lease to another owner, such as another process.
     ///
-    /// From now on it is [lost](LostReason::Superseded) here, for all leases of its [scope](crate::Scope): nobody has
-    /// to guess when exactly the other one begins. To go on under the same token and owner instead, as a script does
-    /// whose steps are processes, use [`ticket`](Self::ticket) and [`resume`](Leasehold::resume).
+    /// The lease is renewed until a client with the [ticket](HandOver::ticket) [takes it
+    /// over](Leasehold::take_over). No other client can acquire the lock in between.
+    ///
+    /// From this call on, the lease and all others that share it in a [scope](crate::Scope) count as
+    /// [lost](LostReason::Superseded), so the old holder need not know when the successor starts. To continue
+    /// with the same token and owner instead, as the steps of a script do, use [`ticket`](Self::ticket) and
+    /// [`resume`](Leasehold::resume).
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`](crate::Error::Lost) when it no longer holds, and a store that cannot do it.
+    /// Returns [`Error::Lost`](crate::Error::Lost) if the lease is lost. Also fails if the store does not
+    /// support transfers.
     ///
     /// # Cancel safety
     ///
-    /// The lease is given back.
+    /// Dropping the future releases the lease.
     ///
     /// # Examples
     ///
@@ -59,11 +63,11 @@ impl Lease {
     /// let lease = giver.lock("migration").acquire().await?;
     /// let old = lease.token();
     /// let given = lease.hand_over().await?;
-    /// let bytes = given.ticket().to_bytes(); // through a pipe: whoever has it can take the lease
+    /// let bytes = given.ticket().to_bytes(); // a secret: send it through a pipe
     ///
     /// let taken = taker.take_over(LeaseTicket::from_bytes(&bytes)?).await?;
     /// assert!(taken.check()? > old);
-    /// given.taken().await?; // the giver may end
+    /// given.taken().await?; // the old holder can now exit
     /// # taken.release().await });
     /// ```
     pub async fn hand_over(self) -> Result<HandOver> {
@@ -77,7 +81,7 @@ impl Lease {
             move |engine: Rc<Engine>| {
                 async move {
                     let (hold, ticket) = watchdog::give(&engine, &hold)?;
-                    // A lease from here on, so that it is given back should nobody receive it.
+                    // Wrap the hold in a lease now, so that it is released if the caller was cancelled.
                     Ok(HandOver { lease: Lease::new(hold, client), ticket })
                 }
                 .boxed_local()
@@ -96,32 +100,35 @@ impl HandOver {
         self.lease.client()
     }
 
-    /// What it takes to take the lease over.
+    /// Returns the ticket that the successor needs to take over the lease.
     #[must_use]
     pub fn ticket(&self) -> &LeaseTicket {
         &self.ticket
     }
 
-    /// What is locked.
+    /// Returns the lock name.
     #[must_use]
     pub fn name(&self) -> &LockName {
         self.lease.name()
     }
 
-    /// Returns once the lease has gone: the store knows it as ours no longer. (Somebody who broke it meanwhile looks
-    /// the same from here.) The store is asked about every twentieth of the ttl.
+    /// Waits until the lease has been taken over, polling the store about every twentieth of the TTL.
+    ///
+    /// This detects only that the store no longer lists the old holder, so a lease that was broken also
+    /// counts as taken.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`](crate::Error::Lost) if it ran out before anybody took it.
+    /// Returns [`Error::Lost`](crate::Error::Lost) if the lease expired before the takeover.
     ///
     /// # Cancel safety
     ///
-    /// The lease is given back if it was not taken.
+    /// Dropping the future releases the lease unless it has been taken over.
     pub async fn taken(self) -> Result<()> {
         let hold = self.lease.hold().clone();
         let ask = move |engine: Rc<Engine>| async move { ask_until_gone(&engine, &hold).await }.boxed_local();
-        // It goes on by itself, and ends with the lease: a client that was closed ends the wait below.
+        // The polling task runs until the lease ends. If the client is closed, it fails and ends the wait
+        // below.
         let asking = self.lease.client().on_engine(ask);
         let lost = {
             let lost = std::pin::pin!(self.lease.lost());
@@ -138,37 +145,42 @@ impl HandOver {
     }
 }
 
-/// Renews it more often than it needs: the answer tells when somebody else has it.
+/// Polls for the takeover by renewing early: the renewal is rejected once the successor holds the lock.
 async fn ask_until_gone(engine: &Rc<Engine>, hold: &Arc<Hold>) {
     let pause = (hold.ttl / 20).max(LOOK_EVERY);
     while hold.reason().is_none() {
         let (reply, answer) = oneshot::channel();
         engine.watchdog.ensure(hold, reply);
-        // A renewal that fails is tried again; what it says otherwise the hold says, too.
+        // The loop retries failed renewals, and the hold records every other outcome.
         drop(answer.await);
         engine.clock.sleep_until(engine.clock.now().after(pause)).await;
     }
 }
 
 impl Leasehold {
-    /// Takes over a lease that its holder [handed over](Lease::hand_over): under this client as its owner, with a new
-    /// and higher token and the full ttl, without anybody else getting in between.
+    /// Takes over a lease that its holder has [handed over](Lease::hand_over). The new lease belongs to this
+    /// client and has a higher token and a full TTL. No other client can acquire the lock in between.
     ///
     /// # Errors
     ///
-    /// [`Error::Lost`](crate::Error::Lost) when there is nothing to take over any more: it ran out, was given back,
-    /// or somebody else took it first. A ticket whose holder still uses the lease, a store that cannot do it
-    /// ([`Error::Unsupported`](crate::Error::Unsupported)), and one that cannot be asked.
+    /// - [`Error::Lost`](crate::Error::Lost) if the lease has expired, was released, or was taken over by
+    ///   another client.
+    /// - [`Error::Config`](crate::Error::Config) if the ticket does not come from a handover.
+    /// - [`Error::Unsupported`](crate::Error::Unsupported) if the store does not support transfers.
+    /// - A store error if the request fails.
     ///
     /// # Cancel safety
     ///
-    /// It may have been taken over; then it is given back in the background.
+    /// If the future is dropped after the takeover, the lease is released in the background.
     pub async fn take_over(&self, ticket: LeaseTicket) -> Result<Lease> {
         let LeaseTicket { claim, tenure, given } = ticket;
         if !given {
             let message = format!("the lease of {} is still used by its holder", claim.name);
             return Err(ConfigError::new(message)
-                .help("hand it over first (`Lease::hand_over`), or go on with it as it is (`resume`)")
+                .help(
+                    "hand it over first (`Lease::hand_over`), or continue it under the same owner \
+                         (`resume`)",
+                )
                 .into());
         }
         let terms = Terms {

@@ -1,4 +1,4 @@
-//! One time of leading: over before its lease is.
+//! A leader's term, which ends slightly before its lease.
 
 use std::fmt;
 use std::rc::Rc;
@@ -14,18 +14,19 @@ use crate::engine::{Command, Engine};
 use crate::hold::Hold;
 use crate::lease::Lease;
 use crate::news::LeaseState;
-use crate::terms;
+use crate::{panics, terms};
 
-/// One time of leading. Dropping it gives it up.
+/// A term of leadership. Dropping it resigns.
 ///
-/// It is over before its lease is, by as much as a lease gives up for clocks that run at different rates (one percent
-/// of the ttl and 2 ms, once more): so who leads next starts after it. When its renewals fail
-/// [`cancelled`](Self::cancelled) fires first, and from then on it never recovers, whatever the store answers later:
-/// whoever was told to wind down has begun to.
-#[must_use = "a term that is not kept is given up at once"]
+/// The term ends before its lease by a second clock-drift margin (one percent of the TTL plus 2 ms), so the
+/// next leader starts after it has ended. If renewals fail, [`cancelled`](Self::cancelled) fires first. The
+/// term then never recovers, even if a later renewal succeeds, because the leader has already begun to shut
+/// down.
+#[must_use = "dropping a term resigns immediately"]
 pub struct Term {
     hold: Arc<Hold>,
-    /// What to give up in the end; the work of [`Election::lead`](crate::Election::lead) only looks on.
+    /// The lease to release. `None` in the view that [`Election::lead`](crate::Election::lead) passes to its
+    /// closure.
     lease: Option<Lease>,
     client: Arc<Client>,
     warned: CancellationToken,
@@ -33,13 +34,15 @@ pub struct Term {
 }
 
 impl Term {
-    /// What it stands on: nothing, for a view of it.
+    /// Returns the term's lease, or nothing for a view.
     pub(crate) fn leases(&self) -> Vec<&Lease> {
         self.lease.iter().collect()
     }
 
     pub(crate) fn begin(lease: Lease, client: &Arc<Client>) -> Result<Self> {
-        let (warned, over) = (CancellationToken::new(), CancellationToken::new());
+        // Losing the lease ends the term even if the task below does not run.
+        let lost = lease.cancelled();
+        let (warned, over) = (lost.child_token(), lost.child_token());
         let hold = lease.hold().clone();
         let kept = (hold.clone(), (warned.clone(), over.clone()));
         let keep = |engine: Rc<Engine>| keep(engine, kept.0, kept.1).boxed_local();
@@ -47,7 +50,7 @@ impl Term {
         Ok(Self { hold, lease: Some(lease), client: client.clone(), warned, over })
     }
 
-    /// The same term for who works in it, and does not keep it.
+    /// Returns a view of this term that does not own the lease.
     pub(crate) fn view(&self) -> Self {
         let Self { hold, lease: _, client, warned, over } = self;
         let (hold, client) = (hold.clone(), client.clone());
@@ -58,40 +61,42 @@ impl Term {
         &self.client
     }
 
-    /// What is led, with its namespace.
+    /// Returns the election's name, including its namespace.
     #[must_use]
     pub fn name(&self) -> &LockName {
         &self.hold.name
     }
 
-    /// The fencing token: higher than those of all terms before. It stays readable after the end, for logs.
+    /// Returns the fencing token, which is higher than that of every earlier term. It stays readable after
+    /// the term ends, for logging.
     #[must_use]
     pub fn token(&self) -> Token {
         self.hold.token()
     }
 
-    /// Who leads, as others read it: `host/pid/tag`.
+    /// Returns the leader's public ID: `host/pid/tag`.
     #[must_use]
     pub fn owner_id(&self) -> &str {
         self.hold.owner_id()
     }
 
-    /// How long it lasts if no renewal succeeds any more; zero once it is over.
+    /// Returns the time until the term ends if no further renewal succeeds, or zero if it has ended.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        if self.over.is_cancelled() { Duration::ZERO } else { left(&self.hold) }
+        if self.hold.is_forked() || self.over.is_cancelled() { Duration::ZERO } else { left(&self.hold) }
     }
 
-    /// The token, if it leads right now. It asks nobody; so put it before each step that matters, and send the token
-    /// with the write.
+    /// Returns the fencing token if the term is still valid.
+    ///
+    /// This does not contact the store. Call it before each critical step, and send the token with the write.
     ///
     /// # Errors
     ///
-    /// [`Lost`], for good: a term never comes back.
+    /// Returns [`Lost`] if the term has ended. This is permanent.
     pub fn check(&self) -> Result<Token, Lost> {
         let token = self.hold.check()?;
         if self.remaining().is_zero() {
-            // A renewal that is answered right now must not bring it back.
+            // A renewal that completes concurrently must not revive the term.
             self.warned.cancel();
             self.over.cancel();
             return Err(Lost::new(LostReason::Expired));
@@ -99,33 +104,35 @@ impl Term {
         Ok(token)
     }
 
-    /// A token that is cancelled when it is time to wind down: renewals fail and the end is near, or the lease is
-    /// lost. Whatever is still under way at the [end](Self::ends) is too late.
+    /// Returns a token that is cancelled when the leader should shut down: renewals are failing and expiry is
+    /// near, or the lease is lost. All work must stop before the term [ends](Self::ends).
     #[must_use]
     pub fn cancelled(&self) -> CancellationToken {
-        self.warned.clone()
+        if self.hold.is_forked() { self.hold.cancelled() } else { self.warned.clone() }
     }
 
-    /// Returns once it is over, with the reason; for `select!`.
+    /// Waits until the term ends and returns the reason. Suitable for `select!`.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped.
+    /// Dropping the future has no effect.
     pub async fn ends(&self) -> Lost {
-        self.over.cancelled().await;
+        if !self.hold.is_forked() {
+            self.over.cancelled().await;
+        }
         Lost::new(self.hold.reason().unwrap_or(LostReason::Expired))
     }
 
-    /// Gives it up, and waits until the store has acknowledged that. In the work of
-    /// [`Election::lead`](crate::Election::lead) it stops that work, and returns at once.
+    /// Resigns and waits for the store to acknowledge it. Inside the closure of
+    /// [`Election::lead`](crate::Election::lead), it returns immediately and cancels the closure.
     ///
     /// # Errors
     ///
-    /// As [`Lease::release`].
+    /// Same as [`Lease::release`].
     ///
     /// # Cancel safety
     ///
-    /// As [`Lease::release`].
+    /// Same as [`Lease::release`].
     pub async fn resign(self) -> Result<()> {
         let Self { hold: _, lease, client: _, warned, over } = self;
         warned.cancel();
@@ -148,7 +155,7 @@ impl fmt::Debug for Term {
     }
 }
 
-/// How much is left of the term under a lease: its validity, less the margin once more.
+/// Returns the time left in the term: the lease's remaining time minus a second drift margin.
 fn left(hold: &Hold) -> Duration {
     if fault!("term_outlives_lease") {
         return Duration::MAX;
@@ -156,8 +163,8 @@ fn left(hold: &Hold) -> Duration {
     hold.remaining().saturating_sub(terms::margin(hold.ttl))
 }
 
-/// Ends a term in time: tells its holder to wind down when its lease is endangered, and that it is over a margin
-/// before its lease is.
+/// Drives a term's cancellation tokens. Cancels `warned` when the lease becomes endangered, and `over` one
+/// drift margin before the lease expires.
 async fn keep(engine: Rc<Engine>, hold: Arc<Hold>, (warned, over): (CancellationToken, CancellationToken)) {
     let mut news = hold.news();
     let clock = &engine.clock;
@@ -168,12 +175,13 @@ async fn keep(engine: Rc<Engine>, hold: Arc<Hold>, (warned, over): (Cancellation
             break stop;
         }
         tokio::select! {
-            // The sender lives in the hold, so it ends only with news. A jump of the clock is news, too.
+            // The hold owns the sender, so this completes only on a status update. A clock jump also causes
+            // one.
             _ = news.changed() => {}
             () = clock.sleep_until(stop) => {}
         }
     };
-    warned.cancel();
+    panics::contain(|| warned.cancel());
     tokio::select! {
         _ = news.wait_for(|news| news.reason.is_some()) => {}
         () = clock.sleep_until(stop) => {}

@@ -1,31 +1,31 @@
-//! On what terms a lock is asked for, defaults and checks in one place.
+//! The options of an acquire, and the defaults for renewal timing.
 
 use std::time::Duration;
 
 use leasehold_core::{Aftermath, ClaimId, LockName, Note, Share, Turn};
 pub(crate) use leasehold_core::{margin, valid_until};
 
-/// What somebody wants of a lock.
+/// The options of one acquire.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Terms {
     pub(crate) name: LockName,
     pub(crate) share: Share,
     pub(crate) turn: Turn,
     pub(crate) ttl: Duration,
-    /// How long before the end a holder whose renewals fail is warned.
+    /// How long before expiry to warn a holder whose renewals are failing.
     pub(crate) grace: Duration,
-    /// After this the lease is lost even if it could be renewed.
+    /// The maximum hold time. After it, the lease is lost even if it could be renewed.
     pub(crate) max_hold: Option<Duration>,
-    /// Whether it outlasts its ttl while something of the holder surely lives.
+    /// Whether the lease outlasts its TTL while a process of the holder is known to be alive.
     pub(crate) anchored: bool,
-    /// How long the name stays shut after it: from its end should that be unclean, and from its grant in any case.
+    /// The cooldown: `delay` after an unclean end, and `at_least` from the grant however the lease ends.
     pub(crate) aftermath: Aftermath,
     pub(crate) note: Note,
-    /// The claim that it takes over from, if it does.
+    /// The claim whose lease this one takes over.
     pub(crate) succeeds: Option<ClaimId>,
 }
 
-/// What a holder allows himself.
+/// The time limits that a holder sets for its own tenure.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) grace: Duration,
@@ -37,7 +37,8 @@ impl Terms {
         Limits { grace: self.grace, max_hold: self.max_hold }
     }
 
-    /// Whether a lease that was claimed on these terms may be handed on to somebody with those.
+    /// Returns whether a lease acquired with these options can be handed off to a waiter with the `other`
+    /// options.
     pub(crate) fn agree(&self, other: &Self) -> bool {
         let Self { name, share, turn, ttl, grace: _, max_hold: _, anchored, aftermath, note: _, succeeds } =
             self;
@@ -46,32 +47,33 @@ impl Terms {
     }
 }
 
-/// How long before the end a holder whose renewals fail is warned, unless asked otherwise.
+/// Returns the default for how long before expiry to warn a holder whose renewals are failing.
 pub(crate) fn default_grace(ttl: Duration) -> Duration {
     ttl / 6
 }
 
-/// How long after asking a lease is renewed.
+/// Returns how long after the last successful request a lease is renewed.
 pub(crate) fn renew_after(ttl: Duration) -> Duration {
     ttl / 3
 }
 
-/// How long to wait before the `failures`-th try of a renewal is repeated.
+/// Returns the backoff for a failed renewal that follows `failures` earlier failures.
 ///
-/// Half a second, doubling to eight, for the ttls that people use; for shorter ones so much less that several
-/// tries fit into what is left.
+/// For typical TTLs it starts at 0.5 s and doubles up to a twelfth of the TTL, at most 8 s. For TTLs under 30
+/// s it starts lower, so that several retries fit before expiry.
 pub(crate) fn retry_after(ttl: Duration, failures: u32) -> Duration {
     let first = (ttl / 60).clamp(Duration::from_millis(5), Duration::from_millis(500));
     let most = (ttl / 12).clamp(first, Duration::from_secs(8));
     jitter(first.saturating_mul(1 << failures.min(10)).min(most))
 }
 
-/// How long one renewal may take before it counts as unanswered.
+/// Returns the timeout for one renewal request.
 pub(crate) fn renewal_deadline(ttl: Duration, timeout: Duration) -> Duration {
     (ttl / 4).max(Duration::from_millis(25)).min(timeout)
 }
 
-/// Between four fifths and six fifths of it, so that those who failed together do not try again together.
+/// Scales a duration by a random factor from 0.8 to 1.2, so that clients that failed together do not retry
+/// together.
 pub(crate) fn jitter(duration: Duration) -> Duration {
     duration.mul_f64(0.8 + 0.4 * fastrand::f64())
 }

@@ -1,4 +1,5 @@
-//! What an acquire future and the engine share: a place for the answer, and signs of life.
+//! The state that an acquire future shares with the engine: a slot for the result, and whether the future is
+//! still polled.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -6,8 +7,9 @@ use std::task::{Context, Poll, Waker};
 use leasehold_core::{Error, Result};
 
 use crate::hold::Hold;
+use crate::panics;
 
-/// One acquire of one task.
+/// The result slot of one acquire.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     inner: Mutex<Inner>,
@@ -17,7 +19,7 @@ pub(crate) struct Ticket {
 struct Inner {
     phase: Phase,
     waker: Option<Waker>,
-    /// Polled since the engine last asked.
+    /// Whether the future was polled since the engine last checked.
     polled: bool,
 }
 
@@ -38,7 +40,7 @@ impl Ticket {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Called by the future: takes the answer if it is there. A lease counts as taken from here on.
+    /// Takes the result if it is ready, and marks a lease as received. Called by the future.
     pub(crate) fn poll(&self, context: &Context<'_>) -> Poll<Result<Arc<Hold>>> {
         let mut inner = self.lock();
         inner.polled = true;
@@ -56,8 +58,8 @@ impl Ticket {
         }
     }
 
-    /// Called by the future when it is dropped. Gives the lease that nobody will take, if one was there, and
-    /// says whether the engine has to hear of it at all.
+    /// Abandons the acquire when the future is dropped. Returns whether the engine must be notified, and any
+    /// lease that was delivered but not received.
     pub(crate) fn abandon(&self) -> (bool, Option<Arc<Hold>>) {
         let mut inner = self.lock();
         match std::mem::replace(&mut inner.phase, Phase::Abandoned) {
@@ -67,7 +69,7 @@ impl Ticket {
         }
     }
 
-    /// Called by the engine: leaves an error and wakes the future. Says whether anybody still waited.
+    /// Stores an error and wakes the future. Returns whether it was still waiting. Called by the engine.
     pub(crate) fn fail(&self, error: &Error) -> bool {
         let waker = {
             let mut inner = self.lock();
@@ -77,15 +79,15 @@ impl Ticket {
             inner.phase = Phase::Answered(Err(error.clone()));
             inner.waker.take()
         };
-        // Outside the lock: a waker may run the future right here.
+        // Wake outside the lock, because a waker may poll the future inline.
         if let Some(waker) = waker {
-            waker.wake();
+            panics::wake(waker);
         }
         true
     }
 
-    /// Leaves a lease there, if somebody still waits for it: `make` is called only then, and nobody sees it before that has
-    /// returned. Gives whom to wake.
+    /// Stores a lease if the future is still waiting, and returns its waker. `make` is called only in that
+    /// case, and its lease is not visible until it returns.
     pub(crate) fn offer(&self, make: impl FnOnce() -> Arc<Hold>) -> Option<Option<Waker>> {
         let mut inner = self.lock();
         if !matches!(inner.phase, Phase::Waiting) {
@@ -95,7 +97,7 @@ impl Ticket {
         Some(inner.waker.take())
     }
 
-    /// Called by the engine: takes a lease back that was answered but not taken yet.
+    /// Takes back a lease that was delivered but not yet received. Called by the engine.
     pub(crate) fn retract(&self) -> Option<Arc<Hold>> {
         let mut inner = self.lock();
         match std::mem::replace(&mut inner.phase, Phase::Waiting) {
@@ -111,7 +113,7 @@ impl Ticket {
         matches!(self.lock().phase, Phase::Waiting)
     }
 
-    /// Whether nothing will ever be answered to it any more.
+    /// Returns whether this acquire can never get another result.
     pub(crate) fn is_over(&self) -> bool {
         match self.lock().phase {
             Phase::Waiting | Phase::Answered(Ok(_)) => false,
@@ -119,15 +121,15 @@ impl Ticket {
         }
     }
 
-    /// Called by the engine before it refreshes a place: whether the future was polled since the last call.
-    /// A future that nobody polls will take no lease, so its place may lapse.
+    /// Returns whether the future was polled since the last call, and wakes it. The engine calls this before
+    /// refreshing a queue entry: an unpolled future would not take the lease, so its entry may expire.
     pub(crate) fn shows_life(&self) -> bool {
         let (alive, waker) = {
             let mut inner = self.lock();
             (std::mem::replace(&mut inner.polled, false), inner.waker.clone())
         };
         if let Some(waker) = waker {
-            waker.wake();
+            panics::wake(waker);
         }
         alive
     }

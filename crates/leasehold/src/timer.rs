@@ -1,14 +1,14 @@
-//! The watchdog's alarm: rings at a moment of the boot clock, also when the machine slept over it.
+//! The watchdog's timer. It follows the boot clock, so it also fires if the deadline passed during suspend.
 
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock};
 
-/// How often an alarm that cannot follow the boot clock by itself looks at it.
+/// How often to poll the boot clock on platforms that have no timer for it.
 #[cfg(not(target_os = "linux"))]
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// One alarm.
+/// A reusable timer on the boot clock.
 #[derive(Debug)]
 pub(crate) struct Timer {
     clock: Clock,
@@ -17,30 +17,30 @@ pub(crate) struct Timer {
 }
 
 impl Timer {
-    /// Must be called on a runtime with I/O, unless the clock is a simulation's.
+    /// Creates a timer. Requires a runtime with I/O enabled, unless the clock is simulated.
     #[cfg(target_os = "linux")]
     #[expect(
         deprecated,
-        reason = "what replaces it is an unsafe function whose demand, that the descriptor stays open and the \
-                  same, holds for an `OwnedFd` that nobody else has"
+        reason = "the replacement is an unsafe function that requires the descriptor to stay open and \
+                 unchanged, which an unshared `OwnedFd` already guarantees"
     )]
     pub(crate) fn new(clock: Clock) -> Self {
         use rustix::time::{TimerfdClockId, TimerfdFlags, timerfd_create};
-        // Tokio's timer counts on CLOCK_MONOTONIC, which stands while the machine sleeps: a laptop that wakes
-        // up would tell the holder of a lease that ended an hour ago only when the old timer has run down.
+        // Tokio's timer uses CLOCK_MONOTONIC, which stops during suspend. After a resume, the holder of a
+        // lease that expired an hour ago would not be notified until the old timer ran out.
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let file = clock.is_the_machines().then(|| timerfd_create(TimerfdClockId::Boottime, flags).ok());
         let file = file.flatten().and_then(|file| tokio::io::unix::AsyncFd::new(file).ok());
         Self { clock, file }
     }
 
-    /// Must be called on a runtime with timers.
+    /// Creates a timer. Requires a runtime with timers enabled.
     #[cfg(not(target_os = "linux"))]
     pub(crate) fn new(clock: Clock) -> Self {
         Self { clock }
     }
 
-    /// Returns once the boot clock has reached `until`; never without one.
+    /// Sleeps until the boot clock reaches `until`, or forever if it is `None`.
     pub(crate) async fn until(&self, until: Option<BootTime>) {
         let Some(until) = until else { return std::future::pending().await };
         let mut moves = self.clock.moves();

@@ -1,4 +1,5 @@
-//! Several names in one step: states their claims together, until all are granted or one is in the way.
+//! Acquires several locks atomically: submits their claims as one batch, until all are granted or one is
+//! blocked.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -19,38 +20,39 @@ use crate::pursuit::new_claim;
 use crate::terms::{self, Terms};
 use crate::watchdog::Tenancy;
 
-/// Several names that somebody wants in one step.
+/// A request for several locks at once.
 #[derive(Debug)]
 pub(crate) struct Order {
     pub(crate) terms: Vec<Arc<Terms>>,
-    /// When to stop asking a store that does not answer.
+    /// When to stop retrying if the store does not respond.
     pub(crate) until: Option<BootTime>,
-    /// Whether a "no" should say who is in the way.
+    /// Whether a failure should look up the holder of the busy lock.
     pub(crate) wants_busy: bool,
 }
 
-/// What the step came to.
+/// The result of a batch.
 #[derive(Debug)]
 pub(crate) enum Stood {
-    /// All of them hold.
+    /// All locks were acquired.
     All {
         holds: Vec<Arc<Hold>>,
-        /// Says that they were taken: nobody has what was answered to a future that is gone.
+        /// Confirms that the caller received the leases. If it is dropped instead, they are released.
         taken: oneshot::Sender<()>,
     },
-    /// None of them does.
+    /// No lock was acquired.
     Behind {
-        /// The first that was in the way.
+        /// The index of the first lock that was busy.
         index: usize,
         busy: Box<Busy>,
     },
-    /// There was no answer in time.
+    /// The deadline passed without a result.
     Late,
-    /// The store cannot do it for these names.
+    /// The store cannot claim these locks atomically.
     Cannot,
 }
 
-/// Acquires several names in one step, or says which is in the way; leaves nothing behind if not all are taken.
+/// Acquires several locks atomically, or reports which one is busy. Leaves nothing in the store unless the
+/// caller receives all the leases.
 pub(crate) async fn acquire(engine: Rc<Engine>, order: Order, reply: oneshot::Sender<Result<Stood>>) {
     let work = acquire_counted(&engine, order, reply);
     engine.janitor.sees_to(work).await;
@@ -68,7 +70,10 @@ async fn acquire_counted(engine: &Rc<Engine>, order: Order, mut reply: oneshot::
     };
     let late = async {
         match order.until {
-            Some(until) => engine.clock.sleep_until(until).await,
+            // Allow time for the first attempt, however short the wait.
+            Some(until) => {
+                engine.clock.sleep_until(until.max(asked.after(engine.latency.first_attempt()))).await;
+            }
             None => std::future::pending().await,
         }
     };
@@ -96,9 +101,11 @@ async fn acquire_counted(engine: &Rc<Engine>, order: Order, mut reply: oneshot::
             return drop(reply.send(Ok(Stood::Behind { index, busy: Box::new(busy) })));
         }
         Ok(Ended::Late) => {
+            let waited = engine.clock.now().since(asked);
+            let silent = step.stated.then(|| engine.no_answer(Op::Claim, Some(&order.terms[0].name), waited));
             step.withdraw();
-            // The store did not answer when last asked: "busy" would be a guess.
-            return drop(reply.send(step.trouble.take().map_or(Ok(Stood::Late), Err)));
+            // If the last request failed or got no response, report that: "busy" would be a guess.
+            return drop(reply.send(step.trouble.take().or(silent).map_or(Ok(Stood::Late), Err)));
         }
         Ok(Ended::Cannot) => {
             step.withdraw();
@@ -130,7 +137,7 @@ async fn acquire_counted(engine: &Rc<Engine>, order: Order, mut reply: oneshot::
     }
 }
 
-/// How the step ended.
+/// How the retry loop ended.
 enum Ended {
     All(BootTime, Vec<Grant>),
     Behind { index: usize, ahead: Option<u32>, closed: Option<Closure> },
@@ -142,10 +149,10 @@ struct Step<'a> {
     engine: &'a Rc<Engine>,
     order: &'a Order,
     claims: Vec<Claim>,
-    /// Whether the store may have granted some of them.
+    /// Whether the store may have granted any of the claims.
     stated: bool,
     patience: Patience,
-    /// The last failure of the store that no good answer has followed.
+    /// The store's last error, if no request has succeeded since.
     trouble: Option<Error>,
 }
 
@@ -162,7 +169,7 @@ impl Step<'_> {
             for claim in &mut self.claims {
                 claim.not_after = not_after;
             }
-            // What an earlier try did stays unknown, whatever this one says.
+            // An earlier attempt's outcome stays unknown, whatever this one returns.
             let unknown = std::mem::replace(&mut self.stated, true);
             let ask = engine.store.claim_all(&self.claims);
             let name: Option<&LockName> = self.claims.first().map(|claim| &claim.name);
@@ -174,7 +181,7 @@ impl Step<'_> {
                     if let Some(ended) = self.judge(sent, together) {
                         return Ok(ended);
                     }
-                    // Some were granted once and have ended since, or the answer came too late.
+                    // An id is spent, or the grants expired before the response arrived.
                     self.withdraw();
                     self.renew_ids()?;
                 }
@@ -182,7 +189,8 @@ impl Step<'_> {
                 Err(error) => {
                     self.stated = unknown || error.outcome_unknown();
                     self.trouble = Some(error.clone());
-                    if self.patience.ends(engine, &error) {
+                    let over = self.order.until.is_some_and(|until| engine.clock.now() >= until);
+                    if self.patience.ends(engine, &error) || over {
                         return Err(error);
                     }
                     if fault!("retry_with_new_id") {
@@ -194,7 +202,7 @@ impl Step<'_> {
         }
     }
 
-    /// What follows from the answer; `None` if it is to be asked for again, under new ids.
+    /// Interprets the response. Returns `None` if the batch must be retried with new ids.
     fn judge(&self, sent: BootTime, together: Together) -> Option<Ended> {
         let engine = self.engine;
         match together {
@@ -230,7 +238,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Begins to watch what was granted.
+    /// Creates the leases and registers them with the watchdog.
     fn hold(&self, sent: BootTime, grants: &[Grant]) -> Vec<Arc<Hold>> {
         let all = self.claims.iter().zip(&self.order.terms).zip(grants);
         let holds = all.map(|((claim, terms), grant)| {
@@ -242,7 +250,7 @@ impl Step<'_> {
         holds.collect()
     }
 
-    /// Gives back what the store may have granted.
+    /// Releases the claims that the store may have granted.
     fn withdraw(&mut self) {
         if !std::mem::replace(&mut self.stated, false) || fault!("no_release_on_drop") {
             return;

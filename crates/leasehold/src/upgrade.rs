@@ -1,4 +1,4 @@
-//! What a holder may do to take more or less without giving the lease back: upgrade and downgrade.
+//! Upgrading and downgrading a lease without releasing it.
 
 use std::time::Duration;
 
@@ -12,31 +12,38 @@ use crate::lease::Lease;
 use crate::reshape::{self, Wait};
 
 impl Lease {
-    /// How much of the name it takes: all of it ([`Share::EXCLUSIVE`]), a reader's part, or permits. It changes with
-    /// [`upgrade`](Self::upgrade) and [`downgrade`](Self::downgrade).
+    /// Returns the lock mode: [`Share::EXCLUSIVE`], a read mode, or a number of permits.
+    /// [`upgrade`](Self::upgrade) and [`downgrade`](Self::downgrade) change it.
     #[must_use]
     pub fn share(&self) -> Share {
         self.parts().0.shape.share()
     }
 
-    /// Makes this [upgradeable](crate::RwLock::upgradeable) reader the writer, without letting another writer in
-    /// between: what it read still stands. Waits for the other readers to leave, as long as it takes; new readers are
-    /// held back meanwhile. Gives the new token, which is also that of [`token`](Self::token) and
-    /// [`check`](Self::check) from then on: writes under the old one, by a reader that was paused, can be told from it.
+    /// Upgrades an [upgradeable](crate::RwLock::upgradeable) read lease to a write lease and returns its new
+    /// token.
     ///
-    /// A lease that is the writer already stays so, under its token. Two upgrades never wait for each other, since
-    /// there is one upgradeable reader at a time.
+    /// Waits indefinitely for the other readers to leave, and blocks new readers in the meantime. No other
+    /// writer can acquire the lock in between, so data read before the upgrade is still current. Upgrades
+    /// cannot deadlock with each other, because there is only one upgradeable reader at a time.
+    ///
+    /// From then on, [`token`](Self::token) and [`check`](Self::check) return the new token, so a late write
+    /// from a suspended reader can be recognized by its older token. A lease that is already a writer keeps
+    /// its token.
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] when it was taken as a plain reader or as permits; [`Error::Lost`] when it ends before, or
-    /// has ended; [`Error::Unsupported`] when the store cannot do it; and a store that has been silent for longer than
-    /// the client's timeout. After any of them but the loss it is the reader that it was.
+    /// - [`Error::Config`] if the lease is a plain reader or holds semaphore permits.
+    /// - [`Error::Lost`] if the lease is lost before the upgrade completes.
+    /// - [`Error::Unsupported`] if the store does not support upgrades.
+    /// - A store error if the store does not respond within the client's timeout.
+    ///
+    /// Unless it is lost, the lease keeps its previous mode after an error.
     ///
     /// # Cancel safety
     ///
-    /// Dropping it gives up the wish: the lease is the reader that it was, and the store is told so in the background,
-    /// until it has acknowledged that or the lease has ended. If it had just been granted, the new token stays.
+    /// Dropping the future cancels the pending upgrade, and the lease remains a reader. The cancellation is
+    /// retried in the background until the store acknowledges it or the lease ends. If the upgrade had just
+    /// been granted, the lease keeps the new token.
     ///
     /// # Examples
     ///
@@ -45,10 +52,10 @@ impl Lease {
     /// # let client = leasehold::Leasehold::memory();
     /// let mut lease = client.rwlock("config").upgradeable().acquire().await?;
     /// let read_under = lease.check()?;
-    /// // .. what was read is out of date ..
+    /// // The data turns out to be stale.
     /// let token = lease.upgrade().await?;
     /// assert!(token > read_under && token == lease.check()?);
-    /// // .. write it ..
+    /// // Write the new data here.
     /// lease.downgrade().await?;
     /// lease.release().await
     /// # });
@@ -57,15 +64,15 @@ impl Lease {
         self.grow(Wait::For(None)).await
     }
 
-    /// As [`upgrade`](Self::upgrade), waiting for at most `wait`.
+    /// Like [`upgrade`](Self::upgrade), but waits up to `wait`.
     ///
     /// # Errors
     ///
-    /// As [`upgrade`](Self::upgrade), and [`Error::TimedOut`], which says who still reads.
+    /// Same as [`upgrade`](Self::upgrade), plus [`Error::TimedOut`], which identifies a remaining reader.
     ///
     /// # Cancel safety
     ///
-    /// As [`upgrade`](Self::upgrade).
+    /// Same as [`upgrade`](Self::upgrade).
     ///
     /// # Examples
     ///
@@ -88,16 +95,16 @@ impl Lease {
         self.grow(Wait::For(Some(wait))).await
     }
 
-    /// As [`upgrade`](Self::upgrade), if nobody else reads; `None` if somebody does, and then it has held nobody back
-    /// for longer than two questions to the store.
+    /// Like [`upgrade`](Self::upgrade), but returns `None` if there are other readers. A failed attempt
+    /// blocks new readers for at most two store round trips.
     ///
     /// # Errors
     ///
-    /// As [`upgrade`](Self::upgrade).
+    /// Same as [`upgrade`](Self::upgrade).
     ///
     /// # Cancel safety
     ///
-    /// As [`upgrade`](Self::upgrade).
+    /// Same as [`upgrade`](Self::upgrade).
     ///
     /// # Examples
     ///
@@ -118,21 +125,25 @@ impl Lease {
         }
     }
 
-    /// Makes the writer a reader, without letting another writer in between, and keeps the token. One step down: a
-    /// writer that was [upgradeable](crate::RwLock::upgradeable) before its upgrade is so again, any other writer and
-    /// an upgradeable reader become plain readers; a plain reader stays one.
+    /// Downgrades the lease by one step, without letting another writer in between. The token does not
+    /// change.
     ///
-    /// It counts as a reader *from the call on*: write nothing more, even if the store has not answered.
+    /// A writer that was upgraded becomes an [upgradeable](crate::RwLock::upgradeable) reader again. Any
+    /// other writer, and an upgradeable reader, becomes a plain reader. A plain reader is unchanged.
+    ///
+    /// The downgrade takes effect *when this is called*: stop writing even if the store has not responded.
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] when it is neither a reader nor a writer, [`Error::Unsupported`] where leases of the store
-    /// never change their share, [`Error::Lost`] when it has ended, and a store that has been silent for longer than
-    /// the client's timeout; it is asked again in the background until the lease ends.
+    /// - [`Error::Config`] if the lease is neither a reader nor a writer.
+    /// - [`Error::Unsupported`] if the store cannot change the mode of a lease.
+    /// - [`Error::Lost`] if the lease is lost.
+    /// - A store error if the store does not respond within the client's timeout. The downgrade is retried in
+    ///   the background until the lease ends.
     ///
     /// # Cancel safety
     ///
-    /// Once polled, it goes on in the background.
+    /// Once the future has been polled, the downgrade continues in the background.
     ///
     /// # Examples
     ///
@@ -164,7 +175,8 @@ impl Lease {
         let grow = move |engine: std::rc::Rc<Engine>| reshape::grow(engine, hold, wait, reply).boxed_local();
         client.send(Command::Run(Box::new(grow)))?;
         let grown = answer.await.map_err(|_| janitor::ended())??;
-        // Nothing is awaited between the answer and this: whoever drops the future before has not heard it.
+        // No await separates the result from this acknowledgement, so a dropped future never accepts the
+        // upgrade.
         let _heard = grown.taken.send(());
         Ok(grown.token)
     }

@@ -1,4 +1,4 @@
-//! All leases of a client, and what is known of each; [`rounds`] has the one task that keeps them.
+//! The watchdog's table of a client's leases. [`rounds`] contains the task that renews them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +11,7 @@ use tokio::sync::{Notify, oneshot};
 use crate::engine::Engine;
 use crate::handover::LeaseTicket;
 use crate::hold::{Extended, Hold};
+use crate::panics;
 use crate::party::{Baton, Party};
 use crate::terms::{self, Limits, Terms};
 
@@ -22,40 +23,40 @@ pub(crate) use carried::{adopt, give};
 pub(crate) use doubts::doubts;
 pub(crate) use rounds::{lose, watch};
 
-/// Leases that are due within this are renewed together: one wake-up, one round trip.
+/// Renewals due within this window are batched into one wake-up and one round trip.
 const TOGETHER: Duration = Duration::from_millis(10);
-/// So many are looked through before the thread does something else.
+/// The number of leases to scan before yielding to other tasks.
 const AT_A_TIME: usize = 1024;
 
-/// What keeps a lease going: the claim behind it, and how far its tenures have come.
+/// The renewal state of a lease: its claim, its grant and its current tenure.
 #[derive(Debug, Clone)]
 pub(crate) struct Tenancy {
     pub(crate) claim: Arc<Claim>,
     pub(crate) limits: Limits,
-    /// The first token of the run.
+    /// The first token of the reserved range.
     pub(crate) first: Token,
-    /// How many tokens the run has.
+    /// The number of tokens in the range.
     pub(crate) run: u32,
     pub(crate) tenure: Tenure,
-    /// When the store granted it.
+    /// When the granted claim was sent.
     pub(crate) since: BootTime,
-    /// The ttl that the store gave last.
+    /// The TTL of the last grant or renewal.
     pub(crate) granted: Duration,
-    /// When the request was sent that was answered last.
+    /// When the last successful request was sent.
     pub(crate) sent: BootTime,
     pub(crate) until: BootTime,
-    /// How many renewals have succeeded.
+    /// The number of successful renewals.
     pub(crate) renewals: u32,
-    /// How many renewals have failed since the last good one.
+    /// The number of consecutive failed renewals.
     pub(crate) failures: u32,
-    /// Who stands in line behind it in this process.
+    /// The local wait queue behind this lease.
     pub(crate) party: Option<Arc<Party>>,
-    /// Whether another owner may take it over at any moment.
+    /// Whether the lease is being handed over, so that another owner may take it at any time.
     pub(crate) given: bool,
 }
 
 impl Tenancy {
-    /// That of a claim that was asked for then, with nobody behind it.
+    /// Creates the state for a claim that was sent at `sent`, with no local wait queue.
     pub(crate) fn begun(claim: Arc<Claim>, limits: Limits, grant: Grant, sent: BootTime) -> Self {
         let Grant { token, tokens, ttl } = grant;
         Self {
@@ -75,19 +76,19 @@ impl Tenancy {
         }
     }
 
-    /// The hold of its present tenure.
+    /// Creates the `Hold` for the current tenure.
     pub(crate) fn hold(&self, engine: &Engine) -> Arc<Hold> {
         let Self { claim, tenure, until, party, .. } = self;
         let party = party.as_ref().map_or_else(Weak::new, Arc::downgrade);
         Arc::new(Hold::first(claim, tenure.token, (engine.clock.now(), *until), &engine.clock, party))
     }
 
-    /// Its party, if that may hand it on: with one token there is one tenure.
+    /// Returns the local queue if handoffs are possible, which takes more than one token.
     fn runners(&self) -> Option<&Arc<Party>> {
         self.party.as_ref().filter(|_| self.run > 1)
     }
 
-    /// What the tasks of its party hand on among themselves.
+    /// Creates the handoff state that the tasks of the local queue share.
     fn baton(&self, hold: &Arc<Hold>, terms: &Arc<Terms>) -> Baton {
         let Self { first, run, tenure, since, granted, failures, .. } = self;
         Baton {
@@ -102,42 +103,47 @@ impl Tenancy {
     }
 }
 
-/// A lease under watch.
+/// A lease in the watchdog's table.
 #[derive(Debug)]
 struct Entry {
     hold: Arc<Hold>,
     tenancy: Tenancy,
-    /// When it is to be renewed.
+    /// When the next renewal is due.
     renew_at: BootTime,
-    /// When to look at it next.
+    /// When to check the lease next.
     look_at: Option<BootTime>,
-    /// It was lost, and its holder has not given it back yet.
+    /// Whether the lease is lost but its holder has not released it yet.
     over: bool,
     in_flight: bool,
-    /// Something spoke against the store while a renewal was under way, whose answer may be from before that.
+    /// Whether data loss was suspected after the last renewal was sent, so that its response may be stale.
     doubted: bool,
-    /// Who wants to hear of the next renewal.
+    /// The callers waiting for the result of the next renewal.
     ensuring: Vec<oneshot::Sender<Result<()>>>,
 }
 
-/// All leases of a client.
+/// Replies to a caller that requested a renewal and may have stopped waiting.
+fn answer(reply: oneshot::Sender<Result<()>>, result: Result<()>) {
+    panics::contain(|| drop(reply.send(result)));
+}
+
+/// The table of a client's leases.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     clock: Clock,
     inner: RefCell<Inner>,
-    /// When its task wakes by itself.
+    /// When the watchdog's timer fires next.
     alarm: Cell<Option<BootTime>>,
     moved: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// In boxes, since half of what a tree has room for is not there.
+    /// Entries are boxed because B-tree nodes are about half empty.
     entries: BTreeMap<u64, Box<Entry>>,
     looks: Looks,
 }
 
-/// Which lease to look at next.
+/// The schedule of lease checks, ordered by time.
 #[derive(Debug, Default)]
 struct Looks(BTreeSet<(BootTime, u64)>);
 
@@ -154,7 +160,7 @@ impl Looks {
 }
 
 impl Entry {
-    /// The tasks of a party hand the lease on without a word: sees who has it now.
+    /// Updates the entry to the current holder. Local handoffs happen without notifying the watchdog.
     fn catch_up(&mut self) {
         let Self { hold, tenancy, .. } = self;
         let other = |baton: &mut Baton| {
@@ -166,7 +172,7 @@ impl Entry {
         }
     }
 
-    /// Ends that it goes from task to task: what is seen afterwards stays so. Gives the party.
+    /// Stops local handoffs, so that the entry's holder is final. Returns the local queue.
     fn settle(&mut self) -> Option<Arc<Party>> {
         let party = self.tenancy.party.take()?;
         if let Some(baton) = party.lay_down(self.hold.watch) {
@@ -176,7 +182,7 @@ impl Entry {
         Some(party)
     }
 
-    /// Prolongs the lease of whoever has it now.
+    /// Extends the current holder's lease.
     fn extend(&mut self, until: BootTime, granted: Duration) -> Extended {
         let Self { hold, tenancy, .. } = self;
         let extended = tenancy.runners().and_then(|party| {
@@ -190,19 +196,19 @@ impl Entry {
 }
 
 impl Inner {
-    /// A lease under watch, as it stands now.
+    /// Returns a lease's entry, updated to the current holder.
     fn entry(&mut self, watch: u64) -> Option<&mut Entry> {
         Some(self.entry_and_looks(watch)?.0)
     }
 
-    /// The same, and where to say when to look at it next.
+    /// Like `entry`, but also returns the schedule.
     fn entry_and_looks(&mut self, watch: u64) -> Option<(&mut Entry, &mut Looks)> {
         let entry = self.entries.get_mut(&watch)?;
         entry.catch_up();
         Some((entry, &mut self.looks))
     }
 
-    /// The same of this very tenure: what has gone on to somebody else is not its business any more.
+    /// Returns the entry only if `hold` is still its current tenure, that is, has not been handed off.
     fn entry_of(&mut self, hold: &Hold) -> Option<&mut Entry> {
         self.entry(hold.watch).filter(|entry| entry.hold.id == hold.id)
     }
@@ -219,7 +225,7 @@ impl Watchdog {
         Self { clock, inner: RefCell::default(), alarm: Cell::default(), moved: Notify::new() }
     }
 
-    /// Begins to watch a lease that those of its party may hand on among themselves, if there are tokens for that.
+    /// Registers a lease, and enables local handoffs if it has spare tokens.
     pub(crate) fn add_for(&self, hold: Arc<Hold>, tenancy: Tenancy, terms: &Arc<Terms>) {
         if let Some(party) = tenancy.runners() {
             party.take_up(tenancy.baton(&hold, terms));
@@ -227,7 +233,7 @@ impl Watchdog {
         self.add(hold, tenancy);
     }
 
-    /// Begins to watch a lease.
+    /// Registers a lease for renewal.
     pub(crate) fn add(&self, hold: Arc<Hold>, tenancy: Tenancy) {
         let id = hold.watch;
         let renew_at = tenancy.sent.after(terms::renew_after(tenancy.granted)).max(self.clock.now());
@@ -249,15 +255,15 @@ impl Watchdog {
         self.hurry();
     }
 
-    /// Has the alarm set anew if it would ring too late. One that rings for a lease that was given back does no harm, and
-    /// setting it is a system call.
+    /// Wakes the watchdog if its timer would fire too late. A timer that fires too early is left alone: it is
+    /// harmless, and resetting it costs a system call.
     fn hurry(&self) {
         if self.next_look().is_some_and(|next| self.alarm.get().is_none_or(|alarm| next < alarm)) {
             self.moved.notify_one();
         }
     }
 
-    /// Looks at these leases now, since something about them has changed.
+    /// Schedules an immediate check of these leases, because their state has changed.
     pub(crate) fn look_at(&self, ids: &[u64]) {
         let now = self.clock.now();
         let mut inner = self.inner.borrow_mut();
@@ -269,13 +275,13 @@ impl Watchdog {
         self.moved.notify_one();
     }
 
-    /// The claim behind a lease, as it is to be stated now.
+    /// Returns the current claim of a lease.
     pub(crate) fn claim(&self, hold: &Hold) -> Option<Arc<Claim>> {
         self.inner.borrow_mut().entry_of(hold).map(|entry| entry.tenancy.claim.clone())
     }
 
-    /// The claim behind a lease, numbered as its latest statement: of several that change what it takes the one with the
-    /// highest number counts, whichever arrives first.
+    /// Returns the lease's claim with the next sequence number. Among requests that change the share, the
+    /// highest number wins, whichever arrives first.
     pub(crate) fn restate(&self, hold: &Hold) -> Option<Claim> {
         let mut inner = self.inner.borrow_mut();
         let tenancy = &mut inner.entry_of(hold)?.tenancy;
@@ -287,8 +293,8 @@ impl Watchdog {
         Some(claim)
     }
 
-    /// Goes on with a lease that takes this much from now on, under a new token if it takes more. Gives the party that
-    /// stood behind it in this process: what it waits for is no longer what is held here.
+    /// Records a lease's new share and, for an upgrade, its new token. Detaches and returns the local queue,
+    /// whose waiters want the old share.
     pub(crate) fn reshape(&self, hold: &Hold, share: Share, token: Option<Token>) -> Option<Arc<Party>> {
         let mut inner = self.inner.borrow_mut();
         let entry = inner.entry_of(hold)?;
@@ -302,14 +308,15 @@ impl Watchdog {
         party
     }
 
-    /// What it takes to carry a lease elsewhere.
+    /// Returns the ticket that another process needs to continue the lease.
     pub(crate) fn ticket(&self, hold: &Hold) -> Option<LeaseTicket> {
         let mut inner = self.inner.borrow_mut();
         let tenancy = &inner.entry_of(hold)?.tenancy;
         Some(LeaseTicket::new(&tenancy.claim, &tenancy.tenure, false))
     }
 
-    /// Every hold that stands and is wanted, and how much it holds. Renewals go on meanwhile, where there are many.
+    /// Returns the live leases for which `wanted` is true, with their shares. Yields during a long scan so
+    /// that renewals continue.
     pub(crate) async fn holds(&self, wanted: impl Fn(&Hold) -> bool) -> Vec<(Arc<Hold>, Share)> {
         let (mut found, mut from) = (Vec::new(), 0);
         while let Some(next) = self.some_holds(from, &wanted, &mut found) {
@@ -320,7 +327,18 @@ impl Watchdog {
         found
     }
 
-    /// Looks through some, from this number on. Says where to go on.
+    /// Returns every lease that has not been reported lost.
+    pub(crate) fn unfinished(&self) -> Vec<Arc<Hold>> {
+        let mut inner = self.inner.borrow_mut();
+        let entries = inner.entries.values_mut().filter(|entry| !entry.over);
+        let holds = entries.map(|entry| {
+            entry.catch_up();
+            entry.hold.clone()
+        });
+        holds.collect()
+    }
+
+    /// Scans one chunk of leases, starting at id `from`. Returns the id to continue from.
     fn some_holds(
         &self,
         from: u64,
@@ -336,7 +354,7 @@ impl Watchdog {
         entries.next().map(|(next, _)| *next)
     }
 
-    /// Watches no longer: whatever a renewal under way answers, it says nothing to anybody.
+    /// Unregisters a lease. The result of any renewal in flight is ignored.
     pub(crate) fn remove(&self, hold: &Hold) -> Option<Tenancy> {
         let mut inner = self.inner.borrow_mut();
         let party = inner.entry_of(hold)?.settle();
@@ -346,12 +364,12 @@ impl Watchdog {
         Some(Tenancy { until, party, ..entry.tenancy })
     }
 
-    /// Renews now.
+    /// Renews a lease now, and sends the result to `reply`.
     pub(crate) fn ensure(&self, hold: &Hold, reply: oneshot::Sender<Result<()>>) {
         let now = self.clock.now();
         let mut inner = self.inner.borrow_mut();
-        let Some(entry) = inner.entry_of(hold) else {
-            drop(reply.send(hold.check().map(drop).map_err(Error::from)));
+        let Some(entry) = inner.entry_of(hold).filter(|entry| !entry.over) else {
+            answer(reply, hold.check().map(drop).map_err(Error::from));
             return;
         };
         entry.ensuring.push(reply);
@@ -364,7 +382,7 @@ impl Watchdog {
         self.inner.borrow().looks.0.first().map(|(at, _)| *at)
     }
 
-    /// Takes those out that are to be looked at now, or so soon that one request may renew them all.
+    /// Removes and returns the checks that are due now, or soon enough to join the same batch.
     fn due(&self, now: BootTime) -> Vec<u64> {
         let (soon, mut due) = (now.after(TOGETHER), Vec::new());
         let Looks(looks) = &mut self.inner.borrow_mut().looks;

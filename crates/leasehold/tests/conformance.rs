@@ -1,5 +1,4 @@
-//! A quorum of stores in memory, held to the contract by the suite that every store must pass: two clients of the same
-//! five nodes.
+//! Runs the conformance suite against a quorum of five memory stores, with two clients.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -18,6 +17,6 @@ fn fixture() -> Check<Fixture> {
         let nodes = nodes.iter().map(|node| Arc::new(node.clone()) as Arc<dyn Store>).collect();
         Quorum::builder(nodes).clock(clock.clone()).build()
     };
-    // A node whose clock steps has no say for a while; the tests of the quorum itself show that.
+    // A node whose clock steps is temporarily excluded from voting. The quorum's own tests cover that.
     Ok(Fixture::new(client()?).second(client()?).clock(clock).one_clock().of_several())
 }

@@ -1,4 +1,4 @@
-//! What is counted, and that no label takes more than a few values.
+//! The recorded metrics, and the low cardinality of their labels.
 #![expect(clippy::unwrap_used, reason = "a test that fails says where")]
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use metrics::{
     Counter, CounterFn, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
 
-/// Metrics by their name and labels: how often, and the sum of what was recorded.
+/// The sample count and sum of each metric, keyed by name and labels.
 #[derive(Debug, Clone, Default)]
 struct Recording(Arc<Mutex<BTreeMap<String, (u64, f64)>>>);
 
@@ -127,7 +127,7 @@ async fn everything_is_counted_under_labels_of_few_values() {
     of("leasehold_store_request_seconds{op=renew,outcome=unknown,store=memory}");
     of("leasehold_store_request_seconds{class=order,op=release,outcome=done,store=memory}");
 
-    // The table in the documentation is the list of what there is.
+    // The table in the docs must list every metric.
     let page = include_str!("../src/meter.rs");
     for key in all.keys() {
         let name = key.strip_prefix("described ").unwrap_or(key).split('{').next().unwrap();

@@ -1,4 +1,4 @@
-//! The spans of `tracing`: around acquires, leases and work, in the task that asks.
+//! The `tracing` spans around acquires, leases and work, created in the calling task.
 #![expect(clippy::unwrap_used, reason = "a test that fails says where")]
 
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Metadata, Subscriber};
 
-/// Each span by its number: its name, its fields, whether it has ended.
+/// The recorded spans in ID order, each with its name, its fields and whether it has closed.
 #[derive(Debug, Clone, Default)]
 struct Spans(Arc<Mutex<Vec<Seen>>>);
 

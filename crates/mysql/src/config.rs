@@ -1,4 +1,4 @@
-//! From a store URL to settings.
+//! Parses a `mysql:` or `mariadb:` URL into settings.
 
 use std::time::Duration;
 
@@ -10,22 +10,22 @@ use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 const PORT: u16 = 3306;
 const EXAMPLE: &str = "mysql://user@host/database";
 
-/// Where the server is, and how it is spoken to.
+/// The connection settings.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    /// How to connect to each server that was named, in their order.
+    /// The servers, in the order of the URL.
     pub(crate) places: Vec<Place>,
     /// Whether ShedLock's table is shared.
     pub(crate) shedlock: bool,
-    /// How long one answer may take.
+    /// The request timeout.
     pub(crate) timeout: Duration,
-    /// The store as errors name it.
+    /// The store's name in error messages.
     pub(crate) label: String,
-    /// As whom.
+    /// The login name.
     pub(crate) user: String,
 }
 
-/// One server.
+/// One server and its connection options.
 #[derive(Clone)]
 pub(crate) struct Place {
     pub(crate) name: String,
@@ -33,26 +33,26 @@ pub(crate) struct Place {
 }
 
 impl std::fmt::Debug for Place {
-    /// Without the options, which print the password.
+    /// Omits the options, which would print the password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Place").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
 impl Settings {
-    /// Reads the files that the URL names.
+    /// Parses the URL and reads the files that it names.
     pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
-        // Destructured in full: a new part of a URL must not be passed over in silence.
+        // No `..` in the pattern, so a new URL field cannot be ignored by accident.
         let StoreUrl { scheme, user, password: _, hosts: _, path, options } = url;
         if !matches!(scheme, Scheme::Mysql | Scheme::Mariadb) {
-            return Err(UrlError::new(format!("{url} is not the URL of a MySQL or MariaDB"), EXAMPLE));
+            return Err(UrlError::new(format!("{url} is not a MySQL or MariaDB URL"), EXAMPLE));
         }
         let Some(user) = user.clone() else {
-            return Err(UrlError::new("the URL names no user", format!("for example {EXAMPLE}")));
+            return Err(UrlError::new("the URL has no user", format!("for example {EXAMPLE}")));
         };
         if path.is_empty() || path.contains('/') {
-            let help = format!("create one for locks, or use that of your application: {EXAMPLE}");
-            return Err(UrlError::new("the URL names no database", help));
+            let help = format!("create one for locks, or use your application's database: {EXAMPLE}");
+            return Err(UrlError::new("the URL has no database", help));
         }
         let password = url.password_or_file()?;
         let (ca, cert, key) = (url.file("ca")?, url.file("cert")?, url.file("key")?);
@@ -61,7 +61,7 @@ impl Settings {
             .username(&user)
             .database(path)
             .ssl_mode(mode)
-            // All of this is said in one text with what else is said first.
+            // Turn off the driver's session setup. `MySqlLink::open` configures the session in one batch.
             .pipes_as_concat(false)
             .no_engine_substitution(false)
             .timezone(None)
@@ -78,13 +78,16 @@ impl Settings {
             (Some(cert), Some(key)) => common.ssl_client_cert_from_pem(cert).ssl_client_key_from_pem(key),
             (None, None) => common,
             _ => {
-                return Err(UrlError::new("cert= and key= belong together", "name both files, or neither"));
+                return Err(UrlError::new(
+                    "cert= and key= must be used together",
+                    "set both options, or neither",
+                ));
             }
         };
-        let hosts = url.each_once(PORT, "server", "name each server once")?;
+        let hosts = url.each_once(PORT, "server", "list each server once")?;
         let places: Vec<Place> = match options.get("socket") {
             Some(_) if hosts.len() > 1 => {
-                return Err(UrlError::new("socket= is one server, and the URL names several", EXAMPLE));
+                return Err(UrlError::new("cannot use socket= with several hosts in the URL", EXAMPLE));
             }
             Some(socket) => vec![Place { name: socket.clone(), options: common.socket(socket) }],
             None => hosts.iter().map(|host| place(&common, host)).collect(),
@@ -97,7 +100,7 @@ impl Settings {
 }
 
 impl Settings {
-    /// Whether nothing leaves this machine.
+    /// Returns whether all servers are on this machine.
     pub(crate) fn is_near(&self) -> bool {
         let near =
             |name: &str| name.starts_with('/') || name.starts_with("127.") || name.starts_with("[::1]");
@@ -110,7 +113,8 @@ fn place(common: &MySqlConnectOptions, host: &Endpoint) -> Place {
     Place { name: host.to_string(), options }
 }
 
-/// In the words of the server's own client. Whoever names an authority wants it to be asked.
+/// Parses `ssl-mode`, with the values of the `mysql` client. If `ca=` is given, the certificate must be
+/// verified.
 fn ssl_mode(word: Option<&str>, trusts: bool) -> Result<MySqlSslMode, UrlError> {
     let Some(word) = word else {
         return Ok(if trusts { MySqlSslMode::VerifyIdentity } else { MySqlSslMode::Preferred });
@@ -123,13 +127,13 @@ fn ssl_mode(word: Option<&str>, trusts: bool) -> Result<MySqlSslMode, UrlError> 
         "verify_identity" => MySqlSslMode::VerifyIdentity,
         _ => {
             return Err(UrlError::new(
-                format!("ssl-mode={word:?} cannot be used"),
+                format!("invalid ssl-mode={word:?}"),
                 "write disabled, preferred, required, verify_ca or verify_identity",
             ));
         }
     };
     if trusts && !matches!(mode, MySqlSslMode::VerifyCa | MySqlSslMode::VerifyIdentity) {
-        let message = format!("ssl-mode={word} does not ask the authority that ca= names");
+        let message = format!("ca= has no effect with ssl-mode={word}");
         return Err(UrlError::new(message, "leave ssl-mode= out, or write verify_ca"));
     }
     Ok(mode)

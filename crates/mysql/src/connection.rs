@@ -1,4 +1,4 @@
-//! A connection: a batch of statements is one text, and its answers are told apart.
+//! A connection that sends each batch as one multi-statement query and splits the results.
 
 use std::time::Duration;
 
@@ -14,43 +14,49 @@ use crate::dialect::RING;
 use crate::fail::fail;
 use crate::wording::worded;
 
-/// What is said first. Whatever mode the server is in, our statements mean what they say.
+/// Sets `sql_mode` first, so that statements behave the same under any server default.
 const MODE: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'";
-/// Whoever is not waited for any more does not wait for a row either, and not much sooner: it would lose its place among
-/// those who do.
-const PATIENCE: &str = "SET SESSION innodb_lock_wait_timeout = ?";
-/// For what is executed outside of a transaction of ours.
+/// Sets the server's lock wait timeouts, so that it stops waiting for a row soon after the client has timed
+/// out. A much shorter timeout would cost the request its place in the row's lock queue.
+const PATIENCE: &str = "SET SESSION innodb_lock_wait_timeout = ?, lock_wait_timeout = ?";
+/// The isolation level for statements outside an explicit transaction.
 const ISOLATION: &str = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
-/// A server that takes another one's place has another name, or another number among those that copy from each other.
-const WHO: &str =
-    "SELECT CONCAT_WS('/', @@hostname, @@port, @@server_id /*!50700 , @@server_uuid */), @@read_only";
+/// Identifies the server. After a failover, the host name, port or replication id differs.
+const WHO: &str = "SELECT CONCAT_WS('/', @@hostname, @@port, @@server_id /*!50700 , @@server_uuid */), DATABASE(), @@read_only";
 
-/// A connection to a server that takes writes.
+/// A connection to a writable server.
 #[derive(Debug)]
 pub struct MySqlLink {
     link: MySqlConnection,
     server: String,
+    /// The database name as the server spells it, which may differ from the URL in case.
+    database: String,
 }
 
 impl MySqlLink {
     pub(crate) async fn open(place: &Place, timeout: Duration) -> Result<Self> {
         let link = place.options.connect().await.map_err(fail)?;
-        let mut open = Self { link, server: String::new() };
-        let seconds = i64::try_from(timeout.as_secs()).unwrap_or(0) + 1;
-        let patience = Statement { text: PATIENCE.into(), values: vec![seconds.into()] };
-        let batch = [MODE.into(), patience, ISOLATION.into(), WHO.into()];
+        let mut open = Self { link, server: String::new(), database: String::new() };
+        let batch =
+            [MODE.into(), lock_wait_timeout(timeout + Duration::from_secs(1)), ISOLATION.into(), WHO.into()];
         let mut row = open.run(&batch).await?.pop().and_then(|mut rows| rows.pop()).ok_or_else(unclear)?;
         open.server = row.text()?;
+        open.database = row.text()?;
         if !is_off(&mut row)? {
-            return Err(Fail::new(StoreErrorKind::Unavailable, format!("{} is read-only", place.name)).help(
-                "name the server that takes writes in the URL, or several: mysql://host1,host2/database",
-            ));
+            return Err(Fail::new(StoreErrorKind::Unavailable, format!("{} is read-only", place.name))
+                .help("put the primary in the URL, or list several servers: mysql://host1,host2/database"));
         }
         Ok(open)
     }
 }
 
-/// Whether a setting is off: a number here, a word there.
+/// Returns a statement that limits how long later statements wait for a row or table lock, in whole seconds.
+pub(crate) fn lock_wait_timeout(limit: Duration) -> Statement {
+    let seconds = i64::try_from(limit.as_secs()).unwrap_or(1);
+    Statement { text: PATIENCE.into(), values: vec![seconds.into(); 2] }
+}
+
+/// Returns whether a setting is off. Depending on the server, it is a number or a word.
 fn is_off(row: &mut Row) -> Result<bool> {
     let mut other = row.clone();
     match row.maybe_int() {
@@ -60,11 +66,11 @@ fn is_off(row: &mut Row) -> Result<bool> {
 }
 
 fn unclear() -> Fail {
-    Fail::new(StoreErrorKind::Protocol, "the server's answer is not understood")
+    Fail::new(StoreErrorKind::Protocol, "unexpected response from the server")
 }
 
 impl MySqlLink {
-    /// Has a batch executed, and adds the rows of each statement to the answers, up to the one that fails.
+    /// Executes a batch and appends each statement's rows to `answers`, up to the first that fails.
     pub(crate) async fn ask(
         &mut self,
         batch: &[Statement],
@@ -72,7 +78,7 @@ impl MySqlLink {
     ) -> Result<(), Error> {
         let all = answers.len() + batch.len();
         let mut rows = Vec::new();
-        // Nothing in the text is anybody else's: `worded` sees to it.
+        // Safe from SQL injection: `worded` hex-encodes all strings.
         let text = sqlx::raw_sql(AssertSqlSafe(worded(batch)));
         let mut said = text.fetch_many(&mut self.link);
         while let Some(part) = said.try_next().await? {
@@ -84,7 +90,7 @@ impl MySqlLink {
         if answers.len() == all {
             return Ok(());
         }
-        Err(Error::Protocol(format!("{} answers instead of {all}", answers.len())))
+        Err(Error::Protocol(format!("expected {all} results, got {}", answers.len())))
     }
 }
 
@@ -95,8 +101,8 @@ impl Connection for MySqlLink {
         while let Some(rest) = batch.get(answers.len()..).filter(|rest| !rest.is_empty()) {
             match self.ask(rest, &mut answers).await {
                 Ok(()) => {}
-                // Whoever was to be rung is gone, or another user's. That ends the text, and nothing else: what stands before
-                // it is committed, and what stands behind it is said again.
+                // The connection to kill is gone or belongs to another user. The error only aborts the rest
+                // of the batch: the earlier statements are committed, and the later ones are sent again.
                 Err(Error::Database(_))
                     if batch.get(answers.len()).is_some_and(|it| it.text.starts_with(RING)) =>
                 {
@@ -113,8 +119,18 @@ impl Connection for MySqlLink {
     }
 
     fn is_closed(&self) -> bool {
-        // Nothing reads while nobody asks: it shows with the next batch.
+        // An idle connection is not read, so a disconnect shows only on the next batch.
         false
+    }
+
+    fn lock_name(&self, name: &str) -> String {
+        // Lock names have at most 64 characters. Version 0.1.0 calls the server's SHA1(), which MySQL 9.6 has dropped.
+        sha1_smol::Sha1::from(name).digest().to_string()
+    }
+
+    fn build_lock_name(&self, tables: &str) -> String {
+        // Named locks are server-wide, so include the database name.
+        self.lock_name(&format!("{}.{tables}", self.database))
     }
 }
 
@@ -126,7 +142,7 @@ fn read(row: &MySqlRow) -> Result<Row, Error> {
             return Ok(Cell::Bytes(bytes.to_vec()));
         }
         let number = std::str::from_utf8(bytes).ok().and_then(|digits| digits.parse().ok());
-        number.map(Cell::Int).ok_or_else(|| Error::Protocol("a number that is none".to_owned()))
+        number.map(Cell::Int).ok_or_else(|| Error::Protocol("invalid value in an integer column".to_owned()))
     });
     cells.collect::<Result<_, _>>().map(Row::new)
 }

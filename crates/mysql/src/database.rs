@@ -1,17 +1,20 @@
-//! A server, or several of which one takes writes.
+//! The `Database` implementation for MySQL and MariaDB. It connects to the first writable server.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreErrorKind, StoreUrl, UrlError};
-use leasehold_sql::{Database, Dialect, Fail, Heard, Result};
+use leasehold_sql::{Database, Dialect, Fail, Heard, Result, Statement};
 
 use crate::config::Settings;
-use crate::connection::MySqlLink;
+use crate::connection::{MySqlLink, lock_wait_timeout};
 use crate::dialect::{DIALECT, TABLES};
 use crate::{doctor, ear};
 
-/// Where a MySQL or MariaDB is, and how it is spoken to.
+/// Well below the 60 s after which common load balancers drop idle connections. sqlx cannot enable TCP keepalive.
+const MAX_IDLE: Duration = Duration::from_secs(25);
+
+/// The MySQL and MariaDB back end, with its connection settings.
 #[derive(Debug, Clone)]
 pub struct MySql {
     pub(crate) settings: Settings,
@@ -22,6 +25,7 @@ impl Database for MySql {
     type Connection = MySqlLink;
 
     const DIALECT: Dialect = DIALECT;
+    const SLOW_LINK: &'static [&'static str] = &["SET SESSION wait_timeout = 3"];
 
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {
         Ok(Self { settings: Settings::parse(url)? })
@@ -43,18 +47,30 @@ impl Database for MySql {
         self.settings.shedlock.then(|| "shedlock".to_owned())
     }
 
+    fn max_idle(&self) -> Option<Duration> {
+        Some(MAX_IDLE)
+    }
+
+    fn with_short_lock_waits(&self, mut batch: Vec<Statement>) -> Vec<Statement> {
+        let second = Duration::from_secs(1);
+        batch.insert(0, lock_wait_timeout(second));
+        batch.push(lock_wait_timeout(self.settings.timeout + second));
+        batch
+    }
+
     async fn connect(&self) -> Result<MySqlLink> {
         let places = &self.settings.places;
-        // One that is silent leaves time for the next ones.
+        // Split the timeout, so that an unresponsive server leaves time for the others.
         let each = self.settings.timeout / u32::try_from(places.len()).unwrap_or(1);
-        let mut last = Fail::new(StoreErrorKind::Unavailable, "the URL names no server");
+        let mut last = Fail::new(StoreErrorKind::Unavailable, "the URL has no server");
         for place in places {
-            last = match tokio::time::timeout(each, MySqlLink::open(place, self.settings.timeout)).await {
+            let fail = match tokio::time::timeout(each, MySqlLink::open(place, self.settings.timeout)).await {
                 Ok(Ok(link)) => return Ok(link),
                 Ok(Err(fail)) => fail,
-                Err(_) => Fail::away(format!("{} does not answer within {each:?}", place.name))
-                    .help("look at the server and the network to it"),
+                Err(_) => Fail::away(format!("no response from {} within {each:?}", place.name))
+                    .help("check the server and the network"),
             };
+            last = last.or_later(fail);
         }
         Err(last)
     }

@@ -1,36 +1,38 @@
-//! What MySQL and MariaDB word differently from other databases.
+//! The SQL dialect of MySQL and MariaDB.
 
 use leasehold_sql::{Dialect, ShedlockWords, Step};
 
-/// What stands before the names of our tables.
+/// The prefix of Leasehold's table names.
 pub(crate) const TABLES: &str = "leasehold_";
 
-/// With what a statement begins that ends another connection.
+/// The prefix that identifies a wake-up statement.
 pub(crate) const RING: &str = "KILL ";
-/// Ends the one that has the lock of this ear, which does nothing else.
+/// Wakes a listener by killing the idle connection that holds its named lock.
 pub(crate) const RING_EAR: &str = "KILL CONNECTION IS_USED_LOCK(CONCAT('lh:', ?))";
 
-/// A text of ours with the names of the tables in it, and the server's clock.
+/// Expands the table prefix and the server's clock in a statement.
 pub(crate) fn worded(text: &str) -> String {
     text.replace("{now}", DIALECT.now).replace("{t}", TABLES)
 }
 
 pub(crate) const DIALECT: Dialect = Dialect {
-    // UTC_TIMESTAMP knows no time zones and no daylight saving, and is read anew by each statement of a text.
+    // UTC_TIMESTAMP ignores time zones and daylight saving, and is evaluated anew for each statement in a
+    // batch.
     now: "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))",
-    // Only MariaDB has a timeout for idle transactions, but both end a connection whose client says nothing for so long.
+    // Only MariaDB has an idle transaction timeout, but both servers close a connection that is idle for
+    // `wait_timeout`.
     begin: &[
         "SET SESSION wait_timeout = 1",
         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED",
         "START TRANSACTION",
     ],
-    // What finds the name there changes nothing and is not logged, but keeps the row.
+    // On an existing row the update changes nothing and is not logged, but it locks the row.
     make: "INSERT INTO {t}name (name, version, last_token, used) VALUES [[(?, {now}, 0, {now})|, ]]
            ON DUPLICATE KEY UPDATE name = VALUES(name)",
     make_free: "INSERT IGNORE INTO {t}name (name, version, last_token, used)
                 SELECT o.name, {now}, 0, {now} FROM ([[SELECT ? AS name| UNION ALL ]]) o
                 WHERE NOT EXISTS (SELECT 1 FROM {t}name n WHERE n.name = o.name)",
-    // MySQL and MariaDB know it since these versions; older ones wait.
+    // MySQL 8.0.1 and MariaDB 10.6 added SKIP LOCKED. Older versions wait for the lock.
     free: "/*!80001 SKIP LOCKED */ /*M!100600 SKIP LOCKED */",
     lightly: &["SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "START TRANSACTION"],
     commit: &["COMMIT", "SET SESSION wait_timeout = DEFAULT"],
@@ -41,10 +43,9 @@ pub(crate) const DIALECT: Dialect = Dialect {
     number: "SELECT LAST_INSERT_ID()",
     say: "INSERT INTO {t}mail (ear, word, made) VALUES (?, ?, {now})",
     ring: Some(RING_EAR),
-    bare: (&["DO GET_LOCK(SHA1(?), 0)", "DO RELEASE_LOCK(SHA1(?))"], "GET_LOCK and RELEASE_LOCK"),
-    // Such locks are the whole server's, not the database's.
-    build: &["DO GET_LOCK(SHA1(CONCAT(DATABASE(), '.{t}')), 10)"],
-    built: &["DO RELEASE_LOCK(SHA1(CONCAT(DATABASE(), '.{t}')))"],
+    bare: (&["DO GET_LOCK(?, 0)", "DO RELEASE_LOCK(?)"], "GET_LOCK and RELEASE_LOCK"),
+    build: &["DO GET_LOCK(?, 10)"],
+    built: &["DO RELEASE_LOCK(?)"],
     shedlock: ShedlockWords {
         take: &["INSERT INTO {shedlock} (name, lock_until, locked_at, locked_by)
                  VALUES (?, '2000-01-01', '2000-01-01', '') ON DUPLICATE KEY UPDATE locked_by = locked_by"],

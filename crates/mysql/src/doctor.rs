@@ -1,4 +1,4 @@
-//! What a server tells of its fitness to keep locks.
+//! `doctor` checks for MySQL and MariaDB.
 
 use leasehold_core::{Check, Code};
 use leasehold_sql::{Connection, Fail, Result, Row, Statement};
@@ -13,17 +13,18 @@ pub(crate) async fn greet(database: &MySql, link: &mut MySqlLink) -> Result<Stri
     Ok(format!("{}, database {named:?}, login {:?}", kind_of(&version), database.settings.user))
 }
 
-/// `10.11.14-MariaDB-0+deb12u2` and `8.0.36-0ubuntu0.22.04.1`, as people say it.
+/// Shortens a version such as `10.11.14-MariaDB-0+deb12u2` or `8.0.36-0ubuntu0.22.04.1` to product and
+/// number.
 fn kind_of(version: &str) -> String {
     let kind = if version.contains("MariaDB") { "MariaDB" } else { "MySQL" };
-    // Some versions of MariaDB pretend to be an old MySQL for the sake of old replicas.
+    // Some MariaDB versions add a `5.5.5-` prefix for compatibility with old replicas.
     let number = version.trim_start_matches("5.5.5-").split('-').next().unwrap_or(version);
     format!("{kind} {number}")
 }
 
 async fn one(link: &mut MySqlLink, text: &str) -> Result<Row> {
     let rows = link.run(&[Statement::from(text)]).await?;
-    rows.into_iter().flatten().next().ok_or_else(|| Fail::garbled("no answer"))
+    rows.into_iter().flatten().next().ok_or_else(|| Fail::garbled("the query returned no rows"))
 }
 
 pub(crate) async fn checkup(database: &MySql, link: &mut MySqlLink) -> Vec<Check> {
@@ -40,10 +41,10 @@ pub(crate) async fn checkup(database: &MySql, link: &mut MySqlLink) -> Vec<Check
 }
 
 fn untold(name: &'static str, fail: &Fail) -> Check {
-    Check::unknown(name, format!("not told: {}", fail.message()), "ask an administrator of the server")
+    Check::unknown(name, format!("cannot check: {}", fail.message()), "ask an administrator of the server")
 }
 
-/// What the server says of itself. Which variables there are depends on kind and version.
+/// Server variables and status values. Which ones exist depends on the product and version.
 struct Settings(Vec<(String, String)>);
 
 impl Settings {
@@ -61,7 +62,7 @@ impl Settings {
         Ok(Self(pairs.collect::<Result<_>>()?))
     }
 
-    /// Nothing where there is no such variable.
+    /// Returns a variable's value, or an empty string if it does not exist.
     fn get(&self, name: &str) -> &str {
         self.0.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
     }
@@ -71,12 +72,13 @@ impl Settings {
     }
 }
 
-/// Whether what was committed is on the disk.
+/// Checks that commits are synced to disk.
 fn durability(settings: &Settings) -> Check {
     const NAME: &str = "durability";
     let log = settings.get("innodb_flush_log_at_trx_commit");
     if log != "1" {
-        let says = format!("innodb_flush_log_at_trx_commit is {log}: a crash may forget a second of leases");
+        let says =
+            format!("innodb_flush_log_at_trx_commit is {log}: a crash may lose the last second of leases");
         return Check::warning(NAME, Code::VOLATILE, says, "SET GLOBAL innodb_flush_log_at_trx_commit = 1");
     }
     let binlog = settings.get("sync_binlog");
@@ -84,10 +86,11 @@ fn durability(settings: &Settings) -> Check {
         let says = format!("sync_binlog is {binlog}: after a crash, replicas may lack leases that are held");
         return Check::warning(NAME, Code::VOLATILE, says, "SET GLOBAL sync_binlog = 1");
     }
-    Check::ok(NAME, "leases are on the disk when they are granted")
+    Check::ok(NAME, "leases are on disk when they are granted")
 }
 
-/// Whether two servers can grant the same lock: neither sees the rows that the other one has locked.
+/// Checks for multiple writable nodes. They do not see each other's row locks, so two could grant the same
+/// lock.
 fn writers(settings: &Settings) -> Check {
     const NAME: &str = "writers";
     if settings.is_on("wsrep_on") && !matches!(settings.get("wsrep_cluster_size"), "" | "0" | "1") {
@@ -95,9 +98,9 @@ fn writers(settings: &Settings) -> Check {
             "a Galera cluster of {}: locks are safe only as long as all clients write to one node",
             settings.get("wsrep_cluster_size")
         );
-        let fix = "have all clients write to one node: name the nodes in the same order in each URL, or one address \
-                   that leads to one of them";
-        // Nobody can tell from here where the others write.
+        let fix = "have all clients write to one node: list the nodes in the same order in every URL, or use one \
+                   address that routes to a single node";
+        // Only a warning, because this client cannot tell which node the others write to.
         return Check::warning(NAME, Code::FAILOVER, says, fix);
     }
     if settings.get("group_replication_single_primary_mode") == "OFF" {
@@ -107,21 +110,21 @@ fn writers(settings: &Settings) -> Check {
     Check::ok(NAME, "one")
 }
 
-/// Whether connections live between two renewals.
+/// Checks that `wait_timeout` keeps connections open between renewals.
 fn silence(settings: &Settings) -> Check {
     const NAME: &str = "idle";
     match settings.get("wait_timeout").parse::<u32>() {
         Ok(seconds) if seconds < 30 => Check::warning(
             NAME,
             Code::SHORT_TTL,
-            format!("wait_timeout is {seconds} s: nearly every step needs a new connection"),
+            format!("wait_timeout is {seconds} s: nearly every request needs a new connection"),
             "SET GLOBAL wait_timeout = 600",
         ),
-        _ => Check::ok(NAME, format!("connections may be silent for {} s", settings.get("wait_timeout"))),
+        _ => Check::ok(NAME, format!("connections may be idle for {} s", settings.get("wait_timeout"))),
     }
 }
 
-/// Whether others can listen in.
+/// Checks that a remote connection is encrypted.
 fn encryption(database: &MySql, settings: &Settings) -> Check {
     const NAME: &str = "encryption";
     match settings.get("ssl_version") {
@@ -129,14 +132,14 @@ fn encryption(database: &MySql, settings: &Settings) -> Check {
         "" => Check::warning(
             NAME,
             Code::CLEARTEXT,
-            "the connection is not encrypted: claims and their ids can be read on the way",
-            "give the server a certificate, and write ssl-mode=verify_identity into the URL",
+            "the connection is not encrypted: claims and their ids can be read in transit",
+            "enable TLS on the server, and add ssl-mode=verify_identity to the URL",
         ),
         version => Check::ok(NAME, version),
     }
 }
 
-/// Whether our tables know transactions.
+/// Checks that the tables use InnoDB, which provides transactions and row locks.
 async fn tables(link: &mut MySqlLink) -> Result<Check> {
     const NAME: &str = "tables";
     let text = format!(
@@ -148,17 +151,17 @@ async fn tables(link: &mut MySqlLink) -> Result<Check> {
     let others = others.map(|mut row| row.text()).collect::<Result<Vec<_>>>()?;
     if let Some(first) = others.first() {
         let says =
-            format!("{} is not InnoDB: it locks no rows, and two can hold one lock", others.join(", "));
+            format!("{} is not InnoDB: without row locks, two clients can hold one lock", others.join(", "));
         return Ok(Check::failed(NAME, Code::VOLATILE, says, format!("ALTER TABLE {first} ENGINE = InnoDB")));
     }
     Ok(Check::ok(NAME, "InnoDB"))
 }
 
-/// Whether somebody may take over who does not have all.
+/// Checks whether a failover could promote a replica that lacks commits.
 async fn replicas(link: &mut MySqlLink, settings: &Settings) -> Result<Check> {
     const NAME: &str = "failover";
     if !settings.is_on("log_bin") {
-        return Ok(Check::ok(NAME, "nobody copies from this server"));
+        return Ok(Check::ok(NAME, "no replicas: the binary log is off"));
     }
     let text = "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'";
     let count = one(link, text).await?.int()?;
@@ -171,11 +174,11 @@ async fn replicas(link: &mut MySqlLink, settings: &Settings) -> Result<Check> {
     if count > waits {
         let says =
             format!("{count} replicas, {waits} of them semi-synchronous: a lock can be lost in a failover");
-        let fix = "ok for \"run a job once a day\"; for money use tokens (leasehold explain fencing), or \
+        let fix = "if a rare duplicate run is unacceptable, use tokens (leasehold explain fencing) or \
                    semi-synchronous replication";
         return Ok(Check::warning(NAME, Code::FAILOVER, says, fix));
     }
-    Ok(Check::ok(NAME, if count == 0 { "no replica is seen" } else { "replicas have all that is committed" }))
+    Ok(Check::ok(NAME, if count == 0 { "no replica found" } else { "replicas have every commit" }))
 }
 
 #[cfg(test)]

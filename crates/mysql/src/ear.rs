@@ -1,13 +1,16 @@
-//! The ear of a client: a connection that waits at the server until there is mail for it.
+//! The notification listener: a connection that blocks on the server until the `mail` table has a message for
+//! it.
 //!
-//! What it waits for is a named lock. Another connection of the same client has it, the bell, which does nothing at all.
-//! Whoever has written to the ear ends the bell with `KILL CONNECTION`; the server takes the lock from it and gives it to the
-//! ear, which is the next bell from then on, while a new connection waits in its place.
+//! The listener waits for a named lock that a second, idle connection of the same client holds. A sender
+//! inserts a message and kills the idle connection with `KILL CONNECTION`. The server then grants the lock to
+//! the listener, which becomes the new idle holder, and a new connection takes over the waiting.
 //!
-//! Nobody who waits is ever killed. It would do for a `SLEEP`, too, and a MariaDB of which many sleepers were ended at once
-//! stood still for seconds, with everybody on it: who ends a wait, and who wakes from it, hold the lock that the other wants.
+//! A waiting connection is never killed. Killing a `SLEEP` would work too, but killing many sleepers at once
+//! stalls a whole MariaDB server for seconds, because the killer and the waking thread each hold a mutex that
+//! the other needs.
 //!
-//! No word is missed between two waits: the mail is read once the bell has the lock again, and a ring comes after the commit.
+//! No message is missed between waits: the table is read once the lock is held again, and the kill follows
+//! the commit.
 
 use std::time::Duration;
 
@@ -19,32 +22,35 @@ use crate::database::MySql;
 use crate::dialect::{RING_EAR, worded};
 use crate::fail::fail;
 
-/// Nobody waits longer at a stretch: where no ring comes through, mail is found after it.
+/// The longest single wait. If wake-ups do not work, messages are found after this long.
 const NAP: Duration = Duration::from_secs(2);
-/// So many words are read before they are removed: each removal is a write to the disk, which nobody should wait for.
+/// Messages are deleted in batches of this size, because each delete is a disk write that would delay
+/// waiters.
 const MOST_READ: usize = 32;
-/// The first quiet nap, and one in so many after it, takes away the mail of the dead: what nobody fetched for a minute.
+/// On the first wait that times out, and once per this many after it, delete the messages of dead listeners:
+/// those over a minute old.
 const SELDOM: u32 = 64;
 
-/// Hears until a connection ends otherwise than by a ring.
+/// Listens until a connection fails. A wake-up does not count as a failure.
 pub(crate) async fn hear(database: &MySql, ear: &str, heard: Heard<'_>) -> Result<()> {
     let mut post = Post::open(database, ear).await?;
     heard(None);
-    // Somebody has greeted us. That is heard once a ring came through, his or another: mail that was found without one says
-    // nothing of how soon the next will be.
+    // Report a probe only once some wake-up has arrived. A probe that was found by polling does not show that
+    // later messages will arrive promptly.
     let (mut greeted, mut rung) = (false, false);
     loop {
         greeted |= post.read(heard).await?;
         if rung && std::mem::take(&mut greeted) {
             heard(Some(HELLO));
         }
-        // Whoever waits has been told by now.
+        // Delete only now, after the waiters have been notified.
         if post.read.len() >= MOST_READ {
             post.remove().await?;
         }
         if post.wire.takes_the_lock(NAP).await? {
             rung = true;
-            // At once, and again when somebody waits in its place. It may be ended in the middle of this.
+            // Read immediately for low latency, and again once a new connection is waiting. Ignore errors,
+            // because this connection now holds the lock and may be killed.
             greeted |= post.read(heard).await.unwrap_or(false);
             post.wait_anew(database).await?;
         } else {
@@ -53,38 +59,38 @@ pub(crate) async fn hear(database: &MySql, ear: &str, heard: Heard<'_>) -> Resul
     }
 }
 
-/// Where the mail for an ear comes in.
+/// A listener's two connections and its read state.
 struct Post {
-    /// It waits for the lock.
+    /// The connection that waits for the named lock.
     wire: Wire,
-    /// It has the lock. Nothing is asked of it.
+    /// The idle connection that holds the named lock.
     _bell: Wire,
-    /// What was read and still lies there.
+    /// The ids of messages that were read but not yet deleted.
     read: Vec<i64>,
-    /// Quiet ones.
+    /// The number of waits that timed out.
     naps: u32,
 }
 
 impl Post {
     async fn open(database: &MySql, ear: &str) -> Result<Self> {
         let mut bell = Wire::open(database, ear.into()).await?;
-        // One that we had before, whose end the server has not noticed. Mostly there is none.
+        // Kill any stale connection of this client that still holds the lock. Usually there is none.
         let _ = bell.ask(RING_EAR, Duration::ZERO).await;
         if !bell.takes_the_lock(Duration::from_secs(1)).await? {
-            return Err(Fail::new(StoreErrorKind::Unavailable, "the name of the ear is in use"));
+            return Err(Fail::new(StoreErrorKind::Unavailable, "the listener's named lock is in use"));
         }
         let wire = Wire::open(database, ear.into()).await?;
         Ok(Self { wire, _bell: bell, read: Vec::new(), naps: 0 })
     }
 
-    /// What waited has the lock now: it is the bell, and another one waits.
+    /// Makes the connection that just got the lock the idle holder, and opens a new one to wait.
     async fn wait_anew(&mut self, database: &MySql) -> Result<()> {
         let wire = Wire::open(database, self.wire.ear.clone()).await?;
         self._bell = std::mem::replace(&mut self.wire, wire);
         Ok(())
     }
 
-    /// Tells the words that nobody has read yet, and whether we were greeted among them.
+    /// Passes unread messages to `heard`. Returns whether one of them was a probe.
     async fn read(&mut self, heard: Heard<'_>) -> Result<bool> {
         let text =
             format!("SELECT id, word FROM {{t}}mail WHERE ear = ?{} ORDER BY id", self.but_read("NOT IN"));
@@ -101,7 +107,8 @@ impl Post {
         Ok(greeted)
     }
 
-    /// Which rows are meant: numbers are not committed in their order, so that the highest one says nothing.
+    /// Returns a SQL condition on the ids already read. Ids can commit out of order, so the highest id alone
+    /// is not enough.
     fn but_read(&self, relation: &str) -> String {
         if self.read.is_empty() {
             return String::new();
@@ -110,7 +117,7 @@ impl Post {
         format!(" AND id {relation} ({})", numbers.join(", "))
     }
 
-    /// Takes away what was read.
+    /// Deletes the messages that were read.
     async fn remove(&mut self) -> Result<()> {
         if !self.read.is_empty() {
             let text = format!("DELETE FROM {{t}}mail WHERE ear = ?{}", self.but_read("IN"));
@@ -131,7 +138,7 @@ impl Post {
     }
 }
 
-/// A connection by which things are asked about one ear.
+/// A connection whose statements take the listener id as their parameter.
 struct Wire {
     link: MySqlLink,
     ear: Value,
@@ -143,19 +150,19 @@ impl Wire {
         Ok(Self { link: database.connect().await?, ear, timeout: database.timeout() })
     }
 
-    /// Waits for the lock of the ear, for so long at most, and says whether it has it.
+    /// Waits up to `most` for the listener's named lock. Returns whether it was acquired.
     async fn takes_the_lock(&mut self, most: Duration) -> Result<bool> {
         let text = format!("SELECT GET_LOCK(CONCAT('lh:', ?), {})", most.as_secs());
         let got = self.ask(&text, most).await?.pop();
         Ok(got.map_or(Ok(None), |mut row| row.maybe_int())? == Some(1))
     }
 
-    /// The rows of a statement about this ear, which may take `longer` than others.
+    /// Runs a statement for this listener and returns its rows. `longer` extends the timeout.
     async fn ask(&mut self, text: &str, longer: Duration) -> Result<Vec<Row>> {
         let batch = [Statement { text: worded(text).as_str().into(), values: vec![self.ear.clone()] }];
         let mut answers = Vec::new();
         let asked = tokio::time::timeout(self.timeout + longer, self.link.ask(&batch, &mut answers));
-        let asked = asked.await.map_err(|_| Fail::away("the server does not answer the ear"))?;
+        let asked = asked.await.map_err(|_| Fail::away("the server does not respond to the listener"))?;
         asked.map_err(fail)?;
         Ok(answers.into_iter().flatten().collect())
     }

@@ -1,4 +1,4 @@
-//! Locks in MySQL and MariaDB: the store of Leasehold for fleets that have such a database already.
+//! Leasehold's MySQL and MariaDB store, for fleets that already run one of them.
 //!
 //! ```no_run
 //! use leasehold_mysql::MySqlStore;
@@ -7,22 +7,26 @@
 //! # Ok::<(), leasehold_core::Error>(())
 //! ```
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! - **Exclusion** among all who use the same server: the line of a name is ruled by whoever has its row locked, and leases
-//!   by the server's clock, in UTC and microseconds.
-//! - **Names are bytes.** No collation makes `Job`, `job` and `job ` one lock.
-//! - **Nobody's silence costs the others more than two seconds**: the server ends the transaction of a frozen client after one.
-//! - **Who waits is told** by a connection of its process that waits at the server until there is a word for it.
-//! - **No text of a user's is ever part of SQL**: values are sent as numbers and as hexadecimal digits.
-//! - **Rows that people can read**: `SELECT * FROM leasehold_locks`.
+//! - **Mutual exclusion** holds among all clients of one server. A row lock protects each lock's queue, and
+//!   leases expire by the server's clock, in UTC microseconds.
+//! - **Names are compared as bytes.** `Job`, `job` and `job ` are different locks under any collation.
+//! - **A stalled client delays others by at most two seconds.** The server aborts a frozen client's
+//!   transaction after one.
+//! - **Waiters are notified** through a connection of their process that blocks on the server until a message
+//!   arrives.
+//! - **User input is never sent as SQL text.** Values are sent as numbers or hex literals.
+//! - **Leases are readable rows**: `SELECT * FROM leasehold_locks`.
 //!
-//! # What it does not do
+//! # Limitations
 //!
-//! - **It cannot know of commits that a replica never had.** After a failover to one that lags, leases may be gone: their
-//!   holders learn it at their next renewal, and tokens go on rising by the clock.
-//! - **It is not safe on several writers**, as Galera or group replication may have them: let all clients write to one node.
-//! - It has no plugin for passwords but `mysql_native_password` and `caching_sha2_password`, the latter over TLS only.
+//! - **A failover to a lagging replica can lose leases.** Their holders find out at the next renewal. Tokens
+//!   keep increasing because they follow the clock.
+//! - **It is not safe with multiple writers**, as in Galera or multi-primary group replication. All clients
+//!   must write to one node.
+//! - The only supported authentication plugins are `mysql_native_password` and, over TLS only,
+//!   `caching_sha2_password`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 
@@ -37,5 +41,5 @@ mod wording;
 
 pub use database::MySql;
 
-/// Locks in the tables of a MySQL or MariaDB. Clones share its connections.
+/// A store that keeps locks in MySQL or MariaDB tables. Clones share one connection pool.
 pub type MySqlStore = leasehold_sql::SqlStore<MySql>;

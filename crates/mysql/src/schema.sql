@@ -101,7 +101,7 @@ CREATE TABLE IF NOT EXISTS {t}mail (
 -- For people: who holds what, and who waits for it.
 CREATE OR REPLACE SQL SECURITY INVOKER VIEW {t}locks AS
 SELECT CONVERT(c.name USING utf8mb4) AS name,
-       CASE WHEN c.token IS NULL THEN 'waits' ELSE 'holds' END AS state,
+       CONVERT(CASE WHEN c.token IS NULL THEN 'waits' ELSE 'holds' END USING utf8mb4) AS state,
        c.host, c.login, c.pid, c.program, c.note, c.take, c.whole, c.token,
        TIMESTAMP('1970-01-01') + INTERVAL COALESCE(c.held_since, c.since) MICROSECOND AS since_utc,
        TIMESTAMP('1970-01-01') + INTERVAL c.until_at MICROSECOND AS until_utc

@@ -1,10 +1,10 @@
-//! Several statements as one text, in which no text of anybody else's stands as it is.
+//! Builds a multi-statement query. Strings are hex-encoded to prevent SQL injection.
 
 use std::fmt::Write;
 
 use leasehold_sql::{Statement, Value};
 
-/// The statements one after the other, as the server wants them.
+/// Joins the statements with `;` and inlines their parameters.
 pub(crate) fn worded(batch: &[Statement]) -> String {
     let mut text = String::with_capacity(batch.iter().map(|statement| statement.text.len() + 64).sum());
     for (index, Statement { text: words, values }) in batch.iter().enumerate() {
@@ -22,7 +22,8 @@ pub(crate) fn worded(batch: &[Statement]) -> String {
     text
 }
 
-/// A value is a number or hexadecimal digits: whatever the server's mode makes of quotes and backslashes, it has none.
+/// Appends a value as a number or a hex literal. Neither depends on how `sql_mode` treats quotes and
+/// backslashes.
 fn value(text: &mut String, value: &Value) {
     match value {
         Value::Int(None) | Value::Text(None) => text.push_str("NULL"),

@@ -1,58 +1,92 @@
-//! The store, held to the contract in real time, since a server has a clock of its own which no test can set: on a MariaDB,
-//! in a database for each case.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+//! Runs the conformance suite against MariaDB and MySQL, with one database per case. It runs in real time
+//! because tests cannot set the server's clock.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::collections::VecDeque;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_core::{LockName, Store as _};
-use leasehold_harness::servers::mysql::{MariaDb, ask};
-use leasehold_harness::servers::{Server, find};
+use leasehold_harness::servers::mysql::{Flavor, Mysqld, ask};
+use leasehold_harness::servers::{Server, require};
 use leasehold_mysql::MySqlStore;
 
-/// Started by the first case that needs it, and ended by `main`: what is static is never dropped.
+/// Started by the first case that needs it. `main` stops it, because statics are never dropped.
 type Shared = Arc<Mutex<Option<Server>>>;
 
+/// The databases of finished cases, oldest first. Emptying one is much cheaper than creating its tables.
+type Idle = Arc<Mutex<VecDeque<String>>>;
+/// How many stay idle, so that the connections of a finished case are gone before its tables are reused.
+const RESTING: usize = 4;
+const TABLES: [&str; 6] = ["claim", "ended", "mark", "record", "mail", "name"];
+
+/// Marks a database as idle when its case ends.
+struct InUse(String, Idle);
+
+impl Drop for InUse {
+    fn drop(&mut self) {
+        self.1.lock().unwrap().push_back(std::mem::take(&mut self.0));
+    }
+}
+
+fn oldest(idle: &Idle) -> Option<String> {
+    let mut idle = idle.lock().unwrap();
+    if idle.len() > RESTING { idle.pop_front() } else { None }
+}
+
 fn main() -> ExitCode {
-    let shared = Shared::default();
-    let missing = find("mariadbd").is_none().then(|| "there is no mariadbd here".to_owned());
-    let server = shared.clone();
-    let subject = move || {
-        let server = server.clone();
-        async move { fixture(&server).await }
-    };
-    let ended = Suite::all([Suite::new("mariadb", subject).unless(missing).as_one()]);
-    shared.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let (mariadb, mysql) = (Shared::default(), Shared::default());
+    let ended =
+        Suite::all([suite("mariadb", Flavor::MariaDb, &mariadb), suite("mysql", Flavor::MySql, &mysql)]);
+    for shared in [mariadb, mysql] {
+        shared.lock().unwrap_or_else(PoisonError::into_inner).take();
+    }
     ended
 }
 
-/// Two clients of tables that nobody else has.
-async fn fixture(shared: &Shared) -> Check<Fixture> {
+fn suite(name: &str, flavor: Flavor, shared: &Shared) -> Suite {
+    let missing = require(flavor.tool()).err().map(|missing| missing.to_string());
+    let (server, idle) = (shared.clone(), Idle::default());
+    let subject = move || {
+        let (server, idle) = (server.clone(), idle.clone());
+        async move { fixture(&server, flavor, idle).await }
+    };
+    Suite::new(name, subject).called(name).unless(missing).as_one()
+}
+
+/// Creates two clients that share an otherwise unused database.
+async fn fixture(shared: &Shared, flavor: Flavor, idle: Idle) -> Check<Fixture> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
-    let url = {
+    let (url, case) = {
         let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
         let server = match &mut *shared {
             Some(server) => server,
             // Each case has two clients with a few connections each.
-            none => none.insert(quick().start()?),
+            none => none.insert(quick(flavor).start()?),
         };
-        let case = format!("case{}", NEXT.fetch_add(1, Ordering::Relaxed));
-        ask(server, &format!("CREATE DATABASE {case}; GRANT ALL ON {case}.* TO 'locks'@'127.0.0.1'"))?;
-        // All cases at once wait for one disk.
-        format!("mariadb://locks@{}/{case}?timeout=10s", server.address()).parse().unwrap()
+        let case = if let Some(case) = oldest(&idle) {
+            ask(server, &TABLES.map(|table| format!("DELETE FROM {case}.leasehold_{table}")).join(";"))?;
+            case
+        } else {
+            let case = format!("case{}", NEXT.fetch_add(1, Ordering::Relaxed));
+            ask(server, &format!("CREATE DATABASE {case}; GRANT ALL ON {case}.* TO 'locks'@'127.0.0.1'"))?;
+            case
+        };
+        // The timeout is long because concurrent cases share one disk.
+        (format!("mysql://locks@{}/{case}?timeout=30s", server.address()).parse().unwrap(), case)
     };
     let (one, two) = (MySqlStore::open(&url)?, MySqlStore::open(&url)?);
-    // The tables are made by the first who asks, which takes longer than any case allows a claim.
+    // The first request creates the tables, which takes longer than any case allows for a claim.
     one.inspect(&LockName::parse("first")?).await?;
-    Ok(Fixture::new(one).second(two))
+    Ok(Fixture::new(one).second(two).guard(InUse(case, idle)))
 }
 
-/// A server for two hundred databases at once: each case has two clients with a few connections each, and nothing of it has
-/// to outlive a power cut.
-fn quick() -> MariaDb {
+/// Configures a server for many databases and connections (two clients per case), without durability across
+/// power loss.
+fn quick(flavor: Flavor) -> Mysqld {
     let lines =
-        ["max_connections = 2000", "innodb_file_per_table = OFF", "innodb_flush_log_at_trx_commit = 2"];
-    lines.into_iter().fold(MariaDb::default(), MariaDb::line)
+        ["max_connections = 500", "innodb_file_per_table = OFF", "innodb_flush_log_at_trx_commit = 2"];
+    lines.into_iter().fold(Mysqld::new(flavor), Mysqld::line)
 }

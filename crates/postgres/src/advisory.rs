@@ -1,21 +1,22 @@
-//! PostgreSQL's own locks, for whoever wants no lease: for the length of a transaction, or of a session.
+//! PostgreSQL advisory locks, scoped to a transaction or a session, for when a lease is not needed.
 //!
-//! They are apart from the leases of [`PostgresStore`](crate::PostgresStore): **neither keeps the other out**. They have no
-//! ttl, no token and no line that people can read, and they last for as long as the server believes that its client lives.
+//! They are independent of the leases of [`PostgresStore`](crate::PostgresStore): **neither excludes the
+//! other**. They have no TTL, no token and no readable queue, and they last as long as the server considers
+//! the client connected.
 //!
-//! A name becomes a number of 64 bits here, since PostgreSQL knows these locks by number. Two names may have the same one:
-//! then they are one lock, which costs time and no safety. Whoever takes two of them may have to wait for himself by that;
-//! within one session PostgreSQL grants it to him.
+//! Names are hashed to the 64-bit keys that PostgreSQL uses. Two names that collide are one lock, which costs
+//! time but not safety. A caller that takes both in separate sessions waits for itself. Within one session,
+//! PostgreSQL grants both.
 //!
 //! # In your own transaction
 //!
-//! [`LOCK`] and [`TRY_LOCK`] are for short work that is one transaction anyway. The lock ends with it, whatever happens, and
-//! behind any pooler. Two things to know:
+//! [`LOCK`] and [`TRY_LOCK`] suit short work that is a single transaction anyway. The lock always ends with
+//! the transaction, and works behind any pooler. There are two pitfalls:
 //!
-//! - **`ROLLBACK TO` a savepoint that is older than the lock gives it back**, and so does an error that is caught in
-//!   PL/pgSQL. Take it before the first savepoint.
-//! - Under `REPEATABLE READ` and `SERIALIZABLE` a transaction reads what was true at its first statement, and this is it,
-//!   before the wait: what the holder before has written is not seen. Take it under `READ COMMITTED`.
+//! - **`ROLLBACK TO` an earlier savepoint releases the lock**, and so does an error caught in PL/pgSQL. Take
+//!   the lock before the first savepoint.
+//! - Under `REPEATABLE READ` and `SERIALIZABLE`, the lock statement takes the snapshot before it waits, so
+//!   the previous holder's writes are invisible. Use `READ COMMITTED`.
 //!
 //! ```no_run
 //! # async fn rebuild(client: &mut tokio_postgres::Client) -> Result<(), tokio_postgres::Error> {
@@ -28,14 +29,14 @@
 //! # Ok(()) }
 //! ```
 //!
-//! # For the length of a session
+//! # For a session
 //!
-//! [`SessionLock`] has a connection of its own. Behind a pooler that lends sessions by the transaction it is refused.
+//! [`SessionLock`] uses a dedicated connection. It returns an error behind a pooler in transaction mode.
 
 pub use crate::session::SessionLock;
 
-/// Waits for the lock, and has it until the transaction ends. `$1` is its name.
+/// Waits for the lock and holds it until the transaction ends. `$1` is the lock name.
 pub const LOCK: &str = "SELECT pg_advisory_xact_lock(hashtextextended($1, 0))";
 
-/// Takes the lock until the transaction ends, if it is free: answers with a `boolean`. `$1` is its name.
+/// Takes the lock if it is free, until the transaction ends. Returns a `boolean`. `$1` is the lock name.
 pub const TRY_LOCK: &str = "SELECT pg_try_advisory_xact_lock(hashtextextended($1, 0))";

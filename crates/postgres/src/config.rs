@@ -1,67 +1,68 @@
-//! From a store URL to settings.
+//! Parses a `postgres:` URL into settings.
 
 use std::time::Duration;
 
 use leasehold_core::{Scheme, Secret, StoreUrl, UrlError};
 use leasehold_sql::shares_shedlock;
 
-/// The schema of our tables unless the URL says otherwise.
+/// The default schema for Leasehold's tables.
 const SCHEMA: &str = "public";
-/// What the names of all our tables begin with.
+/// The prefix of Leasehold's table names.
 const TABLES: &str = "leasehold_";
 const PORT: u16 = 5432;
 
-/// Where the database is, and how it is spoken to.
+/// The connection settings.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    /// Host names, addresses, or the folder of a socket.
+    /// Host names, addresses or a Unix socket directory, each with its port.
     pub(crate) hosts: Vec<(String, u16)>,
     pub(crate) user: String,
     pub(crate) password: Option<Secret>,
     pub(crate) database: String,
-    /// Schema and beginning of our tables' names, as SQL has them.
+    /// The quoted schema followed by the table name prefix.
     pub(crate) tables: String,
     /// ShedLock's table, if it is shared.
     pub(crate) shedlock: Option<String>,
     pub(crate) tls: Tls,
-    /// The certificates to trust, instead of those that the machine trusts.
+    /// The CA certificates to trust instead of the system's.
     pub(crate) ca: Option<Vec<u8>>,
     pub(crate) program: String,
     pub(crate) options: Option<String>,
-    /// How long one answer may take.
+    /// The request timeout.
     pub(crate) timeout: Duration,
-    /// The store as errors name it.
+    /// The store's name in error messages.
     pub(crate) label: String,
 }
 
-/// Whether connections are encrypted, in the words of PostgreSQL's own clients.
+/// The TLS mode, as in libpq's `sslmode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tls {
     /// `disable`
     Never,
-    /// `prefer`: if the server can. Whose certificate it shows is not looked at.
+    /// `prefer`: uses TLS if the server offers it. The certificate is not verified.
     IfOffered,
-    /// `require`: always. Whose certificate it is is not looked at, unless there is an `sslrootcert`.
+    /// `require`: always uses TLS. The certificate is not verified. With `sslrootcert`, `Verified` is used
+    /// instead.
     Always,
-    /// `verify-ca` and `verify-full`: and only with the server that we mean.
+    /// `verify-ca` and `verify-full`: always uses TLS, and verifies the certificate and the host name.
     Verified,
 }
 
 impl Settings {
-    /// Reads the files that the URL names.
+    /// Parses the URL and reads the files that it names.
     pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
-        // Destructured in full: a new part of a URL must not be passed over in silence.
+        // No `..` in the pattern, so a new URL field cannot be ignored by accident.
         let StoreUrl { scheme, user, password: _, hosts: _, path, options } = url;
         if *scheme != Scheme::Postgres {
             return Err(UrlError::new(
-                format!("{url} is not the URL of a PostgreSQL"),
+                format!("{url} is not a PostgreSQL URL"),
                 "postgres://user@host/database",
             ));
         }
         let user = user.clone().ok_or_else(|| {
             UrlError::new(
-                "the URL names no user",
-                "postgres://user@host/database, with password_file= if it has one",
+                "the URL has no user",
+                "postgres://user@host/database, with password_file= if the user has a password",
             )
         })?;
         let database = if path.is_empty() { user.clone() } else { path.clone() };
@@ -72,7 +73,7 @@ impl Settings {
             Some("verify-ca" | "verify-full") => Tls::Verified,
             Some(other) => {
                 return Err(UrlError::new(
-                    format!("sslmode={other:?} is none"),
+                    format!("invalid sslmode={other:?}"),
                     "one of: disable, prefer, require, verify-full",
                 ));
             }
@@ -81,7 +82,7 @@ impl Settings {
         let tls = if ca.is_some() && tls == Tls::Always { Tls::Verified } else { tls };
         if ca.is_some() && tls != Tls::Verified {
             let help = "add sslmode=verify-full";
-            return Err(UrlError::new("sslrootcert= is of no use with this sslmode", help));
+            return Err(UrlError::new("sslrootcert= has no effect with this sslmode", help));
         }
         let schema = options.get("schema").map_or(SCHEMA, |schema| schema);
         let tables = format!("{}.{TABLES}", quoted(schema)?);
@@ -89,10 +90,10 @@ impl Settings {
             shares_shedlock(url)?.then(|| quoted(schema).map(|schema| format!("{schema}.shedlock")));
         let shedlock = shedlock.transpose()?;
         let hosts = match options.get("host") {
-            // The folder of a socket stands here, as in the URLs of PostgreSQL's own clients.
+            // `host=` gives a Unix socket directory, as in libpq URLs.
             Some(host) => vec![(host.clone(), url.hosts.first().and_then(|host| host.port).unwrap_or(PORT))],
             None => {
-                let each = url.each_once(PORT, "server", "name each server once")?;
+                let each = url.each_once(PORT, "server", "list each server once")?;
                 each.into_iter().map(|host| (host.host, host.port.unwrap_or(PORT))).collect()
             }
         };
@@ -120,7 +121,8 @@ fn place(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// A schema as SQL has it. It becomes part of every statement, so it has no character that could end it.
+/// Quotes a schema name. It is spliced into every statement, so characters that could escape the quoting are
+/// rejected.
 fn quoted(schema: &str) -> Result<String, UrlError> {
     let fine = !schema.is_empty()
         && schema.len() <= 63
@@ -128,7 +130,7 @@ fn quoted(schema: &str) -> Result<String, UrlError> {
     if fine {
         return Ok(format!("\"{schema}\""));
     }
-    Err(UrlError::new(format!("schema={schema:?} cannot be used"), "name a schema of letters and digits"))
+    Err(UrlError::new(format!("invalid schema={schema:?}"), "use a schema name of letters and digits"))
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
-//! PostgreSQL as a database that keeps locks.
+//! The `Database` implementation for PostgreSQL.
 
 use std::fmt;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
-use leasehold_sql::{Database, Dialect, Heard, Result};
+use leasehold_sql::{Database, Dialect, Heard, Result, Statement};
 
 use crate::config::Settings;
 use crate::dialect::{CHANNEL, DIALECT};
@@ -13,7 +13,7 @@ use crate::doctor;
 use crate::link::{self, Link};
 use crate::tls::Encryption;
 
-/// A PostgreSQL, and how it is reached.
+/// The PostgreSQL back end, with its connection settings.
 pub struct Postgres {
     settings: Settings,
     encryption: Encryption,
@@ -24,6 +24,8 @@ impl Database for Postgres {
     type Connection = Link;
 
     const DIALECT: Dialect = DIALECT;
+    const SLOW_LINK: &'static [&'static str] =
+        &["SELECT set_config('idle_in_transaction_session_timeout', '3000', true)"];
 
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {
         let settings = Settings::parse(url)?;
@@ -45,6 +47,11 @@ impl Database for Postgres {
 
     fn shedlock(&self) -> Option<String> {
         self.settings.shedlock.clone()
+    }
+
+    fn with_short_lock_waits(&self, mut batch: Vec<Statement>) -> Vec<Statement> {
+        batch.insert(0, "SELECT set_config('lock_timeout', '1000', true)".into());
+        batch
     }
 
     async fn connect(&self) -> Result<Link> {

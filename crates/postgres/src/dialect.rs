@@ -1,21 +1,21 @@
-//! What PostgreSQL words in its own way.
+//! PostgreSQL's SQL dialect.
 
 use leasehold_sql::{Dialect, ShedlockWords, Step};
 
-/// What stands before the ear of a client in the name of its channel.
+/// The prefix of a notification channel's name. The listener id follows it.
 pub(crate) const CHANNEL: &str = "leasehold_";
-/// Keeps those apart who make the same tables; any number that nobody else uses.
+/// Serializes clients that create the same tables. The first key is an arbitrary constant.
 const BUILD: &str = "SELECT pg_advisory_xact_lock(1279804484, hashtext('{t}'))::text";
 const MAKE: &str = "INSERT INTO {t}name (name, version, last_token, used) VALUES [[(?, {now}, 0, {now})|, ]]
                     ON CONFLICT (name) DO NOTHING";
 
 pub(crate) const DIALECT: Dialect = Dialect {
-    // Not now(), which is when the transaction began: leases would hold by it that have run out meanwhile.
+    // Not now(), which is the transaction's start time and would make expired leases look valid.
     now: "(extract(epoch FROM clock_timestamp()) * 1000000)::bigint",
     begin: &[
         "BEGIN ISOLATION LEVEL READ COMMITTED",
-        // For this transaction alone, so that a pooler hands nothing on. What is not on the disk could be forgotten
-        // while somebody believes in it.
+        // The settings are transaction-local, so they cannot leak through a pooler. Commits must be
+        // synchronous, or a crash could lose a lease that a client relies on.
         "SELECT set_config('idle_in_transaction_session_timeout', '1000', true),
                 set_config('lock_timeout', '3000', true),
                 set_config('synchronous_commit',
@@ -24,7 +24,7 @@ pub(crate) const DIALECT: Dialect = Dialect {
     ],
     lightly: &["BEGIN", "SELECT set_config('synchronous_commit', 'off', true)"],
     make: MAKE,
-    // What is there is not waited for.
+    // `DO NOTHING` does not wait for a lock on an existing row.
     make_free: MAKE,
     free: "SKIP LOCKED",
     commit: &["COMMIT"],
@@ -33,7 +33,9 @@ pub(crate) const DIALECT: Dialect = Dialect {
     later: "ON CONFLICT (id, name) DO UPDATE SET until_at = greatest({t}ended.until_at, excluded.until_at)",
     anew: "ON CONFLICT (kind, name, mark_key) DO UPDATE
            SET made_by = excluded.made_by, body = excluded.body, made = excluded.made, until_at = excluded.until_at",
-    number: "SELECT lastval()",
+    // Not lastval(), which needs a privilege on the sequence. Record inserts are serialized, so the highest
+    // id is ours.
+    number: "SELECT max(id) FROM {t}record",
     say: "SELECT pg_notify('leasehold_' || ?, ?)::text",
     ring: None,
     bare: (

@@ -1,7 +1,7 @@
-//! Whether a connection reaches the server itself, or a pooler.
+//! Detects whether a connection goes directly to the server or through a pooler.
 //!
-//! Each connection is told the number of its process when it begins, by which its statements can be cancelled. A pooler has no
-//! one process to name, and makes a number up. Source: `BackendKeyData` and `CancelRequest` in
+//! At startup, each connection receives its backend's process id for use in cancel requests. A pooler has no
+//! single backend to name, so it makes up an id. See `BackendKeyData` and `CancelRequest` in
 //! <https://www.postgresql.org/docs/current/protocol-message-formats.html>.
 
 use std::future::{Ready, ready};
@@ -14,9 +14,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::Client;
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
-/// Whether the process that answered is the one that the connection was told of.
+/// Returns whether `process` is the backend process id that the connection received at startup.
 pub(crate) fn is_served_by(client: &Client, process: i64) -> bool {
-    // The library tells that number only in the request to cancel, which is written down here and sent to nobody.
+    // The driver exposes that id only in a cancel request, so write one to a buffer without sending it.
     let mut request = Vec::new();
     let written = client.cancel_token().cancel_query_raw(Paper(&mut request), Plainly).now_or_never();
     let told =
@@ -24,10 +24,10 @@ pub(crate) fn is_served_by(client: &Client, process: i64) -> bool {
     matches!(written, Some(Ok(()))) && told.map(i64::from) == Some(process)
 }
 
-/// Keeps what is written, and says yes to the question whether it speaks TLS.
+/// A fake stream that records writes and accepts the TLS request.
 struct Paper<'a>(&'a mut Vec<u8>);
 
-/// TLS that encrypts nothing.
+/// A no-op TLS connector.
 struct Plainly;
 
 impl<'a> TlsConnect<Paper<'a>> for Plainly {

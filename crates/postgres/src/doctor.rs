@@ -1,4 +1,4 @@
-//! What a PostgreSQL tells of its fitness to keep locks.
+//! `doctor` checks for PostgreSQL.
 
 use leasehold_core::{Check, Code};
 use leasehold_sql::{Connection, Fail, Result, Row, Statement};
@@ -15,7 +15,7 @@ pub(crate) async fn greet(link: &mut Link) -> Result<String> {
 
 async fn ask(link: &mut Link, text: &str) -> Result<Row> {
     let rows = link.run(&[Statement::from(text)]).await?;
-    rows.into_iter().flatten().next().ok_or_else(|| Fail::garbled("no answer"))
+    rows.into_iter().flatten().next().ok_or_else(|| Fail::garbled("the query returned no rows"))
 }
 
 pub(crate) async fn checkup(link: &mut Link, tables: &str) -> Vec<Check> {
@@ -29,7 +29,7 @@ pub(crate) async fn checkup(link: &mut Link, tables: &str) -> Vec<Check> {
         checks.push(look.unwrap_or_else(|fail| {
             Check::unknown(
                 name,
-                format!("not told: {}", fail.message()),
+                format!("cannot check: {}", fail.message()),
                 "ask an administrator of the database",
             )
         }));
@@ -37,7 +37,7 @@ pub(crate) async fn checkup(link: &mut Link, tables: &str) -> Vec<Check> {
     checks
 }
 
-/// Whether what was committed is on the disk.
+/// Checks that commits are synced to disk.
 async fn durability(link: &mut Link) -> Result<Check> {
     let asked = "SELECT current_setting('fsync'), current_setting('full_page_writes'),
                         current_setting('synchronous_commit')";
@@ -45,7 +45,7 @@ async fn durability(link: &mut Link) -> Result<Check> {
     let (fsync, pages, commit) = (said.text()?, said.text()?, said.text()?);
     if fsync != "on" || pages != "on" {
         let says = format!(
-            "fsync is {fsync}, full_page_writes {pages}: a crash may forget leases, or damage the tables"
+            "fsync is {fsync}, full_page_writes is {pages}: a crash may lose leases or corrupt the tables"
         );
         return Ok(Check::warning("durability", Code::VOLATILE, says, "set both to on, and reload"));
     }
@@ -55,7 +55,7 @@ async fn durability(link: &mut Link) -> Result<Check> {
     ))
 }
 
-/// Whether our tables outlive a crash.
+/// Checks that the tables are logged, so that they survive a crash.
 async fn logged(link: &mut Link, tables: &str) -> Result<Check> {
     let asked = format!(
         "SELECT count(*) FILTER (WHERE relpersistence <> 'p'), count(*) FROM pg_class
@@ -65,33 +65,32 @@ async fn logged(link: &mut Link, tables: &str) -> Result<Check> {
     let mut said = ask(link, &asked).await?;
     let (unlogged, all) = (said.int()?, said.int()?);
     if unlogged > 0 {
-        let says = format!(
-            "{unlogged} of our {all} tables are unlogged: after a crash they are empty, and all locks free"
-        );
+        let says =
+            format!("{unlogged} of {all} lock tables are unlogged: a crash empties them and frees all locks");
         return Ok(Check::failed("tables", Code::VOLATILE, says, "ALTER TABLE .. SET LOGGED"));
     }
-    Ok(Check::ok("tables", "they outlive a crash"))
+    Ok(Check::ok("tables", "logged, so they survive a crash"))
 }
 
-/// Whether somebody may take over who does not have all.
+/// Checks whether a failover could promote a standby that lacks commits.
 async fn stand_bys(link: &mut Link) -> Result<Check> {
     let asked =
         "SELECT count(*), count(*) FILTER (WHERE sync_state IN ('sync', 'quorum')) FROM pg_stat_replication";
     let mut said = ask(link, asked).await?;
     let (all, synchronous) = (said.int()?, said.int()?);
     if all > 0 && synchronous == 0 {
-        let says = format!("{all} stand-by, asynchronous: a lock can be lost in a failover");
-        let fix = "ok for \"run a job once a day\"; for money use tokens (leasehold explain fencing), or \
+        let says = format!("{all} standby, asynchronous: a lock can be lost in a failover");
+        let fix = "if a rare duplicate run is unacceptable, use tokens (leasehold explain fencing) or \
                    synchronous_standby_names";
         return Ok(Check::warning("failover", Code::FAILOVER, says, fix));
     }
     Ok(Check::ok(
         "failover",
-        if all == 0 { "no stand-by is seen" } else { "a stand-by has all that is committed" },
+        if all == 0 { "no standby found" } else { "a synchronous standby has every commit" },
     ))
 }
 
-/// Whether others can listen in.
+/// Checks that a remote connection is encrypted.
 async fn encryption(link: &mut Link) -> Result<Check> {
     let asked = "SELECT coalesce((SELECT version FROM pg_stat_ssl WHERE pid = pg_backend_pid() AND ssl), ''),
                         coalesce(host(inet_client_addr()), '')";
@@ -99,7 +98,7 @@ async fn encryption(link: &mut Link) -> Result<Check> {
     let (version, from) = (said.text()?, said.text()?);
     let near = from.is_empty() || from.starts_with("127.") || from == "::1";
     if version.is_empty() && !near {
-        let says = "the connection is not encrypted: claims and their ids can be read on the way";
+        let says = "the connection is not encrypted: claims and their ids can be read in transit";
         return Ok(Check::warning("encryption", Code::CLEARTEXT, says, "sslmode=verify-full in the URL"));
     }
     Ok(Check::ok("encryption", if version.is_empty() { "none, on this machine".to_owned() } else { version }))

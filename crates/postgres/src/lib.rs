@@ -1,4 +1,5 @@
-//! Locks in PostgreSQL: the store of Leasehold for whoever has a database already, and for money.
+//! Leasehold's PostgreSQL store: for when you already run PostgreSQL, or need durable locks for critical
+//! data.
 //!
 //! ```no_run
 //! use leasehold_postgres::PostgresStore;
@@ -7,23 +8,25 @@
 //! # Ok::<(), leasehold_core::Error>(())
 //! ```
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! - **Leases are rows** that people can read (`SELECT * FROM leasehold_locks`), judged by the server's clock alone, and
-//!   committed to disk before anybody believes in them.
-//! - **Any pooler may stand between**, PgBouncer in transaction mode too: there are no session locks, and statements are
-//!   prepared only where the server itself answers. Nobody who holds or waits keeps a connection.
-//! - **Waiters are told** by `NOTIFY`, over one connection for each process; where a pooler keeps that from them they look.
-//! - **Tokens rise** over crashes, and over a failover by the clock. The token can be checked in the very transaction that
-//!   writes (`leasehold explain fencing`).
-//! - **The tables are made by whoever comes first**, ten at once included; `leasehold init` prints them for those who may not.
+//! - **Leases are readable rows** (`SELECT * FROM leasehold_locks`). They expire by the server's clock alone,
+//!   and are committed to disk before they are granted.
+//! - **Any pooler works**, including PgBouncer in transaction mode. The store uses no session locks, and
+//!   prepares statements only on direct connections. Holders and waiters keep no connection of their own.
+//! - **Waiters are woken by `NOTIFY`**, over one connection per process. If a pooler blocks notifications,
+//!   they poll.
+//! - **Tokens increase** across crashes, and across a failover because they follow the clock. A token can be
+//!   checked in the same transaction as the write that it protects (`leasehold explain fencing`).
+//! - **The first client creates the tables**, even if many start at once. For users without that privilege,
+//!   `leasehold init` prints the SQL.
 //!
-//! # What it does not do
+//! # Limitations
 //!
-//! - It cannot keep what a stand-by never had: after a failover to one that lags, leases may be gone. Their holders are told
-//!   at once; `synchronous_standby_names` closes the gap.
-//! - A server clock that steps forward ends leases early. Tokens protect what checks them.
-//! - It takes no password from `~/.pgpass` or the environment: `password_file=` in the URL.
+//! - A failover to a lagging standby can lose leases. Their holders are notified immediately.
+//!   `synchronous_standby_names` prevents the loss.
+//! - A forward step of the server's clock ends leases early. Tokens protect the resources that check them.
+//! - Passwords are not read from `~/.pgpass` or the environment. Use `password_file=` in the URL.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 
@@ -41,7 +44,7 @@ mod tls;
 
 pub use database::Postgres;
 
-/// Locks in a PostgreSQL. Clones share its connections.
+/// A store that keeps locks in PostgreSQL. Clones share one connection pool.
 ///
-/// See the [crate] for what it promises and what it cannot.
+/// See the [crate] documentation for guarantees and limitations.
 pub type PostgresStore = leasehold_sql::SqlStore<Postgres>;

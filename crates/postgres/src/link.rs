@@ -1,4 +1,4 @@
-//! Connections: how one is made, and how statements go over it all at once.
+//! Opens connections and runs pipelined batches of statements on them.
 
 use std::error::Error as StdError;
 use std::time::Duration;
@@ -17,22 +17,23 @@ use crate::fail::{failed, refused};
 use crate::prepared::Prepared;
 use crate::tls::Encryption;
 
-/// When a silent server is asked whether it is there, and how often.
+/// The TCP keepalive idle time and user timeout. Probes repeat at a fifth of this.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// A connection with its task.
+/// A connection and the task that drives it.
 #[derive(Debug)]
 pub struct Link {
     client: Client,
-    /// Moves what is said and heard. It ends with the connection.
+    /// Drives the connection's I/O, and ends when it closes.
     task: JoinHandle<()>,
     server: String,
-    /// None behind a pooler, which may give the next statement to another process of the server.
+    /// The prepared statement cache. `None` behind a pooler, which may send the next statement to another
+    /// backend.
     prepared: Option<Prepared>,
 }
 
 impl Link {
-    /// Returns when the connection has ended. Not to be asked again after that.
+    /// Waits until the connection closes. Must not be called again after it has returned.
     pub(crate) async fn ended(&mut self) {
         let _ = (&mut self.task).await;
     }
@@ -40,36 +41,39 @@ impl Link {
 
 impl Drop for Link {
     fn drop(&mut self) {
-        // At once, not when it has said farewell to a server that may not answer.
+        // Abort instead of closing gracefully, because the server may be unresponsive.
         self.task.abort();
     }
 }
 
-/// Connects to the first of the servers that can be written to.
+/// Connects to the first server that accepts the connection. Fails if that server is a standby.
 pub(crate) async fn connect(settings: &Settings, encryption: &Encryption) -> Result<Link> {
     let (client, connection) = open(settings, encryption).await?;
     let task = tokio::spawn(async move {
         if let Err(error) = connection.await {
-            tracing::debug!(%error, "a connection to the database ended");
+            tracing::debug!(%error, "database connection closed");
         }
     });
     let mut link = Link { client, task, server: String::new(), prepared: None };
-    // A stand-by that is promoted goes on with another timeline, and may not have all that was committed. The log that is
-    // written says which; what the last checkpoint says is older than the promotion for a while.
+    // Identify the server by its timeline too, because a promoted standby starts a new one and may lack
+    // commits. Take it from the current WAL file: the last checkpoint shows the old timeline for a while
+    // after a promotion.
     let asked = "SELECT (SELECT system_identifier FROM pg_control_system())::text || '/'
                         || CASE WHEN pg_is_in_recovery() THEN ''
                                 ELSE substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) END,
                         pg_is_in_recovery()::int::bigint, pg_encoding_to_char(encoding)::text, pg_backend_pid()
                  FROM pg_database WHERE datname = current_database()";
     let said = link.run(&[Statement::from(asked)]).await?.into_iter().flatten().next();
-    let mut said = said.ok_or_else(|| Fail::garbled("the server does not say who it is"))?;
+    let mut said = said.ok_or_else(|| Fail::garbled("the server did not identify itself"))?;
     let (server, stands_by, encoding) = (said.text()?, said.int()? == 1, said.text()?);
     if stands_by {
-        return Err(refused("25006", "it is a stand-by, and cannot be written to"));
+        return Err(refused("25006", "the server is a read-only standby"));
     }
     if encoding != "UTF8" {
-        let help = "CREATE DATABASE .. ENCODING 'UTF8' TEMPLATE template0, and name it in the URL";
-        return Err(refused("22021", &format!("names are UTF-8, and this database is {encoding}")).help(help));
+        let help = "CREATE DATABASE .. ENCODING 'UTF8' TEMPLATE template0, and use it in the URL";
+        return Err(
+            refused("22021", &format!("invalid database encoding {encoding}: expected UTF8")).help(help)
+        );
     }
     link.server = server;
     let direct =
@@ -80,10 +84,10 @@ pub(crate) async fn connect(settings: &Settings, encryption: &Encryption) -> Res
 
 type Opened = (Client, tokio_postgres::Connection<Socket, crate::tls::Stream>);
 
-/// Makes a connection, whose messages are for the caller to move.
+/// Opens a connection, which the caller must drive.
 pub(crate) async fn open(settings: &Settings, encryption: &Encryption) -> Result<Opened> {
     let Settings { hosts, user, password, database, tls, program, options, timeout, .. } = settings;
-    let mut last = None;
+    let mut last = Fail::away("the URL has no server");
     for (host, port) in hosts {
         let mut config = Config::new();
         config.host(host).port(*port).user(user).dbname(database).application_name(program);
@@ -99,22 +103,23 @@ pub(crate) async fn open(settings: &Settings, encryption: &Encryption) -> Result
             Tls::Always | Tls::Verified => SslMode::Require,
         });
         config.connect_timeout(*timeout);
-        // Half of a connection may be gone without a word, for hours if nobody asks.
+        // Without keepalive, a half-open connection can go unnoticed for hours.
         config.keepalives(true).keepalives_idle(KEEP_ALIVE).keepalives_interval(KEEP_ALIVE / 5);
         config.keepalives_retries(3).tcp_user_timeout(KEEP_ALIVE);
         match config.connect(encryption.connector()).await {
             Ok(opened) => return Ok(opened),
-            Err(error) => last = Some(failed(&error, &format!("{host}:{port}"))),
+            Err(error) => last = last.or_later(failed(&error, &format!("{host}:{port}"))),
         }
     }
-    Err(last.unwrap_or_else(|| Fail::away("the URL names no server")))
+    Err(last)
 }
 
 #[async_trait]
 impl Connection for Link {
     async fn run(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
         if self.client.is_closed() {
-            // Whoever was frozen in a transaction finds it ended when it goes on: nothing of this was sent.
+            // The server disconnects a client that froze in a transaction. This batch was not sent, so a
+            // retry is safe.
             return Err(Fail::away("the connection has ended").to_do(What::Again));
         }
         let prepared = match &mut self.prepared {
@@ -127,7 +132,7 @@ impl Connection for Link {
         let mut answers: Vec<_> =
             asked.map(|(statement, prepared)| ask(&self.client, statement, prepared).boxed()).collect();
         let mut early = Vec::with_capacity(answers.len());
-        // Each is sent by its first poll, so all of them are under way before the first is answered.
+        // The first poll sends each statement, so the whole batch is in flight before the first response.
         for answer in &mut answers {
             early.push(poll_immediate(answer.as_mut()).await);
         }
@@ -158,7 +163,8 @@ async fn ask(
     prepared: Option<tokio_postgres::Statement>,
 ) -> Result<Vec<tokio_postgres::Row>, tokio_postgres::Error> {
     let typed: Vec<_> = statement.values.iter().map(bound).collect();
-    // Values of other kinds would be refused here instead of by the server, which would then commit the rest of the batch.
+    // Use a prepared statement only if the types match. A mismatch would fail on the client, and the server
+    // would then commit the rest of the batch.
     let fits = |prepared: &tokio_postgres::Statement| {
         prepared.params().iter().eq(typed.iter().map(|(_, kind)| kind))
     };
@@ -169,7 +175,7 @@ async fn ask(
     client.query(&prepared, &values).await
 }
 
-/// With the numbers that stand for values here, instead of `?`.
+/// Replaces `?` placeholders with `$1`, `$2` and so on.
 pub(crate) fn numbered(text: &str) -> String {
     let mut parts = text.split('?');
     let mut numbered = parts.next().unwrap_or("").to_owned();
@@ -202,7 +208,7 @@ fn row_of(row: &tokio_postgres::Row) -> Result<Row> {
     cells.map(Row::new).map_err(|error| Fail::garbled(&error.to_string()))
 }
 
-/// Listens to a channel until the connection ends.
+/// Listens on a channel until the connection closes.
 pub(crate) async fn listen(
     settings: &Settings,
     encryption: &Encryption,

@@ -1,5 +1,5 @@
-//! Statements that are said often are prepared, on connections that reach the server itself: to read and plan them is most of
-//! what it does for a lock.
+//! Prepares frequent statements on direct connections. Parsing and planning are most of the server's work per
+//! lock.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,15 +11,17 @@ use tokio_postgres::Client;
 
 use crate::link::{bound, numbered};
 
-/// A plan that is made for a table of ten rows reads all of it, and is kept when a burst of locks has left thousands: that took a
-/// third of the rate. Where there is no index a plan then looks so dear that it would be compiled.
+/// Disables sequential scans. A plan made for a ten-row table would use one, and stay cached after a burst of
+/// locks leaves thousands of rows. Also disables JIT, which the inflated cost of an unavoidable sequential
+/// scan would trigger.
 const BY_INDEX: &str =
     "SELECT set_config(name, 'off', false) FROM pg_settings WHERE name IN ('enable_seqscan', 'jit')";
-/// Then all are forgotten, which makes room for what is said by then.
+/// How often the cache is cleared, to make room for the statements that are frequent by then.
 const KEPT: Duration = Duration::from_secs(5);
-/// What is said less often in that time is not worth the round trip that prepares it.
+/// How many uses within `KEPT` justify the round trip to prepare a statement.
 const OFTEN: u32 = 8;
-/// So many at a time: each takes memory of the server, and what is about many names has a text for each number of them.
+/// Maximum prepared statements. Each uses server memory, and a batched statement has a different text for
+/// each batch size.
 const MOST: usize = 48;
 
 #[derive(Debug)]
@@ -28,20 +30,21 @@ enum Said {
     Prepared(tokio_postgres::Statement),
 }
 
-/// What one connection has said lately.
+/// One connection's use counts and prepared statements.
 #[derive(Debug, Default)]
 pub(crate) struct Prepared {
     said: HashMap<Arc<str>, Said>,
-    /// How many of them are prepared.
+    /// The number of prepared entries in `said`.
     count: usize,
-    /// Whether the session was told to go by indexes.
+    /// Whether `BY_INDEX` has run in this session.
     by_index: bool,
     until: BootTime,
     clock: Clock,
 }
 
 impl Prepared {
-    /// Each statement of a batch as it was prepared, if it was. One at most is prepared now: others may wait for the transaction.
+    /// Returns the prepared form of each statement in a batch, if it has one. Prepares at most one per call,
+    /// because other clients may be waiting for this transaction.
     pub(crate) async fn of(
         &mut self,
         client: &Client,

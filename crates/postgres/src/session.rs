@@ -1,4 +1,4 @@
-//! A lock for the length of a session: one connection, one lock, and a task that looks whether both are still there.
+//! A session-level advisory lock: one connection, one lock, and a task that monitors the session.
 
 use std::time::Duration;
 
@@ -10,29 +10,30 @@ use tokio::task::JoinHandle;
 use crate::Postgres;
 use crate::link::Link;
 
-/// How often the server is asked whether it still knows the session.
+/// The interval between session health checks.
 const LOOK: Duration = Duration::from_secs(2);
-/// How long one answer to that may take.
+/// The timeout of a health check.
 const ANSWER: Duration = Duration::from_secs(5);
-/// Said once the session is known to be our own. A client that is gone must not keep the lock, nor its place among those who
-/// wait: the server ends a session that says nothing for longer than [`LOOK`] and two [`ANSWER`]s, and looks while it waits
-/// whether anybody still listens. What a server does not know, it does not do.
+/// Applied once the session is known to be dedicated, so that a dead client keeps neither the lock nor its
+/// place in the queue. The server ends a session that is idle for longer than [`LOOK`] plus twice [`ANSWER`],
+/// and checks the connection during a lock wait. Settings that the server lacks are skipped.
 const SETTINGS: &str = "SELECT set_config(name, value, false) FROM pg_settings
     JOIN (VALUES ('idle_session_timeout', '15s'), ('client_connection_check_interval', '1s')) AS ours (name, value)
     USING (name)";
 const LOCK: &str = "SELECT pg_advisory_lock(hashtextextended(?, 0))::text";
 const TRY_LOCK: &str = "SELECT pg_try_advisory_lock(hashtextextended(?, 0))::int::bigint";
 const UNLOCK: &str = "SELECT pg_advisory_unlock(hashtextextended(?, 0))::int::bigint";
-/// How often a connection is asked whose session it has before it is believed.
+/// How many rounds of pooler detection a connection must pass.
 const ROUNDS: usize = 3;
 
-/// A lock of PostgreSQL's own that lasts as long as its session: see [`advisory`](crate::advisory) for what it is not.
+/// A session-level PostgreSQL advisory lock. See [`advisory`](crate::advisory) for how it differs from a
+/// lease.
 ///
-/// It is held until it is [released](Self::release) or dropped, or until the [session ends](Self::lost). Nothing connects
-/// again by itself, since the lock would be anybody's by then.
+/// It is held until it is [released](Self::release) or dropped, or until the [session ends](Self::lost). It
+/// never reconnects, because another client may have the lock by then.
 ///
-/// It takes a connection of the server for as long as it is held or waited for, and a second one for a moment. It needs a
-/// running tokio runtime.
+/// It uses one server connection while it is held or waited for, and briefly a second one. It needs a running
+/// tokio runtime.
 ///
 /// ```no_run
 /// # async fn work() {}
@@ -52,23 +53,25 @@ const ROUNDS: usize = 3;
 pub struct SessionLock {
     name: LockName,
     label: String,
-    /// Asks for the end.
+    /// Dropping this sender requests the release.
     end: Option<oneshot::Sender<()>>,
-    /// Has the connection, which ends with it.
+    /// The task that owns the connection. The connection closes when it ends.
     keeper: JoinHandle<Result<(), Fail>>,
     lost: watch::Receiver<Option<Fail>>,
 }
 
 impl SessionLock {
-    /// Waits until the lock is free, for as long as it takes.
+    /// Acquires the lock, waiting without a timeout.
     ///
     /// # Errors
     ///
-    /// When the server cannot be reached or ends the wait, and behind a pooler that lends sessions by the transaction.
+    /// Returns an error if the server is unreachable or aborts the wait, or if it is behind a pooler in
+    /// transaction mode.
     ///
     /// # Cancel safety
     ///
-    /// May be dropped at any await: the connection is closed, and what is granted to it later ends within a second or so.
+    /// Cancel safe. The connection is closed, and a lock that is granted to it later is released within about
+    /// a second.
     pub async fn lock(url: &StoreUrl, name: &LockName) -> Result<Self> {
         let mut session = Session::open(url, name).await?;
         let asked = Statement::new(&LOCK.into(), vec![name.as_str().into()]);
@@ -77,7 +80,7 @@ impl SessionLock {
         Ok(Self::begin(session, name))
     }
 
-    /// Takes the lock if it is free; `None` if it is not.
+    /// Acquires the lock if it is free. Returns `None` otherwise.
     ///
     /// # Errors
     ///
@@ -109,33 +112,34 @@ impl SessionLock {
         Self { name: name.clone(), label, end: Some(end), keeper, lost }
     }
 
-    /// Returns when the lock is lost, and says why: the session has ended, or the server did not answer for a few seconds.
-    /// Somebody else may have the lock by then.
+    /// Waits until the lock is lost, and returns the reason: the session ended, or the server did not respond
+    /// for a few seconds. Another client may hold the lock by then.
     ///
     /// # Cancel safety
     ///
-    /// May be dropped at any await.
+    /// Cancel safe.
     pub async fn lost(&self) -> Error {
         let mut lost = self.lost.clone();
         let why = lost.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
-        let why = why.unwrap_or_else(|| Fail::away("the runtime that looked after the session has ended"));
+        let why = why.unwrap_or_else(|| Fail::away("the runtime that monitored the session has ended"));
         told(why, Op::Check, &self.name, &self.label)
     }
 
-    /// Gives the lock back, and returns once the next one can have it. Dropping does the same without waiting for that.
+    /// Releases the lock and waits until another client can acquire it. Dropping also releases it, but does
+    /// not wait.
     ///
     /// # Errors
     ///
-    /// When it was lost before.
+    /// Returns an error if the lock was already lost.
     ///
     /// # Cancel safety
     ///
-    /// May be dropped at any await: the connection is closed, which ends the lock as well.
+    /// Cancel safe. The connection is closed, which also releases the lock.
     pub async fn release(mut self) -> Result<()> {
         drop(self.end.take());
         let ended = (&mut self.keeper).await;
         let ended =
-            ended.unwrap_or_else(|_| Err(Fail::away("the runtime that looked after the session has ended")));
+            ended.unwrap_or_else(|_| Err(Fail::away("the runtime that monitored the session has ended")));
         ended.map_err(|fail| told(fail, Op::Release, &self.name, &self.label))
     }
 }
@@ -150,10 +154,10 @@ fn told(fail: Fail, op: Op, name: &LockName, label: &str) -> Error {
     fail.into_error(op, Some(name), label)
 }
 
-/// A connection whose session is nobody else's.
+/// A connection with a dedicated server session.
 struct Session {
     link: Link,
-    /// The server's process that has the session.
+    /// The process id of the session's backend.
     backend: i64,
     label: String,
 }
@@ -164,22 +168,22 @@ impl Session {
         let opened = async {
             let (mut link, mut other) = (postgres.connect().await?, postgres.connect().await?);
             let backend = own(&mut link, &mut other).await?;
-            // Some systems cannot tell whether somebody listens, and refuse the setting.
+            // Ignore errors: some platforms cannot check the client's connection, and reject that setting.
             let _ = link.run(&[Statement::from(SETTINGS)]).await;
             Ok((link, backend))
         };
         let opened = tokio::time::timeout(postgres.timeout(), opened).await;
-        let opened = opened.unwrap_or_else(|_| Err(Fail::away("the server does not answer")));
+        let opened = opened.unwrap_or_else(|_| Err(Fail::away("the server does not respond")));
         let (link, backend) = opened.map_err(|fail| told(fail, Op::Claim, name, postgres.label()))?;
         Ok(Self { link, backend, label: postgres.label().to_owned() })
     }
 }
 
-/// The process that serves this connection and no other.
+/// Returns the backend's process id, after checking that it serves only this connection.
 ///
-/// A pooler that lends sessions by the transaction gives the one that was free last to the next who asks: the transaction
-/// of another connection gets that which just answered this one. One that deals them out in turn gives this connection
-/// another one when it asks twice in a row.
+/// This detects both kinds of transaction pooler. One that reuses the most recently freed backend gives
+/// `other` the backend that just served `link`. A round-robin pooler gives `link` different backends for
+/// consecutive queries.
 async fn own(link: &mut Link, other: &mut Link) -> Result<i64, Fail> {
     let (mine, theirs) = (backend(link).await?, backend(other).await?);
     for _ in 0..ROUNDS {
@@ -195,14 +199,14 @@ async fn own(link: &mut Link, other: &mut Link) -> Result<i64, Fail> {
 }
 
 fn lent_by_the_transaction() -> Fail {
-    let message = "a pooler stands before the server and lends sessions by the transaction: a lock of the session's would \
-                   be somebody else's";
+    let message = "cannot use a session lock behind a pooler in transaction mode: other clients would \
+                   share the session";
     Fail::new(StoreErrorKind::Protocol, message).code(Code::UNSUPPORTED).help(
-        "name the server itself in the URL, or have the pooler lend whole sessions; leases work behind any pooler",
+        "connect directly to the server, or set the pooler to session mode; leases work behind any pooler",
     )
 }
 
-/// Looks after a session that has the lock, until the end of either.
+/// Monitors a session that holds the lock, until the lock is released or the session ends.
 async fn keep(session: Session, mut ending: oneshot::Receiver<()>, unlock: Statement) -> Result<(), Fail> {
     let Session { mut link, backend: held_by, label: _ } = session;
     loop {
@@ -210,13 +214,13 @@ async fn keep(session: Session, mut ending: oneshot::Receiver<()>, unlock: State
             _ = &mut ending => {
                 return match number(&mut link, unlock).await? {
                     1 => Ok(()),
-                    _ => Err(Fail::away("the session no longer had the lock")),
+                    _ => Err(Fail::away("the session no longer held the lock")),
                 };
             }
             () = link.ended() => return Err(Fail::away("the session has ended")),
             () = tokio::time::sleep(LOOK) => {
                 let asked = tokio::time::timeout(ANSWER, backend(&mut link)).await;
-                let now = asked.unwrap_or_else(|_| Err(Fail::away("the server does not answer")))?;
+                let now = asked.unwrap_or_else(|_| Err(Fail::away("the server does not respond")))?;
                 if now != held_by {
                     return Err(lent_by_the_transaction());
                 }
@@ -231,5 +235,5 @@ async fn backend(link: &mut Link) -> Result<i64, Fail> {
 
 async fn number(link: &mut Link, asked: Statement) -> Result<i64, Fail> {
     let said = link.run(&[asked]).await?.into_iter().flatten().next();
-    said.ok_or_else(|| Fail::garbled("no answer"))?.int()
+    said.ok_or_else(|| Fail::garbled("the query returned no rows"))?.int()
 }

@@ -1,4 +1,4 @@
-//! TLS: whom we trust, and what it takes where nobody asked for trust.
+//! TLS configuration and certificate verification.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use crate::config::{Settings, Tls};
 
-/// A connection inside TLS.
+/// A TLS stream.
 pub(crate) type Stream = <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream;
 
-/// How connections are encrypted, if they are.
+/// The TLS connector for new connections.
 #[derive(Clone)]
 pub(crate) struct Encryption(MakeRustlsConnect);
 
@@ -27,8 +27,8 @@ impl Encryption {
         let config = ClientConfig::builder_with_provider(provider.clone());
         let config = config.with_safe_default_protocol_versions().map_err(|error| {
             UrlError::new(
-                format!("TLS cannot be used: {error}"),
-                "this build is broken: sslmode=disable goes without",
+                format!("cannot initialize TLS: {error}"),
+                "TLS is broken in this build; sslmode=disable connects without it",
             )
         })?;
         let config = if settings.tls == Tls::Verified {
@@ -53,21 +53,18 @@ fn trusted(ca: Option<&[u8]>) -> Result<RootCertStore, UrlError> {
     for certificate in CertificateDer::pem_slice_iter(ca) {
         let added = certificate.map_err(|error| error.to_string());
         added.and_then(|one| roots.add(one).map_err(|error| error.to_string())).map_err(|why| {
-            UrlError::new(
-                format!("sslrootcert= cannot be used: {why}"),
-                "name a file with certificates in PEM form",
-            )
+            UrlError::new(format!("invalid sslrootcert= file: {why}"), "use a file of PEM certificates")
         })?;
     }
     if roots.is_empty() {
-        let help = "name a file with certificates in PEM form";
-        return Err(UrlError::new("sslrootcert= holds no certificate", help));
+        let help = "use a file of PEM certificates";
+        return Err(UrlError::new("the sslrootcert= file contains no certificate", help));
     }
     Ok(roots)
 }
 
-/// Takes any certificate, as `prefer` and `require` mean it in every client of PostgreSQL: nobody can listen in, and who
-/// it is that answers is not proved.
+/// Accepts any certificate, as `prefer` and `require` do in libpq. This prevents passive eavesdropping but
+/// does not authenticate the server.
 #[derive(Debug)]
 struct Anybody(Arc<CryptoProvider>);
 

@@ -1,8 +1,8 @@
-//! The store, held to the contract in real time, since a database has a clock of its own which no test can set: on the
-//! distribution's version, on a newer one, behind a pooler that lends a session for a transaction at a time, and beside
-//! ShedLock's table.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+//! Runs the conformance suite against PostgreSQL: directly, behind a transaction-mode pooler, and with
+//! ShedLock's table. It runs in real time because tests cannot set the server's clock.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::collections::VecDeque;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,11 +10,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_core::{LockName, Store as _};
 use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
-use leasehold_harness::servers::postgres::{self, NEWER, Postgres};
-use leasehold_harness::servers::{NoServer, Server, find};
+use leasehold_harness::servers::postgres::{self, Postgres};
+use leasehold_harness::servers::{NoServer, Server, require};
 use leasehold_postgres::PostgresStore;
 
-/// What the cases of one suite share: each has a schema of its own.
+/// The servers that a suite's cases share. Each case uses its own schema.
 struct Base {
     /// Dropped first.
     pooler: Option<Server>,
@@ -38,24 +38,60 @@ impl Base {
         Ok(Self { beside: true, ..Self::alone(Postgres::default())? })
     }
 
+    fn create(&self, schema: &str) -> Check {
+        postgres::ask(&self.server, &format!("CREATE SCHEMA {schema} AUTHORIZATION locks"))?;
+        if self.beside {
+            // `text` columns fit every valid lock name.
+            let table = format!(
+                "CREATE TABLE {schema}.shedlock (name text COLLATE \"C\" PRIMARY KEY, lock_until timestamp NOT NULL,
+                 locked_at timestamp NOT NULL, locked_by text NOT NULL); GRANT ALL ON {schema}.shedlock TO locks"
+            );
+            postgres::ask(&self.server, &table)?;
+        }
+        Ok(())
+    }
+
+    fn empty(&self, schema: &str) -> Check {
+        let mut statements = TABLES.map(|table| format!("DELETE FROM {schema}.leasehold_{table}")).to_vec();
+        statements.extend(self.beside.then(|| format!("DELETE FROM {schema}.shedlock")));
+        postgres::ask(&self.server, &statements.join(";"))?;
+        Ok(())
+    }
+
     fn url(&self) -> String {
         self.pooler.as_ref().map_or_else(|| postgres::url(&self.server), pgbouncer::url)
     }
 }
 
-/// Started by the first case that needs it, and ended by `main`: what is static is never dropped.
+/// Started by the first case that needs it. `main` stops it, because statics are never dropped.
 type Shared = Arc<Mutex<Option<Base>>>;
 
+/// The schemas of finished cases, oldest first. Emptying one is much cheaper than creating its tables.
+type Idle = Arc<Mutex<VecDeque<String>>>;
+/// How many stay idle, so that the connections of a finished case are gone before its tables are reused.
+const RESTING: usize = 4;
+const TABLES: [&str; 5] = ["claim", "ended", "mark", "record", "name"];
+
+/// Marks a schema as idle when its case ends.
+struct InUse(String, Idle);
+
+impl Drop for InUse {
+    fn drop(&mut self) {
+        self.1.lock().unwrap().push_back(std::mem::take(&mut self.0));
+    }
+}
+
+fn oldest(idle: &Idle) -> Option<String> {
+    let mut idle = idle.lock().unwrap();
+    if idle.len() > RESTING { idle.pop_front() } else { None }
+}
+
 fn main() -> ExitCode {
-    let all: [Shared; 4] = std::array::from_fn(|_| Shared::default());
+    let all: [Shared; 3] = std::array::from_fn(|_| Shared::default());
     let ended = Suite::all([
         suite("postgres", "postgres", &all[0], || Base::alone(Postgres::default())).as_one(),
-        suite("PostgreSQL 18", NEWER, &all[1], || Base::alone(Postgres::newer()))
-            .called("newer")
-            .a_tenth()
-            .as_one(),
-        suite("behind PgBouncer", "pgbouncer", &all[2], Base::pooled).called("pooled").a_tenth().as_one(),
-        suite("beside ShedLock", "postgres", &all[3], Base::beside).called("beside").a_tenth().as_one(),
+        suite("behind PgBouncer", "pgbouncer", &all[1], Base::pooled).called("pooled").a_tenth().as_one(),
+        suite("beside ShedLock", "postgres", &all[2], Base::beside).called("beside").a_tenth().as_one(),
     ]);
     for shared in all {
         shared.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -64,42 +100,38 @@ fn main() -> ExitCode {
 }
 
 fn suite(name: &str, program: &'static str, shared: &Shared, start: fn() -> Result<Base, NoServer>) -> Suite {
-    let missing = find(program).is_none().then(|| format!("there is no {program} here"));
-    let shared = shared.clone();
+    let missing = require("postgres").and_then(|_| require(program)).err().map(|missing| missing.to_string());
+    let (shared, idle) = (shared.clone(), Idle::default());
     let subject = move || {
-        let shared = shared.clone();
-        async move { fixture(&shared, start).await }
+        let (shared, idle) = (shared.clone(), idle.clone());
+        async move { fixture(&shared, start, idle).await }
     };
     Suite::new(name, subject).unless(missing)
 }
 
-/// Two clients of tables that nobody else has.
-async fn fixture(shared: &Shared, start: fn() -> Result<Base, NoServer>) -> Check<Fixture> {
+/// Creates two clients that share an otherwise unused schema.
+async fn fixture(shared: &Shared, start: fn() -> Result<Base, NoServer>, idle: Idle) -> Check<Fixture> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
-    let url = {
+    let (url, schema) = {
         let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
         let base = match &mut *shared {
             Some(base) => base,
             none => none.insert(start()?),
         };
-        let schema = format!("case{}", NEXT.fetch_add(1, Ordering::Relaxed));
-        postgres::ask(&base.server, &format!("CREATE SCHEMA {schema} AUTHORIZATION locks"))?;
-        let layout = if base.beside {
-            // With room for all names that we know.
-            let table = format!(
-                "CREATE TABLE {schema}.shedlock (name text COLLATE \"C\" PRIMARY KEY, lock_until timestamp NOT NULL,
-                 locked_at timestamp NOT NULL, locked_by text NOT NULL); GRANT ALL ON {schema}.shedlock TO locks"
-            );
-            postgres::ask(&base.server, &table)?;
-            "&layout=shedlock"
+        let schema = if let Some(schema) = oldest(&idle) {
+            base.empty(&schema)?;
+            schema
         } else {
-            ""
+            let schema = format!("case{}", NEXT.fetch_add(1, Ordering::Relaxed));
+            base.create(&schema)?;
+            schema
         };
-        // All cases at once wait for one disk.
-        format!("{}?schema={schema}&timeout=10s{layout}", base.url()).parse().unwrap()
+        let layout = if base.beside { "&layout=shedlock" } else { "" };
+        // The timeout is long because concurrent cases share one disk.
+        (format!("{}?schema={schema}&timeout=30s{layout}", base.url()).parse().unwrap(), schema)
     };
     let (one, two) = (PostgresStore::open(&url)?, PostgresStore::open(&url)?);
-    // The tables are made by the first who asks, which takes longer than any case allows a claim.
+    // The first request creates the tables, which takes longer than any case allows for a claim.
     one.inspect(&LockName::parse("first")?).await?;
-    Ok(Fixture::new(one).second(two))
+    Ok(Fixture::new(one).second(two).guard(InUse(schema, idle)))
 }

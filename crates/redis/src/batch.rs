@@ -1,8 +1,9 @@
-//! Claims and releases that a busy client makes at the same moment share one script.
+//! Combines a busy client's concurrent claims and releases into one script call.
 //!
-//! Most of what a lock costs the server is the same for all: to start a script, to read the clock, to take a token, to be told
-//! whose it is. Nobody waits for company: a batch leaves when its task gets to run, as the commands would have. It serves only
-//! what nobody else wants; all others are left as they were and ask alone, which costs them a round trip.
+//! Most of the server's cost per lock is fixed: starting the script, reading the clock, taking a token and
+//! receiving the owner. A batch pays it once. Batching adds no delay, because a batch is sent as soon as its
+//! task runs, just as the individual commands would be. A batch serves only uncontended locks. It leaves the
+//! others unchanged, and their callers retry individually at the cost of one more round trip.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,14 +18,15 @@ use crate::script::{Answer, BATCH};
 use crate::stated::{is_same_lease, is_simple, tell_lease, tell_moments};
 use crate::store::RedisStore;
 
-/// A client is busy with so many claims and releases under way.
+/// The number of claims and releases in flight at which batching starts.
 const BUSY: usize = 4;
-/// So many share a script: more would keep the server from everybody else for too long.
+/// The maximum batch size. A larger batch would block the server for too long.
 const MOST: usize = 64;
-/// For each one of a batch that was mostly in vain so many go alone: their names are likely wanted by others as well.
+/// After a batch that served fewer than half of its requests, this many requests per batch entry go
+/// unbatched, because their locks are probably contended too.
 const REST: usize = 16;
 
-/// The batches of one client.
+/// The batching state of one client.
 #[derive(Debug, Default)]
 pub(crate) struct Batches {
     under_way: AtomicUsize,
@@ -33,32 +35,32 @@ pub(crate) struct Batches {
 
 #[derive(Debug, Default)]
 struct Next {
-    /// The one that was begun last. It may have left.
+    /// The most recently started batch. It may already have been sent.
     batch: Option<Arc<Batch>>,
-    /// How many go alone before another is begun.
+    /// How many more requests go unbatched before a new batch may start.
     rest: usize,
 }
 
 #[derive(Debug)]
 struct Batch {
-    /// `None` once it has left.
+    /// `None` once the batch has been sent.
     load: Mutex<Option<Load>>,
     served: SetOnce<Result<Served>>,
 }
 
-/// What a batch asks for.
+/// The requests in a batch.
 #[derive(Debug, Default)]
 struct Load {
     releases: Vec<(LockName, ClaimId)>,
     claims: Vec<(LockName, ClaimId)>,
-    /// The first of each run of claims on the same terms, and how many they are.
+    /// Runs of consecutive claims with the same lease parameters, as the first claim and the run length.
     runs: Vec<(Claim, usize)>,
-    /// The highest and the earliest of all.
+    /// The highest `seen` of all claims. `not_after` is likewise the earliest.
     seen: Option<Token>,
     not_after: Option<ServerTime>,
 }
 
-/// What came of a batch; by default nothing.
+/// The result of a batch. By default, no request was served.
 #[derive(Debug, Default)]
 struct Served {
     releases: Vec<bool>,
@@ -66,7 +68,7 @@ struct Served {
     token: Option<Token>,
 }
 
-/// A claim or a release, until it is answered or given up.
+/// Counts a claim or release as in flight until it is dropped.
 pub(crate) struct UnderWay<'a>(&'a AtomicUsize);
 
 impl Drop for UnderWay<'_> {
@@ -83,10 +85,12 @@ impl Batches {
 }
 
 impl RedisStore {
-    /// The token of a claim that was granted in a batch. `None` if it has to be stated alone.
+    /// Tries to acquire in a batch and returns the token. Returns `None` if the claim must be sent
+    /// individually.
     pub(crate) async fn claim_in_batch(&self, claim: &Claim) -> Result<Option<Token>> {
         if !is_simple(claim) || self.0.wakes.expects(claim.id) {
-            // It would overtake the release, and find the name taken by a lease that was dropped before.
+            // Wait for a batched release of this lock. Otherwise the claim could overtake it and find the
+            // lock still held.
             if let Some(batch) = self.batch_that_releases(&claim.name) {
                 batch.served.wait().await;
             }
@@ -97,7 +101,7 @@ impl RedisStore {
         Ok(served.token.filter(|_| served.claims.get(place) == Some(&true)))
     }
 
-    /// Whether a lease was given back in a batch. If not, that has to be asked alone.
+    /// Tries to release in a batch. Returns `false` if the release must be sent individually.
     pub(crate) async fn release_in_batch(&self, name: &LockName, id: ClaimId) -> Result<bool> {
         let Some((batch, place)) = self.join(|load| load.release(name, id)) else { return Ok(false) };
         let served = batch.served.wait().await.as_ref().map_err(Fail::clone)?;
@@ -110,7 +114,8 @@ impl RedisStore {
         releases.then_some(batch)
     }
 
-    /// Adds something to the batch that leaves next, if there is to be one. Gives that, and the place in it.
+    /// Adds a request to the next batch and returns the batch and the request's index. Returns `None` if
+    /// batching is currently off.
     fn join(&self, add: impl FnOnce(&mut Load) -> usize) -> Option<(Arc<Batch>, usize)> {
         let batches = &self.0.batches;
         let mut next = self.passes_on().then(|| lock(&batches.next))?;
@@ -129,7 +134,7 @@ impl RedisStore {
         let batch = Arc::new(Batch { load: Mutex::new(Some(load)), served: SetOnce::new() });
         next.batch = Some(batch.clone());
         drop(next);
-        // A task of its own, since whoever began it may give up.
+        // Send from a separate task, because the caller that started the batch may be cancelled.
         tokio::spawn(self.clone().send(Leaving(batch.clone())));
         Some((batch, place))
     }
@@ -149,20 +154,20 @@ impl RedisStore {
         match visit.run(&BATCH, &call).await {
             Ok(answer) => Served::parse(load, answer).map_err(Fail::unknown),
             Err(fail) if fail.outcome_unknown() => Err(fail),
-            // It may have been refused for the key of one of them.
+            // The server may have rejected just one key, so let each request retry individually.
             Err(_) => Ok(Served::default()),
         }
     }
 }
 
-/// Answers those in a batch whose task ends before its time, with the runtime that it ran on.
+/// Fails a batch's requests if its task is dropped early, which happens when the runtime shuts down.
 struct Leaving(Arc<Batch>);
 
 impl Drop for Leaving {
     fn drop(&mut self) {
         if !self.0.served.initialized() {
             lock(&self.0.load).take();
-            let fail = Fail::new(StoreErrorKind::Unavailable, "the runtime of the store has ended");
+            let fail = Fail::new(StoreErrorKind::Unavailable, "the store's async runtime has shut down");
             drop(self.0.served.set(Err(fail.unknown())));
         }
     }
@@ -189,7 +194,8 @@ impl Load {
         self.claims.len() - 1
     }
 
-    /// `None` if a name among them can have no keys, which is told to whoever asks for it alone.
+    /// Builds the script call. Returns `None` if a lock name has no valid keys; the individual retry reports
+    /// that error.
     fn call(&self, prefix: &str) -> Option<Cmd> {
         let mut call = BATCH.call(1 + 3 * self.len(), 160 * (self.len() + self.runs.len()));
         call.arg(TOKENS);
@@ -214,7 +220,7 @@ impl Served {
         let mut answer = Answer::new(answer)?;
         let (token, digits) = (Token::new(answer.natural()?), answer.text()?);
         if digits.len() != load.len() {
-            return Err(Fail::garbled("another number of answers than were asked for"));
+            return Err(Fail::garbled("wrong number of batch results"));
         }
         let mut each = digits.bytes().map(|digit| digit == b'1');
         let releases = each.by_ref().take(load.releases.len()).collect();

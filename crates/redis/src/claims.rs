@@ -1,4 +1,4 @@
-//! A claim and its end, each by a script of its own: with all that it takes to wait, and to tell who does.
+//! Unbatched claims and releases, including the registration and notification of waiters.
 
 use std::sync::Arc;
 
@@ -19,14 +19,15 @@ use crate::store::{RedisStore, Shared};
 use crate::wake::Ear;
 
 impl RedisStore {
-    pub(crate) async fn claim_alone(&self, claim: &Claim) -> Result<Standing> {
+    /// With `notify` off, a waiter is neither notified nor handed the lock on release: it polls.
+    pub(crate) async fn claim_alone(&self, claim: &Claim, notify: bool) -> Result<Standing> {
         let keys = self.keys(&claim.name)?;
         let fails = self.failed(Op::Claim, Some(&claim.name));
         let mut route = self.0.servers.route(keys.plain());
         let mut stands = false;
         let (visit, standing) = loop {
             let visit = route.here().await.map_err(&fails)?;
-            match self.claim_at(&visit, claim, &keys, &mut stands).await {
+            match self.claim_at(&visit, claim, &keys, notify, &mut stands).await {
                 Ok(standing) => break (visit, standing),
                 Err(fail) => {
                     let on = route.turn(&visit, fail).await;
@@ -41,7 +42,7 @@ impl RedisStore {
         Ok(standing)
     }
 
-    /// States a claim once, at the server where its name is. Pushes for it go to this ear, or to nobody.
+    /// Runs the claim script once on the lock's server. Notifications go to `ear`, if given.
     async fn claim_once(
         &self,
         visit: &Visit,
@@ -53,19 +54,22 @@ impl RedisStore {
         let mut call = CLAIM.call(4 + untold.len(), 5 * keys.base.len() + 560);
         keys.tell(&mut call);
         keys.tell_tombstone(claim.id, &mut call);
-        // Those who propose for different names must not refuse each other.
+        // Proposed tokens use a per-lock counter, so that proposals for different locks cannot reject each
+        // other.
         call.arg(claim.proposed.map_or_else(|| self.0.servers.tokens(keys), |_| keys.proposals().into()));
         call.arg(untold);
         tell_claim(claim, ear.map_or("", |ear| &ear.channel), self.passes_on(), &mut call);
         Stated::parse(claim, keys, visit.run(&CLAIM, &call).await?)
     }
 
-    /// States a claim at this server. Says whether it may stand there, if that went wrong later.
+    /// Submits a claim to one server. Sets `stands` once the server has executed it, so that the caller knows
+    /// the claim may exist if a later step fails.
     async fn claim_at(
         &self,
         visit: &Visit,
         claim: &Claim,
         keys: &Keys,
+        notify: bool,
         stands: &mut bool,
     ) -> fail::Result<Result<Standing, Overruled>> {
         let Shared { wakes, clock, servers, settings, .. } = &*self.0;
@@ -78,8 +82,8 @@ impl RedisStore {
         let waits = claim.turn != Turn::Now;
         let slot = servers.slot(keys.plain());
         let mut ear = wakes.ear(node, slot);
-        // A push may come before the answer, so it is expected before the claim is sent.
-        let mut hears = wakes.hears(&ear);
+        // A notification can arrive before the response, so register the waiter before sending the claim.
+        let mut hears = notify && wakes.hears(&ear);
         let mut sent = clock.now();
         let mut claimed = if waits && hears { wakes.expect(claim.id, sent, Some(&ear)) } else { 0 };
         let mut stated = match self.claim_once(visit, claim, keys, hears.then_some(&ear)).await? {
@@ -90,9 +94,11 @@ impl RedisStore {
         let pending = |stated: &Stated| {
             stated.wants || (waits && matches!(stated.state, State::Waiting { .. } | State::Closed(_)))
         };
-        // Nobody needs to be told anything who gets what he asked for, so only now it is time to listen. Without it
-        // waits are slower, and right all the same.
-        if pending(&stated) && (!hears || !waits) {
+        // Subscribe only once a claim has to wait, because an immediate grant needs no notification. If
+        // subscribing fails, the waiter polls, which is slower but still correct.
+        if pending(&stated) && !notify {
+            claimed = wakes.expect(claim.id, sent, None);
+        } else if pending(&stated) && (!hears || !waits) {
             let heard = Box::pin(wakes.listen(node, slot)).await;
             hears = heard.is_ok();
             ear = heard.unwrap_or(ear);
@@ -106,7 +112,7 @@ impl RedisStore {
             }
         }
         if pending(&stated) {
-            // The own place too: whoever does not refresh it in time stands nowhere after it lapsed.
+            // A queue entry expires unless it is refreshed, so the waiter must also wake up in time for that.
             let retry = stated.retry.unwrap_or(PLACE_LIFE);
             let retry = if stated.wants { retry } else { retry.min(PLACE_LIFE) };
             let by = Arc::downgrade(&visit.live);
@@ -144,7 +150,7 @@ impl RedisStore {
             }
         };
         wakes.forget(id);
-        // The fast way has no more to say.
+        // The fast path returns just this integer.
         if value == Value::Int(1) {
             return Ok(Release::Released);
         }
@@ -152,9 +158,9 @@ impl RedisStore {
             "R" => Ok(Release::Released),
             "W" => Ok(Release::Withdrawn),
             "O" => Ok(Release::NotHeld),
-            // What is not ours is not held by us.
+            // The key has another type, so this claim cannot be holding it.
             "T" => Ok(Release::NotHeld),
-            _ => Err(fails(Fail::garbled("an unknown release"))),
+            _ => Err(fails(Fail::garbled("unknown release result"))),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! From a store URL to settings.
+//! Parses a store URL into settings.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -11,82 +11,84 @@ use crate::members::Members;
 use crate::nodes::Peers;
 use crate::trust;
 
-/// No lease is granted for longer.
+/// The maximum TTL of a lease.
 pub(crate) const LONGEST_TTL: Duration = Duration::from_secs(24 * 60 * 60);
-/// Where redis-py, redlock and most hand-written locks look as well.
-const PREFIX: &str = "lock:";
+/// The default key prefix, chosen for compatibility with redis-py, redlock and most hand-written locks.
+pub(crate) const PREFIX: &str = "lock:";
 pub(crate) const PORT: u16 = 6379;
-/// Where sentinels listen.
+/// The default Sentinel port.
 const SENTINEL_PORT: u16 = 26379;
 
-/// Where the server is, and how it is spoken to.
+/// The server's location and the connection options.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) site: Site,
     pub(crate) user: Option<String>,
     pub(crate) password: Option<Secret>,
     pub(crate) database: i64,
-    /// What stands before every name.
+    /// The key prefix, prepended to every lock name.
     pub(crate) prefix: String,
-    /// How long one answer may take.
+    /// The timeout for one request.
     pub(crate) timeout: Duration,
-    /// How many replicas must have a lease before it counts.
+    /// How many replicas must confirm a lease before it is valid.
     pub(crate) min_replicas: u32,
-    /// For how long after its start a server grants nothing, since it may have forgotten what is held.
+    /// How long after a server starts the client makes no claims on it, because the server may have lost
+    /// active leases.
     pub(crate) restart_delay: Duration,
-    /// The other nodes, where it is one of a quorum.
+    /// The identities of all nodes, if this server is part of a quorum.
     pub(crate) peers: Peers,
-    /// .. and the list of them.
+    /// The quorum's node list, if this server is part of one.
     pub(crate) members: Option<Members>,
-    /// The store as errors name it.
+    /// The name of the store in error messages.
     pub(crate) label: String,
     pub(crate) dialer: Dialer,
 }
 
-/// How the server is found.
+/// How the server is discovered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Site {
-    /// It is in one place.
+    /// A single server at a fixed address.
     Fixed(Place),
-    /// It is wherever these say.
+    /// The master that these sentinels report.
     Watched(Sentinels),
-    /// There are several, and each of these knows who has what.
+    /// A cluster, discovered through these seed nodes.
     Cluster(Vec<Place>),
 }
 
-/// Who knows where the master of this name is.
+/// The sentinels that monitor one master.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Sentinels {
-    /// Each of them. They and the servers that they name are spoken to in the same manner.
+    /// The sentinels' addresses. Their TLS setting also applies to the master.
     pub(crate) places: Vec<Place>,
     pub(crate) master: String,
-    /// Who we are to them, if they want to know.
+    /// The user for the sentinels, if they require authentication.
     pub(crate) user: Option<String>,
     pub(crate) password: Option<Secret>,
 }
 
-/// Over TLS, if so: with the certificates of this CA, else those that the machine trusts.
+/// TLS settings: `None` for plaintext, `Some(None)` for the system's trust store, `Some(Some(pem))` for a
+/// custom CA.
 pub(crate) type Tls = Option<Option<Vec<u8>>>;
 
-/// Where a server listens.
+/// The address of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Place {
-    /// At a port.
+    /// A TCP address.
     Tcp { host: String, port: u16, tls: Tls },
-    /// At a socket of this machine.
+    /// A Unix socket.
     Unix(PathBuf),
 }
 
 impl Place {
-    /// What to look at when nobody can be reached there.
+    /// Returns the help text for a failure to connect to this address.
     pub(crate) fn advice(&self) -> &'static str {
         match self {
             Self::Unix(_) => "check the path of the socket, and that the server is up",
             Self::Tcp { tls: None, .. } => {
-                "check host and port, and that the server is up; a port that speaks TLS wants rediss:// in the URL"
+                "check host and port, and that the server is up; a TLS port needs rediss:// in the URL"
             }
             Self::Tcp { tls: Some(_), .. } => {
-                "check host and port, and that the server is up; a port without TLS wants redis:// in the URL"
+                "check host and port, and that the server is up; a port without TLS needs redis:// in the URL"
             }
         }
     }
@@ -104,7 +106,7 @@ impl fmt::Display for Place {
 }
 
 impl Site {
-    /// Whether all goes over TLS.
+    /// Returns whether all connections use TLS.
     pub(crate) fn is_encrypted(&self) -> bool {
         let encrypted = |place: &Place| matches!(place, Place::Tcp { tls: Some(_), .. });
         match self {
@@ -115,9 +117,9 @@ impl Site {
 }
 
 impl Settings {
-    /// Reads the files that the URL names.
+    /// Parses the URL and reads the files that it names.
     pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
-        // Destructured in full: a new part of a URL must not be passed over in silence.
+        // Destructured in full, so that a new URL field causes a compile error here.
         let StoreUrl { scheme, user, password: _, hosts, path, options } = url;
         let tls = match scheme {
             Scheme::Redis | Scheme::Valkey | Scheme::Tair | Scheme::RedisUnix => false,
@@ -126,7 +128,7 @@ impl Settings {
             Scheme::RedissSentinel | Scheme::RedissCluster => true,
             _ => {
                 return Err(UrlError::new(
-                    format!("{url} is not the URL of one Redis server"),
+                    format!("{url} is not the URL of a single Redis server"),
                     "redis://host:6379/0",
                 ));
             }
@@ -137,16 +139,13 @@ impl Settings {
             let help =
                 format!("write {plain}s{}{more}:// to use TLS", if more.is_empty() { "" } else { "+" });
             return Err(UrlError::new(
-                format!("{}: takes no ca=, it is not encrypted", scheme.as_str()),
+                format!("{}: is not encrypted, so it cannot use ca=", scheme.as_str()),
                 help,
             ));
         }
         if let Some((path, why)) = options.get("ca").zip(ca.as_deref().and_then(trust::wrong_with)) {
-            let help = "name a file of certificates in PEM form, such as ca=/etc/ssl/our-ca.pem";
-            return Err(UrlError::new(
-                format!("ca={path} says of nobody that we may trust them: {why}"),
-                help,
-            ));
+            let help = "use a file of certificates in PEM format, such as ca=/etc/ssl/our-ca.pem";
+            return Err(UrlError::new(format!("invalid CA file ca={path}: {why}"), help));
         }
         let tls = tls.then_some(ca);
         let (site, database) = match scheme {
@@ -164,16 +163,19 @@ impl Settings {
             }
             Scheme::RedisCluster | Scheme::RedissCluster => {
                 if !matches!(path.as_str(), "" | "0") {
-                    let message =
-                        format!("{}: has no database {path:?}: a cluster has one, number 0", scheme.as_str());
-                    let help = "leave it out; prefix= keeps the locks of several programs apart";
+                    let message = format!(
+                        "{}: has no database {path:?}: a cluster has only database number 0",
+                        scheme.as_str()
+                    );
+                    let help =
+                        "remove the database; use prefix= to separate the locks of different applications";
                     return Err(UrlError::new(message, help));
                 }
                 (Site::Cluster(hosts.iter().map(|host| place(host, PORT, &tls)).collect()), 0)
             }
             _ => {
                 let [host] = &hosts[..] else {
-                    let help = "for several servers write redis+sentinel:, redis+cluster: or redlock+redis:";
+                    let help = "for several servers, use redis+sentinel:, redis+cluster: or redlock+redis:";
                     return Err(UrlError::new(format!("{}: takes one host", scheme.as_str()), help));
                 };
                 (Site::Fixed(place(host, PORT, &tls)), database(path, "redis://host/0")?)
@@ -181,7 +183,7 @@ impl Settings {
         };
         let password = url.password_or_file()?;
         if user.is_some() && password.is_none() {
-            return Err(UrlError::new("the URL names a user and no password", "add password_file=/path"));
+            return Err(UrlError::new("the URL has a user but no password", "add password_file=/path"));
         }
         let prefix = options.get("prefix").cloned().unwrap_or_else(|| PREFIX.to_owned());
         if prefix.chars().any(char::is_control)
@@ -189,12 +191,12 @@ impl Settings {
             || prefix.starts_with("leasehold:")
         {
             return Err(UrlError::new(
-                format!("prefix={prefix:?} cannot be used"),
+                format!("invalid prefix={prefix:?}: it is reserved or contains control characters"),
                 "choose one such as prefix=lock:",
             ));
         }
         let timeout = url.timeout()?;
-        let help = "0s to 24h, such as restart_delay=30s: the longest ttl in use";
+        let help = "0s to 24h, such as restart_delay=30s: the longest TTL in use";
         let restart_delay = url.span("restart_delay", Duration::ZERO, Duration::ZERO..=LONGEST_TTL, help)?;
         let min_replicas = options.get("min_replicas").map_or(Ok(0), |text| {
             let help = "write a number of replicas, such as min_replicas=1";
@@ -223,7 +225,7 @@ fn list(places: &[Place]) -> String {
     places.iter().map(Place::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// The URL as errors show it: without user, password and options.
+/// Formats the URL for error messages, without user, password or options.
 fn label(scheme: Scheme, site: &Site, database: i64) -> String {
     let scheme = scheme.as_str();
     let database = if database == 0 { String::new() } else { format!("/{database}") };
@@ -240,26 +242,26 @@ fn place(host: &Endpoint, usual: u16, tls: &Tls) -> Place {
     Place::Tcp { host: host.host.clone(), port: host.port.unwrap_or(usual), tls: tls.clone() }
 }
 
-/// Who is asked for the master.
+/// Parses the Sentinel settings of a URL.
 fn sentinels(url: &StoreUrl, master: &str, tls: &Tls) -> Result<Sentinels, UrlError> {
-    let help = "name each sentinel once: what a majority of them says is believed";
+    let help = "list each sentinel once: a duplicate would count twice toward the majority";
     let hosts = url.each_once(SENTINEL_PORT, "sentinel", help)?;
     let places = hosts.iter().map(|host| place(host, SENTINEL_PORT, tls)).collect();
-    // As `sentinel monitor` takes them.
+    // The characters that `sentinel monitor` accepts in a master name.
     let fine = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
     if master.is_empty() || !master.chars().all(fine) {
         let message = if master.is_empty() {
-            format!("{}: needs the name of the master behind its hosts", url.scheme.as_str())
+            format!("{}: needs the master name after the hosts", url.scheme.as_str())
         } else {
-            format!("{master:?} is not the name of a master")
+            format!("invalid master name {master:?}")
         };
-        let help = "the name that the sentinels monitor it under: redis+sentinel://host1,host2,host3/name";
+        let help = "use the name that the sentinels monitor: redis+sentinel://host1,host2,host3/name";
         return Err(UrlError::new(message, help));
     }
     let password = url.secret("sentinel_password_file", "the password")?;
     let user = url.options.get("sentinel_user").cloned();
     if user.is_some() && password.is_none() {
-        let message = "the URL names a sentinel_user= and no password for it";
+        let message = "the URL has sentinel_user= but no sentinel password";
         return Err(UrlError::new(message, "add sentinel_password_file=/path"));
     }
     Ok(Sentinels { places, master: master.to_owned(), user, password })
@@ -271,7 +273,10 @@ fn database(path: &str, example: &str) -> Result<i64, UrlError> {
     }
     let number: Option<i64> = path.parse::<u16>().ok().map(i64::from);
     number.ok_or_else(|| {
-        UrlError::new(format!("{path:?} is not the number of a database"), format!("for example {example}"))
+        UrlError::new(
+            format!("invalid database {path:?}: expected a number"),
+            format!("for example {example}"),
+        )
     })
 }
 

@@ -1,33 +1,35 @@
-//! How a server is reached: over the machine's network, or in a way that somebody brings.
+//! Opens TCP connections, directly or through a custom dialer.
 
 use std::fmt;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
+use redis::io::tcp::socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-/// What the bytes of one connection go over.
+/// The byte stream of one connection.
 pub trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 
-/// Opens connections to servers. One of your own leads through a tunnel, or into a simulation.
+/// Opens connections to servers. Implement it to connect through a tunnel or to a simulation.
 ///
-/// It is not asked for connections over TLS, nor for those to sockets of this machine, nor for those by which a cluster
-/// tells what changed: the machine's network has them all.
+/// It is not used for TLS connections, Unix sockets or a cluster's Pub/Sub connections, which always connect
+/// directly.
 #[async_trait]
 pub trait Dial: Send + Sync {
-    /// Opens a connection. It is given up after the `timeout` of the store's URL.
+    /// Opens a connection. The attempt is cancelled after the `timeout` in the store's URL.
     ///
     /// # Errors
     ///
-    /// What the network says. No request was sent then.
-    async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Wire>>;
+    /// Returns the network error. No request has been sent at that point.
+    async fn dial(&self, host: &str, port: u16) -> std::io::Result<Box<dyn Wire>>;
 }
 
-/// Who opens the connections of a store.
+/// The dialer of a store.
 #[derive(Clone)]
 pub(crate) struct Dialer(pub(crate) Arc<dyn Dial>);
 
@@ -43,7 +45,7 @@ impl fmt::Debug for Dialer {
     }
 }
 
-/// The network of this machine.
+/// The default dialer, which opens a TCP connection directly.
 struct Machine;
 
 #[async_trait]
@@ -51,6 +53,13 @@ impl Dial for Machine {
     async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Wire>> {
         let stream = TcpStream::connect((host, port)).await?;
         stream.set_nodelay(true)?;
+        SockRef::from(&stream).set_tcp_keepalive(&keepalive())?;
         Ok(Box::new(stream))
     }
+}
+
+/// TCP keepalive for every connection. NAT gateways and load balancers may drop one after as little as 60 s of silence.
+pub(crate) fn keepalive() -> TcpKeepalive {
+    const PERIOD: Duration = Duration::from_secs(15);
+    TcpKeepalive::new().with_time(PERIOD).with_interval(PERIOD)
 }

@@ -1,4 +1,5 @@
-//! What a Redis tells of itself: which it is, what it may drop, what it forgets, who may take over, who listens.
+//! The `Doctor` implementation: checks the server's version, eviction policy, persistence, failover and
+//! encryption.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,12 +16,12 @@ use crate::script::{Answer, text};
 use crate::servers::Node;
 use crate::store::RedisStore;
 
-/// How long an event may take that tells of a key that is gone.
+/// How long to wait for the keyspace event of a deleted key.
 const EVENT: Duration = Duration::from_millis(500);
-/// What is taken for a measurement ends by itself, if nobody gives it back.
+/// The TTL of probe and benchmark keys in milliseconds, so that they expire if they are not deleted.
 const BARE_TTL: &str = "10000";
 
-const NOT_TOLD: &str = "not told: this user may use neither INFO nor CONFIG";
+const NOT_TOLD: &str = "cannot check: this user has no permission for INFO or CONFIG";
 
 #[async_trait]
 impl Doctor for RedisStore {
@@ -40,7 +41,7 @@ impl Doctor for RedisStore {
         let what = match (told("valkey_version"), told("redis_version")) {
             (Some(version), _) => format!("Valkey {version}"),
             (None, Some(version)) => format!("Redis {version}"),
-            (None, None) => "a Redis that does not tell its version".to_owned(),
+            (None, None) => "Redis (version unknown)".to_owned(),
         };
         let role = match (self.servers().is_cluster(), roles.first()) {
             (true, _) => format!("a cluster of {} masters", nodes.len()),
@@ -48,7 +49,7 @@ impl Doctor for RedisStore {
         };
         let user = self.0.settings.user.as_deref().unwrap_or("default");
         let tls = match &self.0.settings.site {
-            Site::Fixed(Place::Unix(_)) => "at a socket of this machine",
+            Site::Fixed(Place::Unix(_)) => "over a Unix socket",
             site if site.is_encrypted() => "TLS on",
             _ => "TLS off",
         };
@@ -105,7 +106,7 @@ impl Doctor for RedisStore {
 }
 
 impl RedisStore {
-    /// Whether each slot of a cluster is somebody's.
+    /// Checks that every cluster slot has a master.
     fn check_slots(&self) -> Option<Check> {
         const NAME: &str = "slots";
         let uncovered = self.servers().uncovered()?;
@@ -115,8 +116,11 @@ impl RedisStore {
         Some(Check::failed(
             NAME,
             Code::FAILOVER,
-            format!("nobody has the slots {}: locks in them, or all of them, are down", uncovered.join(", ")),
-            "bring their master or a replica of it back, or: redis-cli --cluster fix",
+            format!(
+                "no master serves slots {}: locks in them, or all locks, are unavailable",
+                uncovered.join(", ")
+            ),
+            "restart their master or one of its replicas, or run: redis-cli --cluster fix",
         ))
     }
 
@@ -126,8 +130,8 @@ impl RedisStore {
         let Some(told) = told else {
             return Check::unknown(
                 NAME,
-                "not told: this user may not use INFO",
-                "look: redis-cli INFO replication",
+                "cannot check: this user has no permission for INFO",
+                "run: redis-cli INFO replication",
             );
         };
         let online = told.iter().filter(|(key, value)| {
@@ -140,71 +144,74 @@ impl RedisStore {
             return Check::failed(
                 NAME,
                 Code::FAILOVER,
-                format!("{replicas} online, and min_replicas={wanted}: no lock is granted"),
-                "bring its replicas back, or lower min_replicas= in the URL",
+                format!("{replicas} online, but min_replicas={wanted}: no lock can be granted"),
+                "restore the replicas, or lower min_replicas= in the URL",
             );
         }
         match (online, wanted) {
-            (0, _) => {
-                Check::ok(NAME, "no replicas: nobody takes over with an older copy; locks are down with it")
-            }
+            (0, _) => Check::ok(
+                NAME,
+                "no replicas: no failover to stale data, but locks are unavailable while the server is down",
+            ),
             (_, 0) => Check::warning(
                 NAME,
                 Code::FAILOVER,
                 format!("{replicas}, asynchronous: a lock can be lost in a failover"),
-                "add min_replicas=1 to the URL, which makes that rare; and check tokens: leasehold explain fencing",
+                "add min_replicas=1 to the URL to make this rare, and check fencing tokens: leasehold explain fencing",
             ),
             _ => Check::ok(
                 NAME,
                 format!(
-                    "{replicas}; a lock counts once {wanted} have it, so a failover to one of these keeps it"
+                    "{replicas}; a grant needs confirmation from {wanted}, so it survives a failover to a replica that confirmed it"
                 ),
             ),
         }
     }
 
-    /// Whether a master that is cut off, and replaced, stops granting to those who still reach it.
+    /// Checks that a partitioned and replaced master stops granting locks to the clients that can still reach
+    /// it.
     async fn check_old_master(&self, node: &Node) -> Check {
         const NAME: &str = "old_master";
         let wanted = self.0.settings.min_replicas;
         if wanted > 0 {
-            let says =
-                format!("min_replicas={wanted}: what it grants after it was replaced counts for nobody");
+            let says = format!("min_replicas={wanted}: a replaced master cannot grant locks");
             return Check::ok(NAME, says);
         }
         let fix = "CONFIG SET min-replicas-to-write 1 and min-replicas-max-lag 10 on every server, or min_replicas=1 in the URL";
         match config(node, "min-replicas-to-write").await.as_deref() {
-            None => Check::unknown(NAME, NOT_TOLD, "look: redis-cli CONFIG GET min-replicas-to-write"),
+            None => Check::unknown(NAME, NOT_TOLD, "run: redis-cli CONFIG GET min-replicas-to-write"),
             Some("0") => {
-                let says = "min-replicas-to-write is 0: a master that is cut off from all but some clients goes on granting \
-                            to these after it was replaced";
+                let says = "min-replicas-to-write is 0: after a failover, a partitioned master keeps granting locks \
+                            to the clients that can still reach it";
                 Check::warning(NAME, Code::FAILOVER, says, fix)
             }
             Some(count) => Check::ok(
                 NAME,
-                format!("min-replicas-to-write is {count}: one that is cut off soon grants nothing any more"),
+                format!("min-replicas-to-write is {count}: a partitioned master soon stops granting locks"),
             ),
         }
     }
 
-    /// Whether the server tells of keys that are gone: tried out, since hardly anybody may read its settings.
+    /// Checks whether keyspace events are enabled by triggering one, because few users may read the
+    /// configuration.
     async fn check_events(&self) -> Check {
         const NAME: &str = "events";
         match self.hears_events().await {
-            Ok(true) => Check::ok(NAME, "on: a lock that another client gives back is noticed at once"),
+            Ok(true) => Check::ok(NAME, "on: a release by a third-party client is detected immediately"),
             Ok(false) => Check::ok(
                 NAME,
-                "off: a lock that another client gives back is noticed up to 1s later (notify-keyspace-events Kgx)",
+                "off: a release by a third-party client is detected up to 1s later (notify-keyspace-events Kgx)",
             ),
             Err(fail) if fail.is("NOPERM") => Check::ok(
                 NAME,
-                "not allowed: a lock that another client gives back is noticed up to 1s later (&__keyspace@*__:*)",
+                "not allowed: a release by a third-party client is detected up to 1s later (&__keyspace@*__:*)",
             ),
             Err(fail) => Check::untold(NAME, &self.failed(Op::Check, None)(fail)),
         }
     }
 
-    /// Takes a key as the simplest of clients would. One that somebody has is left to him.
+    /// Sets and deletes a key, as a minimal lock client would. Fails without changing the key if it already
+    /// exists.
     async fn set_and_delete(&self, key: &str) -> fail::Result<()> {
         let mut set = redis::cmd("SET");
         set.arg(key).arg("leasehold").arg("NX").arg("PX").arg(BARE_TTL);
@@ -219,7 +226,7 @@ impl RedisStore {
     async fn hears_events(&self) -> fail::Result<bool> {
         let key = self.probe_keys()?.plain().to_owned();
         let channel = channel_of(self.0.settings.database, &key);
-        // They are told where the key is.
+        // Keyspace events are published only on the node that stores the key.
         let node = self.servers().node_of(&key).await?;
         let (_sink, mut events) = node.link.subscribe(&channel).await?;
         self.set_and_delete(&key).await?;
@@ -235,24 +242,23 @@ impl RedisStore {
     }
 }
 
-/// What this server is, if it answers.
-/// Its role, and where it is.
+/// Pings a server and returns its role and address.
 async fn greet(node: &Node) -> fail::Result<(&'static str, String)> {
     let live = node.link.live().await?;
     match node.link.call_on(&live, &redis::cmd("PING")).await {
-        // What is missing is told by the check of rights.
+        // The permissions check reports missing permissions.
         Err(fail) if !fail.is("NOPERM") => return Err(fail),
         _ => {}
     }
-    // A replica is refused when it is connected to.
+    // The handshake has already rejected replicas.
     let role = match node.link.call_on(&live, &redis::cmd("ROLE")).await {
         Ok(_) => "primary",
-        Err(_) => "role not told",
+        Err(_) => "role unknown",
     };
     Ok((role, live.place().to_string()))
 }
 
-/// A section of what the server tells of itself; nothing where this user may not ask.
+/// Returns a section of `INFO`, or `None` if the request fails, for example for lack of permission.
 async fn info(node: &Node, section: &str) -> Option<HashMap<String, String>> {
     let told = text(node.link.call(redis::cmd("INFO").arg(section)).await.ok()?).ok()?;
     let pair = |line: &str| {
@@ -262,14 +268,14 @@ async fn info(node: &Node, section: &str) -> Option<HashMap<String, String>> {
     Some(told.lines().filter_map(pair).collect())
 }
 
-/// A setting of the server; nothing where this user may not ask.
+/// Returns a configuration value, or `None` if the request fails, for example for lack of permission.
 async fn config(node: &Node, setting: &str) -> Option<String> {
     let mut get = redis::cmd("CONFIG");
     get.arg("GET").arg(setting);
     Answer::new(node.link.call(&get).await.ok()?).ok()?.texts().ok()?.into_iter().nth(1)
 }
 
-/// A check that was made at one of several nodes says at which, if there is anything to be done.
+/// Prefixes the message of a check that did not pass with the address of the cluster node.
 trait At {
     fn at(self, node: &Node) -> Self;
 }
@@ -283,97 +289,113 @@ impl At for Check {
     }
 }
 
-/// The one that says most against the whole.
+/// Returns the most severe of the checks.
 fn worst(checks: Vec<Check>) -> Option<Check> {
     checks.into_iter().reduce(|worst, check| if check.health > worst.health { check } else { worst })
 }
 
+/// A server's eviction settings.
+pub(crate) struct Eviction {
+    pub(crate) policy: String,
+    /// Whether `maxmemory` is known to be 0.
+    unlimited: bool,
+}
+
+impl Eviction {
+    /// Returns `None` if this user may use neither `INFO` nor `CONFIG`.
+    pub(crate) async fn of(node: &Node) -> Option<Self> {
+        let mut memory = info(node, "memory").await.unwrap_or_default();
+        let (policy, limit) = match memory.remove("maxmemory_policy") {
+            Some(policy) => (policy, memory.remove("maxmemory")),
+            None => (config(node, "maxmemory-policy").await?, config(node, "maxmemory").await),
+        };
+        Some(Self { policy, unlimited: limit.is_some_and(|limit| limit == "0") })
+    }
+
+    pub(crate) fn may_evict(&self) -> bool {
+        self.policy != "noeviction" && !self.unlimited
+    }
+}
+
 async fn check_eviction(node: &Node) -> Check {
     const NAME: &str = "eviction";
-    let memory = info(node, "memory").await;
-    let memory = memory.as_ref();
-    let by_info = memory.and_then(|memory| memory.get("maxmemory_policy").cloned());
-    let policy = match by_info {
-        Some(policy) => policy,
-        None => match config(node, "maxmemory-policy").await {
-            Some(policy) => policy,
-            None => return Check::unknown(NAME, NOT_TOLD, "look: redis-cli CONFIG GET maxmemory-policy"),
-        },
+    let Some(Eviction { policy, unlimited }) = Eviction::of(node).await else {
+        return Check::unknown(NAME, NOT_TOLD, "run: redis-cli CONFIG GET maxmemory-policy");
     };
     if policy == "noeviction" {
-        return Check::ok(NAME, "maxmemory-policy is noeviction: no lock is dropped for want of memory");
+        return Check::ok(NAME, "maxmemory-policy is noeviction: locks are never evicted");
     }
-    let unlimited = memory.and_then(|memory| memory.get("maxmemory")).is_some_and(|most| most == "0");
-    let yet = if unlimited { " (not as long as maxmemory is 0)" } else { "" };
+    let yet = if unlimited { " (not while maxmemory is 0)" } else { "" };
     Check::failed(
         NAME,
         Code::EVICTION,
-        format!("maxmemory-policy is {policy}: Redis may drop a lock that is held{yet}"),
-        "CONFIG SET maxmemory-policy noeviction   (or a server of its own for locks)",
+        format!("maxmemory-policy is {policy}: Redis may evict a held lock{yet}"),
+        "CONFIG SET maxmemory-policy noeviction   (or use a dedicated server for locks)",
     )
 }
 
 async fn check_persistence(node: &Node) -> Check {
     const NAME: &str = "persistence";
     let Some(saved) = info(node, "persistence").await else {
-        return Check::unknown(NAME, NOT_TOLD, "look: redis-cli INFO persistence");
+        return Check::unknown(NAME, NOT_TOLD, "run: redis-cli INFO persistence");
     };
     let is = |key: &str, value: &str| saved.get(key).is_some_and(|told| told == value);
     if is("aof_last_write_status", "err") || is("rdb_last_bgsave_status", "err") {
-        let says = "the server cannot save its data, and may refuse to write for that";
-        let fix = "its log says why: often a full disk, or a directory it may not write to";
+        let says = "the server cannot save its data, so it may reject writes";
+        let fix = "check the server's log: common causes are a full disk or an unwritable directory";
         return Check::failed(NAME, Code::VOLATILE, says, fix);
     }
-    let fix = "CONFIG SET appendonly yes   (and appendfsync always to lose nothing); tokens rise in any case";
+    let fix = "CONFIG SET appendonly yes   (and appendfsync always to lose nothing); tokens keep increasing either way";
     let aof = config(node, "appendfsync").await;
     match (is("aof_enabled", "1"), aof.as_deref()) {
         (true, Some("always")) => Check::ok(NAME, "AOF, synced with each command: a crash loses nothing"),
-        (true, Some("everysec")) => Check::ok(
-            NAME,
-            "AOF, synced each second: a crash of the machine loses the locks of its last second",
-        ),
+        (true, Some("everysec")) => {
+            Check::ok(NAME, "AOF, synced each second: a machine crash loses locks granted in the last second")
+        }
         (true, Some(_)) => {
             let says =
-                "AOF, synced when the system likes: a crash of the machine may lose locks of half a minute";
+                "AOF, synced by the operating system: a machine crash may lose locks granted in the last 30s";
             Check::warning(NAME, Code::VOLATILE, says, "CONFIG SET appendfsync everysec   (or always)")
         }
         (true, None) => {
-            Check::ok(NAME, "AOF is on: a crash loses what was not synced (appendfsync is not told)")
+            Check::ok(NAME, "AOF is on: a crash loses what was not synced (cannot read appendfsync)")
         }
         (false, _) => match config(node, "save").await.as_deref() {
             Some("") => {
-                let says = "nothing is kept: after a restart all locks are free, and their holders hear of it \
-                            with their next renewal";
+                let says = "no persistence: a restart loses all locks, and their holders find out \
+                            at their next renewal";
                 Check::warning(NAME, Code::VOLATILE, says, fix)
             }
             _ => {
-                let says = "snapshots only: a crash loses all locks since the last, and their holders hear of it \
-                            with their next renewal";
+                let says = "snapshots only: a crash loses all locks granted since the last snapshot, and their \
+                            holders find out at their next renewal";
                 Check::warning(NAME, Code::VOLATILE, says, fix)
             }
         },
     }
 }
 
-/// Whether a password can be read on its way.
+/// Checks whether a password is sent over the network unencrypted.
 fn check_cleartext(site: &Site, password: bool) -> Check {
     const NAME: &str = "cleartext";
     let stays_here = |place: &Place| match place {
         Place::Unix(_) => true,
         Place::Tcp { host, .. } => is_loopback(host),
     };
+    let password = password || matches!(site, Site::Watched(sentinels) if sentinels.password.is_some());
     match site {
         Site::Fixed(Place::Unix(_)) => Check::ok(NAME, "nothing goes over a network"),
-        site if site.is_encrypted() => Check::ok(NAME, "TLS: nothing goes over the network in clear"),
+        site if site.is_encrypted() => Check::ok(NAME, "TLS: all traffic is encrypted"),
         Site::Fixed(place) if stays_here(place) => Check::ok(NAME, "no TLS, and nothing leaves this machine"),
-        // Where the servers are that they name is not for us to say.
+        // Sentinels and cluster seeds can refer the client to remote servers, even if they are local
+        // themselves.
         _ if password => Check::warning(
             NAME,
             Code::CLEARTEXT,
-            "the password goes over the network in clear",
+            "the password is sent over the network unencrypted",
             "use TLS: rediss://, rediss+sentinel:// or rediss+cluster://",
         ),
-        _ => Check::ok(NAME, "no TLS, and no password: whoever reaches the port may do anything"),
+        _ => Check::ok(NAME, "no TLS and no password: anyone who can reach the port has full access"),
     }
 }
 
@@ -400,5 +422,8 @@ mod tests {
             let check = check_cleartext(&Site::Fixed(place.clone()), password);
             assert_eq!((check.health, check.fix.is_some()), (health, health != Health::Ok), "{place:?}");
         }
+        let (places, password) = (vec![at("cache-1", None)], Some(leasehold_core::Secret::new("x")));
+        let sentinels = crate::config::Sentinels { places, master: "main".into(), user: None, password };
+        assert_eq!(check_cleartext(&Site::Watched(sentinels), false).health, Health::Warning);
     }
 }

@@ -1,69 +1,72 @@
-//! Which claims of this process wait for a key that another client holds, and the keyspace events that tell of its end.
+//! Uses keyspace events to wake claims that are waiting for a third-party holder.
 //!
-//! Only the first in a line listens, and only for the one key that it waits for: whoever stands behind is told by us.
+//! Only the first waiter in a queue subscribes, and only to that lock's key. The waiters behind it get
+//! ordinary notifications.
 
 use std::collections::{HashMap, HashSet};
 
 use leasehold_core::{ClaimId, fault};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// Events by which a key goes away. Others, such as `expire` and `set`, are renewals of its holder.
+/// The events that remove a key. Others, such as `expire` and `set`, are renewals by its holder.
 const ENDS: [&str; 4] = ["del", "expired", "evicted", "rename_from"];
 
-/// Where a server tells what becomes of a key, if it does (`notify-keyspace-events`).
+/// Returns the channel for a key's events. The server publishes to it only if `notify-keyspace-events` is
+/// enabled.
 pub(crate) fn channel_of(database: i64, plain: &str) -> String {
     format!("__keyspace@{database}__:{plain}")
 }
 
-/// Whether this is where events are told.
+/// Returns whether this is a keyspace channel.
 pub(crate) fn is_of_events(channel: &str) -> bool {
     channel.starts_with("__keyspace@")
 }
 
-/// Whether the key is gone after this event.
+/// Returns whether this event removes the key.
 pub(crate) fn is_end(event: &str) -> bool {
     ENDS.contains(&event)
 }
 
-/// What the subscribed connection is to do.
+/// A command for the Pub/Sub connection.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     Hear(String),
     Forget(String),
 }
 
-/// What is listened to over one connection.
+/// The keyspace subscriptions of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Ears {
-    /// None without a connection, and once the server has refused: then it is as if events were off.
+    /// `None` without a connection or after the server rejects a subscription. Events are then treated as
+    /// disabled.
     orders: Option<UnboundedSender<Order>>,
     channels: HashMap<String, HashSet<ClaimId>>,
     of: HashMap<ClaimId, String>,
 }
 
 impl Ears {
-    /// Those of a connection that carries such orders out.
+    /// Creates an empty set of subscriptions that sends its commands to `orders`.
     pub(crate) fn over(orders: UnboundedSender<Order>) -> Self {
         Self { orders: Some(orders), ..Self::default() }
     }
 
-    /// This claim waits for the end of a key. Once that is listened to, it is told once, since the end may have come
-    /// before.
+    /// Subscribes a claim to a key's events. The claim is woken once when the subscription is confirmed,
+    /// because the key may already have been removed.
     pub(crate) fn hear(&mut self, id: ClaimId, channel: String) {
         let Some(orders) = self.orders.as_ref().filter(|_| !fault!("redis_hears_no_events")) else { return };
         if self.of.contains_key(&id) {
             return;
         }
         let ids = self.channels.entry(channel.clone()).or_default();
-        // Another claim of this process may listen already, and this one then has missed nothing since its answer but
-        // what the order, given again, makes up for.
+        // Subscribe even if another claim already has. The confirmation wakes this claim, which covers any
+        // event that it missed since its response.
         ids.insert(id);
         self.of.insert(id, channel.clone());
-        // A connection that has ended takes no orders, and all that it heard for have been told so.
+        // Sending fails only if the connection has closed, in which case its waiters have already been woken.
         drop(orders.send(Order::Hear(channel)));
     }
 
-    /// This claim waits for it no longer.
+    /// Removes a claim, and unsubscribes if it was the channel's last listener.
     pub(crate) fn forget(&mut self, id: ClaimId) {
         let Some(channel) = self.of.remove(&id) else { return };
         let Some(ids) = self.channels.get_mut(&channel) else { return };
@@ -76,12 +79,12 @@ impl Ears {
         }
     }
 
-    /// Who listens there.
+    /// Returns the claims that listen to this channel.
     pub(crate) fn listeners(&self, channel: &str) -> impl Iterator<Item = ClaimId> {
         self.channels.get(channel).into_iter().flatten().copied()
     }
 
-    /// The server does not let us listen.
+    /// Disables keyspace events after the server has rejected a subscription.
     pub(crate) fn refused(&mut self) {
         *self = Self::default();
     }

@@ -1,8 +1,9 @@
-//! Grants that nobody asked for: a name that is given back goes straight to the first in line, who is told what he got.
+//! Direct handoff: a release grants the lock to the first waiter and sends the grant in the notification.
 //!
-//! He believes it only as far as he can prove it. The server made the grant after it had given him his place, and that was
-//! after he had asked for it: so from then on he counts, by his own clock, and neither a push that was late nor a clock that
-//! stepped makes the lease longer for him than for the server. Where that is not enough he asks, as he would have anyway.
+//! The waiter accepts such a grant only if it can bound the expiry. The grant was made after the waiter was
+//! queued, which was after it sent its claim. It therefore counts the TTL from that send time on its own
+//! clock, so neither a late notification nor a clock step can make the lease last longer locally than on the
+//! server. If the grant cannot be verified, the waiter resubmits its claim as usual.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,31 +14,32 @@ use crate::keys::id_of;
 use crate::link::Live;
 use crate::stated::is_plain;
 
-/// Who has waited for longer asks: too little would be left of the grant.
+/// After waiting longer than this, a waiter resubmits its claim, because too little of the grant would
+/// remain.
 const MOST_WAITED: Duration = Duration::from_millis(100);
 
-/// The answer to a claim that waits.
+/// The response to a claim that was queued.
 #[derive(Debug)]
 pub(crate) struct Stood {
     /// When the claim was sent.
     pub(crate) sent: BootTime,
-    /// When it was executed, which is how the server tells this place from others.
+    /// The server time at which the claim was executed, which identifies its queue entry.
     pub(crate) at: ServerTime,
     pub(crate) reshape: u32,
-    /// By which connection.
+    /// The connection that carried the claim.
     pub(crate) by: Weak<Live>,
 }
 
-/// What a push tells of a grant.
+/// A grant received in a notification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Handed {
     grant: Grant,
-    /// When the place was given that was served by it.
+    /// The creation time of the queue entry that was granted.
     since: ServerTime,
 }
 
 impl Handed {
-    /// Whose turn has come by this push, and what he got, if he need not ask.
+    /// Parses a notification into the claim id and, for a direct handoff, the grant.
     pub(crate) fn parse(text: &str) -> Option<(ClaimId, Option<Self>)> {
         let (id, grant) = text.split_once('|').map_or((text, None), |(id, grant)| (id, Some(grant)));
         Some((id_of(id)?, grant.and_then(Self::parse_grant)))
@@ -55,7 +57,8 @@ impl Handed {
         Some(Self { grant, since: ServerTime::from_micros(since) })
     }
 
-    /// What is left of it for this claim, which is stated now over this connection.
+    /// Returns the grant with its remaining TTL, if it is valid for `claim` being resubmitted now over
+    /// connection `by`.
     pub(crate) fn left(&self, claim: &Claim, stood: &Stood, by: &Arc<Live>, now: BootTime) -> Option<Grant> {
         let same = is_plain(claim) && claim.succeeds.is_none() && claim.proposed.is_none();
         let waited = now.since(stood.sent);
@@ -63,7 +66,7 @@ impl Handed {
         if !(same && claim.reshape == stood.reshape && proved && waited <= MOST_WAITED) {
             return None;
         }
-        // The holder gives up a hundredth of what he is told for clocks that differ, and so of this as well.
+        // Holders deduct 1% of a TTL for clock drift, so the time already elapsed needs a drift margin too.
         let ttl = self.grant.ttl.checked_sub(waited + waited / 50)?;
         Some(Grant { ttl, ..self.grant })
     }
@@ -83,7 +86,7 @@ mod tests {
         assert_eq!((grant.grant.token.get(), grant.grant.tokens), (1_798_122_690_756_921, 101));
         assert_eq!(grant.since, ServerTime::from_micros(1_798_122_690_750_000));
         assert_eq!(Handed::parse(id), Some((whose, None)));
-        // What cannot be read is asked for.
+        // A malformed grant is ignored, and the waiter resubmits its claim.
         assert_eq!(Handed::parse(&format!("{id}|1|x")), Some((whose, None)));
         assert_eq!(Handed::parse("no id"), None);
     }

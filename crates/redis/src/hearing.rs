@@ -1,4 +1,4 @@
-//! A connection that only listens: to channels of a whole server, and in a cluster to those of one slot.
+//! A Pub/Sub connection, with support for shard channels in a cluster.
 
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
@@ -10,40 +10,40 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use crate::fail::{Fail, Result};
 use crate::servers::Node;
 
-/// How channels of one slot start: a tag follows, as in a key.
+/// The prefix of slot channels. A hash tag follows, as in a key.
 const OF_A_SLOT: &str = "lh:wake:{";
 
-/// Whether this is a channel of one slot.
+/// Returns whether this is a slot's shard channel.
 pub(crate) fn is_of_a_slot(channel: &str) -> bool {
     channel.starts_with(OF_A_SLOT)
 }
 
-/// By which it is told what to listen to.
+/// The sending half of the connection, which manages subscriptions.
 pub(crate) enum Sink {
     Server(PubSubSink),
     Cluster(MultiplexedConnection),
 }
 
-/// By which it tells.
+/// The receiving half of the connection.
 pub(crate) enum Stream {
     Server(BoxStream<'static, Msg>),
     Cluster(UnboundedReceiver<PushInfo>),
 }
 
-/// What was heard.
+/// An event received on the connection.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Heard {
     Message {
         channel: String,
         text: String,
     },
-    /// This channel is heard no longer: its slot went elsewhere.
+    /// The server ended this subscription, as it does when the slot moves.
     Ended(String),
-    /// Nothing that concerns anybody.
+    /// A message that can be ignored.
     Nothing,
 }
 
-/// Opens one. In a cluster it listens to nothing yet; on a single server to this channel.
+/// Opens a Pub/Sub connection. Subscribes to `channel` on a single server, and to nothing in a cluster.
 pub(crate) async fn open(node: &Node, channel: &str) -> Result<(Sink, Stream)> {
     if node.address.is_none() {
         let (sink, stream) = node.link.subscribe(channel).await?;
@@ -76,21 +76,22 @@ impl Sink {
         }
     }
 
-    /// Whether the connection still answers.
+    /// Pings the server and returns whether it responded.
     pub(crate) async fn answers(&mut self) -> bool {
         match self {
             Self::Server(sink) => sink.ping::<Value>().await.is_ok(),
             Self::Cluster(connection) => {
                 let told = connection.send_packed_command(&redis::cmd("PING")).await;
-                // What the server tells unasked may have been taken for the answer.
+                // An unsolicited push message may have been mistaken for the response.
                 matches!(told, Ok(Value::SimpleString(_) | Value::Okay | Value::BulkString(_)))
             }
         }
     }
 }
 
-/// Orders are sent one at a time. What the server tells unasked, that a subscription ended, looks as the answer to an
-/// order does; where it was taken for one, the connection is no good any more.
+/// Sends a subscription command and checks its confirmation. Commands must be sent one at a time. An
+/// unsolicited unsubscribe message looks like a response; if one is received in its place, the connection is
+/// out of sync and unusable.
 async fn order(
     connection: &mut MultiplexedConnection,
     verb: &str,
@@ -103,7 +104,7 @@ async fn order(
             Ok(())
         }
         _ => {
-            let message = "an answer on a subscribed connection was another's";
+            let message = "a response on the subscription connection does not match its request";
             Err(Fail::new(StoreErrorKind::Unavailable, message).unknown())
         }
     }
@@ -114,7 +115,7 @@ fn first(data: &[Value]) -> Option<String> {
 }
 
 impl Stream {
-    /// What is heard next; `None` when the connection has ended.
+    /// Returns the next event, or `None` once the connection has closed.
     pub(crate) async fn next(&mut self) -> Option<Heard> {
         match self {
             Self::Server(stream) => {

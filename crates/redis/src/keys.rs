@@ -1,4 +1,4 @@
-//! Which keys belong to a name: all in one hash slot, whatever braces the name has.
+//! Key names. All keys of a lock map to the same cluster slot, even if its name contains braces.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,31 +8,31 @@ use std::sync::OnceLock;
 use leasehold_core::{ClaimId, Code, ConfigError, LockName, Result};
 use redis::{Cmd, RedisWrite as _};
 
-/// The one counter behind all tokens of a server.
+/// The key of the server-wide token counter.
 pub(crate) const TOKENS: &str = "leasehold:tokens";
-/// How many slots a cluster has.
+/// The number of hash slots in a cluster.
 pub(crate) const SLOTS: usize = 16_384;
 
-/// The keys of one name.
+/// The keys of one lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Keys {
-    /// How all but the plain key start.
+    /// The common prefix of all keys except the plain key.
     pub(crate) base: String,
-    /// Where that stands in it.
+    /// The position of the plain key within `base`.
     within: Range<usize>,
 }
 
 impl Keys {
-    /// The keys of this name.
+    /// Builds the keys of a lock.
     ///
     /// # Errors
     ///
-    /// When the plain key would be one of our others.
+    /// Returns an error if the plain key would collide with Leasehold's internal keys.
     pub(crate) fn of(prefix: &str, name: &LockName) -> Result<Self> {
         Self::written_over(String::new(), prefix, name)
     }
 
-    /// The same, in the room that the [`base`](Self::base) of others had.
+    /// Like [`of`](Self::of), but reuses the allocation of a previous [`base`](Self::base).
     pub(crate) fn written_over(mut base: String, prefix: &str, name: &LockName) -> Result<Self> {
         let parts = ["lh:{", prefix, name.as_str(), "}"];
         base.clear();
@@ -41,10 +41,10 @@ impl Keys {
         let within = "lh:{".len()..base.len() - 1;
         let plain = &base[within.clone()];
         if plain.starts_with("lh:{") || plain.starts_with("leasehold:") {
-            let message = format!("{name} with the prefix {prefix:?} would be a key of Leasehold's own");
+            let message = format!("{name} with the prefix {prefix:?} would use a key reserved by Leasehold");
             return Err(ConfigError::new(message)
                 .code(Code::NAME)
-                .help("choose another name, or a prefix")
+                .help("choose another name or prefix")
                 .into());
         }
         if !plain.bytes().any(|byte| matches!(byte, b'{' | b'}')) {
@@ -52,42 +52,43 @@ impl Keys {
         }
         let base = match tag(plain) {
             Some(tag) => format!("lh:{{{tag}}}{plain}"),
-            // No part of it can be a tag, so one that falls into the same slot stands before it.
+            // The key has no usable hash tag, so prepend one that maps to the same slot.
             None => format!("lh:{{{}}}{plain}", tag_for(slot(plain))),
         };
         Ok(Self { within: base.len() - plain.len()..base.len(), base })
     }
 
-    /// The plain key, which other clients know.
+    /// Returns the plain key, `<prefix><name>`, which third-party clients also use.
     pub(crate) fn plain(&self) -> &str {
         &self.base[self.within.clone()]
     }
 
-    /// Writes what scripts are told of a name: the plain key, and the one of its line that is there whenever the line is.
+    /// Appends the two keys by which scripts identify a lock: the plain key and the index key.
     pub(crate) fn tell(&self, call: &mut Cmd) {
         call.write_arg(self.plain().as_bytes());
         call.write_arg_fmt(format_args!("{}:i", self.base));
     }
 
-    /// The one of its line that is there whenever the line is.
+    /// Returns the index key, a hash that exists whenever the lock has a queue.
     pub(crate) fn index(&self) -> String {
         format!("{}:i", self.base)
     }
 
-    /// Writes where it is remembered that this claim was granted, or has ended.
+    /// Appends the tombstone key of a claim.
     pub(crate) fn tell_tombstone(&self, id: ClaimId, call: &mut Cmd) {
         call.write_arg_fmt(format_args!("{}:x:{}", self.base, Hex(id)));
     }
 
-    /// All others that a script may touch for these claims. It knows them by itself; but in a cluster a server has to be
-    /// told of each, since some of a slot that moves may be elsewhere.
+    /// Returns the other keys that a script may touch for these claims. Scripts derive these names
+    /// themselves, but in a cluster every key must be declared, because a migrating slot's keys may be split
+    /// between nodes.
     pub(crate) fn untold(&self, ids: &[ClaimId]) -> Vec<String> {
         let [_, places, holders, deadlines, _] = self.line();
         let tombstones = ids.iter().map(|id| self.tombstone(*id));
         [places, holders, deadlines].into_iter().chain(tombstones).collect()
     }
 
-    /// The plain key and those of the line: places, holders, deadlines, and all else.
+    /// Returns the plain key and the queue's keys: waiters, holders, deadlines and index.
     pub(crate) fn line(&self) -> [String; 5] {
         let base = &self.base;
         [
@@ -99,35 +100,35 @@ impl Keys {
         ]
     }
 
-    /// Where it is remembered that this claim was granted, or has ended.
+    /// Returns the tombstone key, which records that the claim was granted or has ended.
     pub(crate) fn tombstone(&self, id: ClaimId) -> String {
         format!("{}:x:{}", self.base, hex(id))
     }
 
-    /// The counter behind the tokens: the server's, or that of this slot of a cluster.
+    /// Returns the key of the token counter: one per server, or one per slot in a cluster.
     pub(crate) fn tokens(&self, slot: Option<u16>) -> Cow<'static, str> {
         slot.map_or(TOKENS.into(), |slot| format!("leasehold:{{{}}}:tokens", tag_for(slot)).into())
     }
 
-    /// The counter that proposed tokens are held against.
+    /// Returns the key of the counter that proposed tokens are checked against.
     pub(crate) fn proposals(&self) -> String {
         format!("{}:t", self.base)
     }
 
-    /// Where marks of this kind are.
+    /// Returns the key that holds markers of this kind.
     pub(crate) fn marks(&self, kind: &str) -> String {
         format!("{}:m:{kind}", self.base)
     }
 }
 
-/// The plain key whose line this key keeps.
+/// Extracts the plain key from an index key.
 pub(crate) fn plain_of(info: &str) -> Option<&str> {
     let (tag, rest) = info.strip_prefix("lh:{")?.split_once('}')?;
     let plain = rest.strip_suffix(":i")?;
     Some(if plain.is_empty() { tag } else { plain })
 }
 
-/// An id as it is written.
+/// Formats a claim id as hexadecimal.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Hex(pub(crate) ClaimId);
 
@@ -137,7 +138,7 @@ impl fmt::Display for Hex {
     }
 }
 
-/// Two digits for each byte. A number that `write!` pads goes out zero by zero, which was a tenth of the work for a lock.
+/// Writes two hex digits per byte. Avoids `write!`, which is slow because it pads one zero at a time.
 pub(crate) fn write_hex<const N: usize>(bytes: &[u8; N], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let digits = bytes.map(|byte| [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]));
     f.write_str(std::str::from_utf8(digits.as_flattened()).map_err(|_| fmt::Error)?)
@@ -147,25 +148,25 @@ pub(crate) fn hex(id: ClaimId) -> String {
     Hex(id).to_string()
 }
 
-/// The id that was written so.
+/// Parses a hexadecimal claim id.
 pub(crate) fn id_of(hex: &str) -> Option<ClaimId> {
     let number = (hex.len() == 32).then(|| u128::from_str_radix(hex, 16).ok()).flatten()?;
     Some(ClaimId::from_bytes(number.to_be_bytes()))
 }
 
-/// The part of a key that alone chooses its slot, if it has one.
+/// Returns the hash tag of a key, if it has one.
 fn tag(key: &str) -> Option<&str> {
     let (_, rest) = key.split_once('{')?;
     let (tag, _) = rest.split_once('}')?;
     (!tag.is_empty()).then_some(tag)
 }
 
-/// The slot of a cluster that this key falls into.
+/// Returns the cluster slot of a key.
 pub(crate) fn slot(key: &str) -> u16 {
     crc16(tag(key).unwrap_or(key).as_bytes()) % SLOTS as u16
 }
 
-/// CRC16 as clusters use it (XMODEM).
+/// Computes the CRC16 variant that Redis Cluster uses (XMODEM).
 fn crc16(bytes: &[u8]) -> u16 {
     bytes.iter().fold(0, |mut crc, byte| {
         crc ^= u16::from(*byte) << 8;
@@ -176,7 +177,7 @@ fn crc16(bytes: &[u8]) -> u16 {
     })
 }
 
-/// A short tag that falls into this slot. The table is made when first needed, which is hardly ever.
+/// Returns a short hash tag that maps to `slot`. The lookup table is built on first use.
 pub(crate) fn tag_for(slot: u16) -> u32 {
     static TAGS: OnceLock<Vec<u32>> = OnceLock::new();
     let tags = TAGS.get_or_init(|| {

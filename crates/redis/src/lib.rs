@@ -1,4 +1,4 @@
-//! Locks in Redis, Valkey and Tair: the store of Leasehold for fleets that lock with Redis already, in any language.
+//! Leasehold store for Redis, Valkey and Tair, compatible with existing Redis locks in any language.
 //!
 //! ```no_run
 //! use leasehold_redis::RedisStore;
@@ -8,39 +8,44 @@
 //! # Ok::<(), leasehold_core::Error>(())
 //! ```
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! - **One lock with the rest of the world.** An exclusive lease is the plain key `lock:NAME`, set if absent with a
-//!   ttl, as redis-py, redlock, redsync and the tutorial's five lines do it: they exclude us and we them. Shared
-//!   leases, permits and closures occupy that key as well. What is not ours is never changed, whatever its ttl.
-//! - **One script for each step**: an acquire with its fencing token, owner and note, a release, a hundred renewals.
-//!   Renewals and releases need no memory, so they work on a server that is full.
-//! - **Tokens rise** over a flush, a restart without data and a failover to a stale copy, unless the server's clock is
-//!   behind by more than the time since the last grant and no client is left that has seen the last token.
-//! - **Waiting is told.** A release wakes exactly those whose turn has come: one script and one push for a hand-off,
-//!   however many wait.
-//! - **A deadline for each answer**, no hidden sending again, a new connection where the old one went silent, and a
-//!   word of its own for each refusal of the server.
-//! - Least rights are a table in docs/design/redis.md; no password is ever printed.
+//! - **Interoperable locks.** An exclusive lease is the plain key `lock:NAME`, written with `SET NX`
+//!   semantics and a TTL, as in redis-py, redlock, redsync and most hand-written locks. These clients and
+//!   Leasehold exclude each other. Shared leases, permits and cooldowns also occupy that key. A third-party
+//!   value is never modified, whatever its TTL.
+//! - **One script per operation**: an acquire (with its fencing token, owner and note), a release, or up to
+//!   100 renewals. Renewals and releases need no extra memory, so they work on a server that has reached
+//!   `maxmemory`.
+//! - **Tokens increase** across a flush, a restart without data and a failover to a stale replica. The
+//!   exception is a server whose clock is behind by more than the time since the last grant, when no running
+//!   client has seen the last token.
+//! - **Waiters are notified.** A release wakes only the waiters that can now be admitted. A handoff costs one
+//!   script and one notification, regardless of the number of waiters.
+//! - **Every request has a timeout** and is never resent implicitly. A silent connection is replaced, and
+//!   each kind of server error has its own message.
+//! - Passwords are never printed. docs/stores/redis.md lists the minimum permissions.
 //!
-//! # What it does not do
+//! # Limitations
 //!
-//! - **It cannot make an asynchronous copy certain.** A master that dies may take a lease with it that no replica has
-//!   seen, and two may hold it then; `min_replicas=n` makes that rarer. What is written to must check the token.
-//! - A server without persistence that restarts has forgotten all leases at once. Holders learn it when their
-//!   connection ends (over TLS at their next renewal), which is too late to exclude the next one; with
-//!   `restart_delay=` of the longest ttl in use, in the URL of everybody, nothing is granted before they have.
-//! - Leases are judged by the server's wall clock. A step forward ends them early; a step back is cut for leases of
-//!   ours when somebody asks for them.
-//! - Replicas are refused. Sentinels find the master (`redis+sentinel://s1,s2,s3/main`), and a connection to an old one
-//!   is left as soon as one of them says so: docs/design/sentinel.md. [`RedisNodes`] are several servers that know
-//!   nothing of each other, for a quorum.
-//! - In a cluster nothing new is granted in a slot, and nothing given back, while that is being moved; and names in
-//!   several slots are no one step. docs/design/cluster.md says what else is different there.
-//! - Foreign holders tell nobody when they are done: who waits for one looks again, at most 1 s later. A server that
-//!   sends keyspace events (`notify-keyspace-events Kgx`) tells it at once.
-//! - A name with thousands of holders at once is slow: each claim reads them all. Listing walks over all keys.
-//! - Renewals of a plain lease are not counted, since they write nothing.
+//! - **Replication is asynchronous.** A master can fail before any replica has received a lease, and the lock
+//!   can then have two holders. `min_replicas=n` makes this less likely. The protected resource must check
+//!   the token.
+//! - A server without persistence loses all leases when it restarts. Holders find out when their connection
+//!   closes (over TLS, at their next renewal), which is too late to exclude the next holder. If every client
+//!   sets `restart_delay=` to the longest TTL in use, nothing is granted until the old leases have expired.
+//! - Leases expire by the server's wall clock. A forward step ends them early. After a backward step, a
+//!   Leasehold lease is shortened again on the next claim for its lock.
+//! - Replicas are rejected. With Sentinel (`redis+sentinel://s1,s2,s3/main`), the client discovers the master
+//!   and drops its connection to the old one as soon as a sentinel reports a failover; see
+//!   docs/stores/redis-sentinel.md. [`RedisNodes`] opens several independent servers for use as a quorum.
+//! - In a cluster, locks in a migrating slot cannot be acquired or released, and names in different slots
+//!   cannot be claimed atomically. docs/stores/redis-cluster.md lists the other differences.
+//! - Third-party holders send no notification on release, so their waiters poll and notice within 1 s. With
+//!   keyspace events enabled (`notify-keyspace-events Kgx`), they notice immediately.
+//! - A lock with thousands of concurrent holders is slow, because each claim reads them all. Listing scans
+//!   all keys.
+//! - Renewals of a plain lease are not counted, because they only extend the key's TTL.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,5 @@
-//! One name as the server keeps it, read into the law's own line: so looks and waits are judged by the law itself.
+//! Parses a lock's stored state into a core `Line`, so that inspection and waiting use the shared queue state
+//! machine.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -15,28 +16,29 @@ use crate::keys::id_of;
 use crate::pack;
 use crate::script::{Answer, number, text};
 
-/// What stands under a plain key whose holders are in the line.
+/// The placeholder value of a plain key whose holders are stored in the queue.
 pub(crate) const OCCUPIED: &str = "leasehold:occupied";
-/// What is left of a lease that never ends by itself.
+/// The remaining time reported for a key without a TTL.
 const FOR_EVER: Duration = Duration::MAX;
 
-/// One name, looked at.
+/// The state of one lock at one moment.
 #[derive(Debug)]
 pub(crate) struct Looked {
     pub(crate) at: Moment,
     pub(crate) line: Line,
-    /// Whether the mark of those who hold is gone: they have lost, and nobody is admitted until they have ended.
+    /// Whether the holders' placeholder is gone. They have lost the lock, and no claim is admitted until
+    /// their leases end.
     pub(crate) broken: bool,
-    /// Somebody else's value under the plain key: what it is, and how long it lives, if not for ever.
+    /// A third-party value in the plain key, with its remaining TTL if it has one.
     pub(crate) foreign: Option<(String, Option<Duration>)>,
-    /// Until when the name is shut.
+    /// When the cooldown ends.
     shut_until: Option<BootTime>,
-    /// When something of ours runs out next.
+    /// The next expiry among Leasehold's own entries.
     next_lapse: Option<BootTime>,
 }
 
 impl Looked {
-    /// Reads what the script answered.
+    /// Parses the response of the `LOOK` script.
     pub(crate) fn parse(name: &LockName, plain: &str, value: Value) -> Result<Self> {
         let mut answer = Answer::new(value)?;
         if answer.text()? == "T" {
@@ -56,7 +58,7 @@ impl Looked {
 
         let mut line = Line { shut: info.get("s").and_then(|text| shut(text, now)), ..Line::default() };
         let mut foreign = None;
-        // The server drops a key only after the millisecond of its end.
+        // Redis keeps a key through the millisecond in which it expires.
         let left = u64::try_from(left).ok().map(|left| (left + 1).saturating_mul(1000));
         match leased(&stands, now, left.unwrap_or(0)) {
             Some(member) => line.members.push(member),
@@ -73,7 +75,7 @@ impl Looked {
         let broken =
             stands != OCCUPIED && line.members.iter().skip(first).any(|member| member.until > at.boot);
         line.members.sort_by_key(|member| member.place);
-        // What is over and not yet swept is the law's to judge.
+        // The state machine accounts for entries that have expired but have not been removed yet.
         let law = line.snapshot(at, name);
         let shut_until = law.closed.map(|closure| at.boot.after(closure.left));
         let next_lapse = Watch::parse(&law.cursor).and_then(|watch| match line.rule(at.boot, watch) {
@@ -83,7 +85,7 @@ impl Looked {
         Ok(Self { at, line, broken, foreign, shut_until, next_lapse })
     }
 
-    /// The name as people look at it.
+    /// Returns a snapshot of the lock, including any third-party holder.
     pub(crate) fn snapshot(&self, name: &LockName) -> Snapshot {
         let mut snapshot = self.line.snapshot(self.at, name);
         if let Some((value, left)) = &self.foreign {
@@ -93,7 +95,7 @@ impl Looked {
         snapshot
     }
 
-    /// From what to wait for a change: whoever stands here now, and whoever keeps the name shut.
+    /// Returns a cursor that changes when the holders, the waiters or the cooldown change.
     pub(crate) fn cursor(&self) -> Cursor {
         let mut hasher = DefaultHasher::new();
         let live = self.line.members.iter().filter(|member| member.until > self.at.boot);
@@ -105,7 +107,7 @@ impl Looked {
         Cursor::new([&b"l"[..], &hasher.finish().to_be_bytes()].concat())
     }
 
-    /// When the first of those who stand here may run out.
+    /// Returns the time until the next expiry, including that of a third-party holder.
     pub(crate) fn next_lapse(&self) -> Option<Duration> {
         let ours = self.next_lapse.map(|until| until.since(self.at.boot));
         let foreign = self.foreign.as_ref().and_then(|(_, left)| *left);
@@ -113,7 +115,8 @@ impl Looked {
     }
 }
 
-/// The server's clock is the only one here, so it stands for the boot clock that the law judges by.
+/// Converts server time to the boot time that the state machine expects. The server's clock is the only clock
+/// here.
 fn boot(micros: u64) -> BootTime {
     BootTime::from_nanos(micros.saturating_mul(1000))
 }
@@ -128,12 +131,12 @@ fn pairs(value: Value) -> Result<Vec<(String, u64)>> {
             }
             other => number(other).ok().and_then(|number| u64::try_from(number).ok()),
         };
-        Ok((text(pair[0].clone())?, score.ok_or_else(|| Fail::garbled("a score is no number"))?))
+        Ok((text(pair[0].clone())?, score.ok_or_else(|| Fail::garbled("a score is not a number"))?))
     };
     flat.chunks_exact(2).map(pair).collect()
 }
 
-/// A plain lease of ours.
+/// Parses a plain lease. Returns `None` if Leasehold did not write the value.
 fn leased(value: &str, now: u64, left: u64) -> Option<Member> {
     let mut parts = value.splitn(11, '|');
     let id = id_of(parts.next()?)?;
@@ -165,7 +168,7 @@ fn leased(value: &str, now: u64, left: u64) -> Option<Member> {
             first: Token::new(first)?,
             run: u32::try_from(run).ok()?,
             since: boot(since),
-            // A renewal writes nothing that could be counted.
+            // Renewals only extend the key's TTL, so they cannot be counted.
             renewals: 0,
             tenure,
         }),
@@ -174,7 +177,7 @@ fn leased(value: &str, now: u64, left: u64) -> Option<Member> {
     })
 }
 
-/// When a lease was last renewed, or granted: nothing else sets its end.
+/// Infers from a lease's expiry when it was last renewed or granted, the only operations that set the expiry.
 fn renewed(since: BootTime, until: BootTime, ttl: Duration) -> BootTime {
     let grain = Duration::from_millis(1);
     let as_granted = until <= since.after(ttl.min(SHORT_GRANT) + grain);
@@ -215,7 +218,7 @@ fn holding(
     Some(member)
 }
 
-/// A member of the line: id, turn, share, wanted share, ttl, delay, at_least, reshape, since.
+/// Parses a queue entry: id, turn, share, wanted share, ttl, delay, at_least, reshape, since.
 fn member(text: &str, place: u64, ends: &HashMap<String, u64>, info: &HashMap<&str, &str>) -> Option<Member> {
     let hex = |from: usize| u64::from_str_radix(text.get(from..from + 8)?, 16).ok();
     let millis = |from: usize| hex(from).map(Duration::from_millis);
@@ -251,20 +254,19 @@ fn shut(text: &str, now: u64) -> Option<Shut> {
     Some(Shut { until: boot(till.min(now.saturating_add(lasting))), by, note })
 }
 
-/// The closure that an answer tells of.
+/// Builds a cooldown from the fields of a response.
 pub(crate) fn closure(left: u64, owner: &str, note: &str) -> Closure {
     let note = Note::parse(note).unwrap_or_default();
     Closure { left: Duration::from_micros(left), by: pack::owner_of(owner), note }
 }
 
-/// A holder that speaks another language: its value is all that is known, and may be its secret.
+/// Builds the entry for a third-party holder. Only its value is known, which may be a secret and is therefore
+/// truncated.
 fn stranger(value: &str, left: Option<Duration>) -> Entry {
     let shown: String = value.chars().filter(|c| !c.is_control()).take(8).collect();
     let note = match left {
-        Some(_) => "another client of this key holds it",
-        None => {
-            "another client of this key holds it, and it never ends by itself: look whether its holder lives"
-        }
+        Some(_) => "another client owns this key",
+        None => "another client owns this key, and it never expires: check that its holder is alive",
     };
     Entry {
         id: ClaimId::from_bytes([0; 16]),

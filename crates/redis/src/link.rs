@@ -1,5 +1,5 @@
-//! The connection: at most one answer to each request, a deadline round each, and a new connection where the old
-//! one has gone silent.
+//! Manages the connection to one server. Every request has a timeout and is sent at most once, and a silent
+//! connection is replaced.
 
 mod greeting;
 mod live;
@@ -30,10 +30,14 @@ use crate::script::Script;
 use crate::sentinel::{Found, Lookout};
 use crate::transport::{Door, Manner, login};
 
-/// How soon the sentinels are asked again who named a server that is no master.
+/// The delay before querying the sentinels again after they name a server that is not a master.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
-/// The way to one server. There is at most one connection at a time.
+/// A connection that has been idle for this long is checked before use, because a proxy may have silently
+/// dropped it.
+const MAX_UNCHECKED_IDLE: Duration = Duration::from_secs(20);
+
+/// The connection manager for one server. It keeps at most one request connection at a time.
 pub(crate) struct Link {
     route: Route,
     limit: Duration,
@@ -45,11 +49,11 @@ pub(crate) struct Link {
     doubts: Arc<Doubts>,
     state: Arc<Mutex<State>>,
     attempts: AtomicU64,
-    /// Who listen to the sentinels, from the first connection on.
+    /// The tasks that listen to the sentinels, started on the first connection attempt.
     watching: std::sync::Mutex<JoinSet<()>>,
 }
 
-/// How the server is found.
+/// How the server is discovered.
 enum Route {
     Fixed(Arc<Door>),
     Watched(Arc<Lookout>),
@@ -58,9 +62,9 @@ enum Route {
 #[derive(Default)]
 struct State {
     live: Option<Arc<Live>>,
-    /// Why the last attempt to connect failed.
+    /// The error from the last connection attempt, if it failed.
     failed: Option<Fail>,
-    /// Which process of the server was spoken to last, and after how many moves of the master.
+    /// The failover count and the server's `run_id` at the last connection.
     seen: Option<(u64, String)>,
 }
 
@@ -71,8 +75,8 @@ impl Link {
         let manner = Manner { login, limit: *limit, dialer: dialer.clone() };
         let route = match &settings.site {
             Site::Fixed(place) => Route::Fixed(Arc::new(Door::to(place, &manner)?)),
-            // One for each of its nodes is made by whoever knows them.
-            Site::Cluster(_) => return Err(Fail::garbled("a cluster is no one server")),
+            // `Cluster` creates a separate link for each node.
+            Site::Cluster(_) => return Err(Fail::garbled("expected a single server, not a cluster")),
             Site::Watched(sentinels) => Route::Watched(Arc::new(Lookout::new(sentinels, manner)?)),
         };
         Ok(Self {
@@ -90,13 +94,13 @@ impl Link {
         })
     }
 
-    /// Tells its doubts to those who share them: the nodes of a cluster are one store.
+    /// Makes this link report suspected data loss through `doubts`, which all nodes of a cluster share.
     pub(crate) fn doubting(mut self, doubts: &Arc<Doubts>) -> Self {
         self.doubts = doubts.clone();
         self
     }
 
-    /// How long one answer may take.
+    /// Returns the timeout for one request.
     pub(crate) fn limit(&self) -> Duration {
         self.limit
     }
@@ -107,7 +111,7 @@ impl Link {
         self.call_on(&live, command).await
     }
 
-    /// Runs a script, and brings it along where the server does not know it.
+    /// Runs a script by its hash, and resends it with its source if the server has not cached it.
     pub(crate) async fn run_on(&self, live: &Live, script: &Script, call: &Cmd) -> Result<Value> {
         match self.call_on(live, call).await {
             Err(fail) if fail.is("NOSCRIPT") => Box::pin(self.call_on(live, &script.with_source(call))).await,
@@ -120,8 +124,8 @@ impl Link {
         self.answered(live, pin!(connection.send_packed_command(command))).await
     }
 
-    /// Sends one request to a node of a cluster to which its slot is on its way. Scripts come with their source: a
-    /// node that does not know one forgets that it was asked.
+    /// Sends `ASKING` and one request to a cluster node that is importing the slot. Scripts must include
+    /// their source, because a `NOSCRIPT` error would clear the `ASKING` flag.
     pub(crate) async fn call_asking(&self, live: &Live, command: &Cmd) -> Result<Value> {
         let mut connection = live.connection.clone();
         let mut both = redis::pipe();
@@ -133,7 +137,8 @@ impl Link {
         self.answered(live, pin!(told)).await
     }
 
-    /// It is told where the answer comes from: moved here, and on from here, that would lie three times in each request.
+    /// Awaits a response with a timeout and updates the connection's health. Takes the future by pinned
+    /// reference, because moving it in would store it three times in each request's future.
     async fn answered(
         &self,
         live: &Live,
@@ -143,34 +148,34 @@ impl Link {
             Asking { live, clock: &self.clock, since: self.clock.now(), least: Some(self.limit / 16) };
         let answer = tokio::select! {
             biased;
-            // What an old master says, now that there is a new one, is no proof of anything.
+            // After a failover, a response from the old master proves nothing.
             () = live.at.outdated() => None,
             answer = timeout(self.limit, answer) => Some(answer),
         };
         asking.least = None;
+        let sent = asking.since;
         drop(asking);
         let answer = match answer {
             None => {
-                let message =
-                    "the sentinels know another master by now, and what this one says counts no more";
+                let message = "the sentinels report a new master, so the old master's response was discarded";
                 Err(Fail::new(StoreErrorKind::Unavailable, message).help("try again").unknown())
             }
             Some(Err(_)) => {
                 live.miss();
-                let message = format!("the server did not answer within {:?}", self.limit);
-                let help = "see what holds it up, such as a slow script or a fork: `redis-cli --latency`";
+                let message = format!("the server did not respond within {:?}", self.limit);
+                let help = "check for a slow script or a fork: `redis-cli --latency`";
                 Err(Fail::new(StoreErrorKind::Unavailable, message).help(help).unknown())
             }
             Some(Ok(answer)) => {
                 let answer = answer.and_then(Value::extract_error).map_err(Fail::from);
                 match &answer {
-                    // A replica is left, since the master may be elsewhere by now.
+                    // Disconnect from a replica, because the master may have moved.
                     Err(fail) if fail.is("READONLY") || fail.is("MASTERDOWN") => {
                         live.give_up();
                         self.doubts.replaced.notify_one();
                     }
                     Err(fail) if fail.outcome_unknown() => live.give_up(),
-                    _ => live.misses.store(0, Ordering::SeqCst),
+                    _ => live.answered(sent),
                 }
                 answer
             }
@@ -178,7 +183,7 @@ impl Link {
         answer.map_err(|fail| live.at.told(fail))
     }
 
-    /// The connection, made anew where there is none.
+    /// Returns the connection, reconnecting if necessary.
     pub(crate) async fn live(&self) -> Result<Arc<Live>> {
         match self.at_hand() {
             Some(live) => Ok(live),
@@ -186,23 +191,41 @@ impl Link {
         }
     }
 
-    /// The connection, if it can be used as it is.
+    /// Returns the connection if it is usable without a health check.
     fn at_hand(&self) -> Option<Arc<Live>> {
-        self.state.try_lock().ok()?.live.clone().filter(|live| live.is_usable())
+        self.state.try_lock().ok()?.live.clone().filter(|live| live.is_usable() && !self.is_idle(live))
+    }
+
+    fn is_idle(&self, live: &Live) -> bool {
+        self.clock.now().since(live.last_used()) >= MAX_UNCHECKED_IDLE
+    }
+
+    /// Returns whether a connection is usable. An idle one must reply to `PING` first; an error reply counts.
+    async fn is_healthy(&self, live: &Live) -> bool {
+        if live.is_usable()
+            && self.is_idle(live)
+            && self.call_on(live, &redis::cmd("PING")).await.is_err_and(|fail| fail.outcome_unknown())
+        {
+            live.give_up();
+        }
+        live.is_usable()
     }
 
     async fn live_anew(&self) -> Result<Arc<Live>> {
         let before = self.attempts.load(Ordering::SeqCst);
         let mut state = self.state.lock().await;
-        if let Some(live) = state.live.as_ref().filter(|live| live.is_usable()) {
-            return Ok(live.clone());
+        // Taken out during the check, so that a caller who times out leaves no silent connection behind.
+        if let Some(live) = state.live.take()
+            && self.is_healthy(&live).await
+        {
+            state.live = Some(live.clone());
+            return Ok(live);
         }
-        // Who waited while somebody else failed is told so, rather than fail once more one after the other.
+        // Callers that waited during a failed attempt share its error, instead of each failing in turn.
         if let Some(failed) = state.failed.clone().filter(|_| self.attempts.load(Ordering::SeqCst) != before)
         {
             return Err(failed);
         }
-        state.live = None;
         let connected = match timeout(2 * self.limit, Box::pin(self.connect())).await {
             Ok(connected) => connected,
             Err(_) => Err(self.silent()),
@@ -212,7 +235,8 @@ impl Link {
             Ok((live, run_id)) => {
                 let (moves, live) = (live.at.moves(), Arc::new(live));
                 if let Some(run_id) = run_id {
-                    // That it is elsewhere was told when it was heard.
+                    // Check only for a new process at the same address. A failover was reported when it was
+                    // announced.
                     let other = |(before, seen): &(u64, String)| *before == moves && *seen != run_id;
                     if state.seen.as_ref().is_some_and(other) {
                         self.doubts.replaced.notify_one();
@@ -251,11 +275,11 @@ impl Link {
                 connected = self.connect_to(found.clone()) => connected,
             };
             match connected {
-                // They may be about to make it one, or have not noticed yet that it is none.
+                // The sentinels may be about to promote it, or may not have noticed its demotion yet.
                 Err(fail) if fail.is("READONLY") && self.clock.now() < until => {}
                 Err(fail) if fail.is("READONLY") => {
                     return Err(
-                        fail.help("a failover may be under way: `redis-cli -p 26379 SENTINEL MASTERS`")
+                        fail.help("a failover may be in progress: `redis-cli -p 26379 SENTINEL MASTERS`")
                     );
                 }
                 connected => return connected,
@@ -264,10 +288,10 @@ impl Link {
         }
     }
 
-    /// Has the sentinels listened to, unless that is so.
+    /// Starts the sentinel listeners, unless they are already running.
     fn watch(&self, lookout: &Arc<Lookout>) {
         let mut tasks = self.watching.lock().unwrap_or_else(PoisonError::into_inner);
-        // None of them ends by itself, but with its runtime.
+        // These tasks end only when their runtime shuts down.
         if !tasks.is_empty() && tasks.try_join_next().is_none() {
             return;
         }
@@ -291,20 +315,23 @@ impl Link {
             }
         };
         let door = at.door.clone();
-        let opened = door.open(ended).await;
-        let (connection, driver) = opened.map_err(|error| at.told(door.failed(error.into())))?;
-        let mut live = Live::new(connection, at, dead, driver);
-        let run_id = self.greet(&mut live).await?;
-        Ok((live, run_id))
+        let greeted = async {
+            let opened = door.open(ended).await;
+            let (connection, driver) = opened.map_err(|error| at.told(door.failed(error.into())))?;
+            let mut live = Live::new(connection, at, dead, driver);
+            let run_id = self.greet(&mut live).await?;
+            Ok((live, run_id))
+        };
+        door.diagnose(greeted.await).await
     }
 
-    /// Returns once what the server granted may be gone.
+    /// Waits until leases granted by this server may have been lost.
     pub(crate) async fn doubt(&self) -> Doubt {
         self.doubts.next().await
     }
 
-    /// Sends one request to a server whatever its role: over the connection if there is one, else over a new one that
-    /// is given up afterwards.
+    /// Sends one request without checking the server's role. Uses the existing connection if there is one,
+    /// and otherwise a temporary one.
     pub(crate) async fn ask_aside(&self, command: &Cmd) -> Result<Value> {
         if let Some(live) = self.at_hand() {
             return self.call_on(&live, command).await;
@@ -312,12 +339,12 @@ impl Link {
         self.door().await?.ask(command).await
     }
 
-    /// Sends one request over a connection that nothing else goes over.
+    /// Sends one request over a dedicated temporary connection.
     pub(crate) async fn ask_apart(&self, command: &Cmd) -> Result<Value> {
         self.door().await?.ask(command).await
     }
 
-    /// A connection of its own for all that is told: see [`Door::hear`].
+    /// Opens a dedicated connection for push messages. See [`Door::hear`].
     pub(crate) async fn hear(&self) -> Result<(MultiplexedConnection, UnboundedReceiver<PushInfo>)> {
         self.door().await?.hear().await
     }
@@ -326,23 +353,24 @@ impl Link {
         Ok(self.found().await?.door)
     }
 
-    /// The server that is spoken to.
+    /// Returns the server currently in use.
     async fn found(&self) -> Result<Found> {
         match &self.route {
             Route::Fixed(door) => Ok(Found::fixed(door.clone())),
-            // The one that is asked for leases.
+            // Use the same server as the request connection.
             Route::Watched(_) => Ok(self.live().await?.at.clone()),
         }
     }
 
-    /// A connection of its own that hears one channel; it ends when the master is another one.
+    /// Opens a dedicated connection subscribed to `channel`. The stream ends on failover.
     pub(crate) async fn subscribe(&self, channel: &str) -> Result<(PubSubSink, BoxStream<'static, Msg>)> {
         let at = self.found().await?;
         let (sink, stream) = at.door.subscribe(channel).await?;
         Ok((sink, stream.take_until(Box::pin(async move { at.outdated().await })).boxed()))
     }
 
-    /// Waits until so many replicas have what this connection wrote, and says whether they do.
+    /// Waits up to half the timeout for `replicas` replicas to confirm this connection's writes. Returns
+    /// whether they did.
     pub(crate) async fn replicated(&self, live: &Live, replicas: u32) -> Result<bool> {
         let patience = u64::try_from(self.limit.as_millis() / 2).unwrap_or(1).max(1);
         let mut wait = redis::cmd("WAIT");
@@ -351,7 +379,7 @@ impl Link {
         Ok(have >= i64::from(replicas))
     }
 
-    /// Who is asked where the server is, if that is not always the same.
+    /// Returns the Sentinel client, if the server is discovered through Sentinel.
     pub(crate) fn lookout(&self) -> Option<&Lookout> {
         match &self.route {
             Route::Fixed(_) => None,
@@ -359,7 +387,7 @@ impl Link {
         }
     }
 
-    /// Gives the connection up.
+    /// Closes the connection and stops the sentinel listeners.
     pub(crate) async fn close(&self) {
         *self.watching.lock().unwrap_or_else(PoisonError::into_inner) = JoinSet::new();
         self.state.lock().await.live = None;

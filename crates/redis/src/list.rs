@@ -1,4 +1,4 @@
-//! Which names there are, as far as keys tell.
+//! Lists lock names by scanning keys.
 
 use std::collections::BTreeSet;
 
@@ -11,29 +11,31 @@ use crate::script::{Answer, text};
 use crate::servers::Node;
 use crate::store::RedisStore;
 
-/// A page of names.
+/// The maximum number of names per page.
 const PAGE: usize = 1000;
-/// How many keys the server looks at in one go.
+/// The `COUNT` hint for `SCAN`.
 const COUNT: usize = 1000;
 
 impl RedisStore {
-    /// A page of names. The server has no index of its keys, so all of them are gone through.
+    /// Returns one page of names. Redis has no key index, so this scans the whole database.
     pub(crate) async fn names(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
         let wanted = |plain: &str| {
             let name = LockName::parse(plain.strip_prefix(self.prefix())?).ok()?;
             let later = after.is_none_or(|after| name > *after);
             (later && name.as_str().starts_with(prefix)).then_some(name)
         };
-        let mut held = BTreeSet::new();
-        let pattern = format!("{}{}*", literal(self.prefix()), literal(prefix));
+        let (mut held, mut waited) = (BTreeSet::new(), BTreeSet::new());
+        // One pass finds both held and waited-for locks, because a queue's index key contains the plain key.
+        let pattern = format!("*{}{}*", literal(self.prefix()), literal(prefix));
         self.scan(&pattern, |key| {
-            let ours = key.starts_with("lh:{") || key.starts_with("leasehold:");
-            held.extend((!ours).then(|| wanted(key)).flatten());
+            if key.starts_with("lh:{") {
+                // A lock without a holder may still have waiters.
+                waited.extend(plain_of(key).and_then(wanted));
+            } else if !key.starts_with("leasehold:") {
+                held.extend(wanted(key));
+            }
         })
         .await?;
-        // A name that nobody holds may still have waiters.
-        let mut waited = BTreeSet::new();
-        self.scan("lh:{*:i", |key| waited.extend(plain_of(key).and_then(wanted))).await?;
         let mut names: Vec<LockName> = Vec::new();
         for name in held.union(&waited) {
             if names.len() == PAGE {
@@ -68,7 +70,7 @@ async fn scan_one(node: &Node, pattern: &str, each: &mut impl FnMut(&str)) -> Re
         let mut answer = Answer::new(node.link.call(&scan).await?)?;
         cursor = answer.text()?;
         for key in Answer::new(answer.next()?)?.rest() {
-            // A key that is not text is nobody's name.
+            // A key that is not valid UTF-8 cannot be a lock name.
             if let Value::BulkString(bytes) = &key
                 && std::str::from_utf8(bytes).is_ok()
             {
@@ -81,7 +83,7 @@ async fn scan_one(node: &Node, pattern: &str, each: &mut impl FnMut(&str)) -> Re
     }
 }
 
-/// A text that a pattern takes literally.
+/// Escapes glob metacharacters, so that a pattern matches the text literally.
 pub(crate) fn literal(text: &str) -> String {
     let mut literal = String::with_capacity(text.len());
     for c in text.chars() {

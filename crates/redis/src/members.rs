@@ -1,5 +1,5 @@
-//! Which nodes a quorum has, as each client of it was told: a node remembers the lists that clients came with, so that
-//! those who disagree hear of it.
+//! Detects clients that disagree about a quorum's members. Each node stores the node lists that clients
+//! connect with.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +13,7 @@ use crate::script::Answer;
 
 const NAME: &str = "members";
 
-/// The list of one client, and what its nodes say of it.
+/// One client's node list, and the conflicting lists that its nodes report.
 #[derive(Debug, Clone)]
 pub(crate) struct Members(Arc<Inner>);
 
@@ -22,12 +22,12 @@ struct Inner {
     key: String,
     list: String,
     epoch: u32,
-    /// Lists that others came to a node with.
+    /// The lists of other clients, by the node that reported them.
     others: Mutex<BTreeMap<String, BTreeSet<String>>>,
 }
 
 impl Members {
-    /// These hosts, as the list of this epoch; a quorum is all that has one prefix.
+    /// Creates the list of `hosts` for `epoch`. Clients with the same key prefix belong to the same quorum.
     pub(crate) fn new(hosts: &[Endpoint], prefix: &str, epoch: u32) -> Self {
         let host =
             |host: &Endpoint| format!("{}:{}", host.host.to_ascii_lowercase(), host.port.unwrap_or(PORT));
@@ -41,12 +41,13 @@ impl Members {
         }))
     }
 
-    /// What the script of this name is called with.
+    /// Returns the keys and arguments for the `MEMBERS` script.
     pub(crate) fn words(&self) -> ([String; 1], [Vec<u8>; 2]) {
         ([self.0.key.clone()], [self.0.list.clone().into(), self.0.epoch.to_string().into()])
     }
 
-    /// What a node answered. It has no say for a client whose list was replaced.
+    /// Processes a node's response. Fails if the node knows a newer epoch, so that it does not vote for an
+    /// outdated client.
     pub(crate) fn hear(&self, node: &str, answer: Value) -> Result<()> {
         let Inner { list, epoch, others, .. } = &*self.0;
         let mut told = Answer::new(answer)?.texts()?.into_iter();
@@ -54,9 +55,9 @@ impl Members {
         let newest = told.next().unwrap_or_default();
         if top > *epoch && !fault!("redis_trusts_old_lists") {
             let message = format!(
-                "the list of nodes was changed: by epoch {top} they are {newest}; this client has epoch {epoch}, {list}"
+                "the node list has changed: epoch {top} has {newest}; this client has epoch {epoch} with {list}"
             );
-            let help = format!("give this client the list that the others have, and epoch={top}");
+            let help = format!("give this client the new node list and epoch={top}");
             return Err(Fail::new(StoreErrorKind::Denied, message).help(help));
         }
         let mut others = others.lock().unwrap_or_else(PoisonError::into_inner);
@@ -64,7 +65,7 @@ impl Members {
         Ok(())
     }
 
-    /// Whether clients agree.
+    /// Checks whether all recent clients use the same list.
     pub(crate) fn check(&self) -> Check {
         let Inner { list, epoch, others, .. } = &*self.0;
         let others = others.lock().unwrap_or_else(PoisonError::into_inner);
@@ -72,16 +73,16 @@ impl Members {
         if lists.is_empty() {
             return Check::ok(
                 NAME,
-                format!("all clients of the last day name the same nodes (epoch {epoch})"),
+                format!("all clients seen in the last day use the same nodes (epoch {epoch})"),
             );
         }
         let lists: Vec<_> = lists.into_iter().map(String::as_str).collect();
         let says = format!(
-            "in the last day a client came with another list of nodes: {}; this one has {list}. Two lists may have \
-             majorities that share no node",
+            "in the last day a client used a different node list: {}; this client has {list}. Two lists may have \
+             majorities that do not overlap",
             lists.join(" and ")
         );
-        let fix = "give all clients one list, spelled alike; to change it, raise epoch= with it (docs/design/quorum.md)";
+        let fix = "give all clients an identical node list, and raise epoch= whenever it changes (docs/stores/redlock.md)";
         Check::warning(NAME, Code::QUORUM, says, fix)
     }
 }

@@ -1,4 +1,4 @@
-//! Several servers that know nothing of each other, from one URL: the nodes of a quorum.
+//! Opens the independent servers of a Redlock quorum from one URL.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -12,37 +12,39 @@ use crate::fail::{self, Fail};
 use crate::members::Members;
 use crate::store::RedisStore;
 
-/// How long a node may take to answer, unless the URL says otherwise; and the bounds of that.
+/// The default request timeout for each node.
 const NODE_TIMEOUT: Duration = Duration::from_millis(500);
 const NODE_TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(10);
-/// The longest lease, unless the URL says otherwise.
+/// The default maximum TTL.
 const USUAL_LONGEST_TTL: Duration = Duration::from_secs(600);
 const SHORTEST_TTL: Duration = Duration::from_secs(1);
 
-/// The servers of a `redlock+redis:` URL, and what it says of them all.
+/// The servers of a `redlock+redis:` URL and their shared settings.
 #[derive(Debug)]
 pub struct RedisNodes {
-    /// One for each host, in the order of the URL.
+    /// One store per host, in URL order.
     pub stores: Vec<RedisStore>,
-    /// How long each may take to answer.
+    /// The request timeout for each node.
     pub node_timeout: Duration,
-    /// The longest ttl that may be asked for. For so long after its start a server grants nothing, unless
-    /// `restart_delay=` says otherwise.
+    /// The maximum TTL that a claim may request. Unless `restart_delay=` is set, a server also grants nothing
+    /// for this long after it starts.
     pub longest_ttl: Duration,
-    /// What they are called together in errors.
+    /// The name of the quorum in error messages.
     pub label: String,
 }
 
 impl RedisNodes {
-    /// Prepares to speak to each server of a URL. Reads the files that it names; connects with the first call, not here.
+    /// Creates a store for each server in the URL. Reads the files that the URL names, but does not connect
+    /// until the first request.
     ///
-    /// A server that turns out to be one of the others by another name is refused when it is connected to.
+    /// A host that turns out to be an alias of another listed server is rejected on connection.
     ///
     /// # Errors
     ///
-    /// A URL that cannot be used, such as one that names a server twice, or a file in it that cannot be read.
+    /// Returns an error if the URL is invalid (for example, if it lists a server twice) or a file that it
+    /// names cannot be read.
     pub fn open_with(url: &StoreUrl, clock: &Clock) -> Result<Self> {
-        // Destructured in full: a new part of a URL must not be passed over in silence.
+        // Destructured in full, so that a new URL field causes a compile error here.
         let StoreUrl { scheme, user, password, hosts, path, options } = url;
         let one = match scheme {
             Scheme::RedlockRedis => Scheme::Redis,
@@ -55,23 +57,23 @@ impl RedisNodes {
         };
         if hosts.len() < 3 || hosts.len().is_multiple_of(2) {
             let count = hosts.len();
-            let message = if count == 1 { "1 host makes".to_owned() } else { format!("{count} hosts make") };
-            let message = format!("{message} no quorum");
-            let help = "name an odd number of independent servers, three at least: \
-                        a fourth tolerates no more losses than three do";
+            let message = if count == 1 { "1 host".to_owned() } else { format!("{count} hosts") };
+            let message = format!("invalid quorum of {message}");
+            let help = "list an odd number of independent servers, at least three: \
+                        four tolerate no more failures than three";
             return Err(UrlError::new(message, help).into());
         }
-        url.each_once(PORT, "host", "name each server once: one that votes twice makes no majority")?;
+        url.each_once(PORT, "host", "list each server once: a duplicate would vote twice")?;
         let help = "10ms to 10s, such as node_timeout=500ms";
         let node_timeout = url.span("node_timeout", NODE_TIMEOUT, NODE_TIMEOUTS, help)?;
         let help = "1s to 24h, such as longest_ttl=10m";
         let longest_ttl = url.span("longest_ttl", USUAL_LONGEST_TTL, SHORTEST_TTL..=LONGEST_TTL, help)?;
         let epoch = options.get("epoch").map_or(Ok(0), |text| {
-            let help = "write a number that rises with each change of the list, such as epoch=2";
-            text.parse().map_err(|_| UrlError::new(format!("epoch={text:?} is no number"), help))
+            let help = "write a number that increases whenever the node list changes, such as epoch=2";
+            text.parse().map_err(|_| UrlError::new(format!("epoch={text:?} is not a number"), help))
         })?;
         let mut members = None;
-        // What is said of each: that it is one of several is for whoever asks them all.
+        // Each node gets only the single-server options. The quorum options are for the caller.
         let mut of_each = options.clone();
         of_each.retain(|option, _| one.options().contains(&&**option));
         let millis = |span: Duration| format!("{}ms", span.as_millis());
@@ -94,20 +96,20 @@ impl RedisNodes {
     }
 }
 
-/// Which server each node of one quorum turned out to be.
+/// The `run_id` of each node in a quorum, used to detect one server under two names.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Peers(Arc<Mutex<Vec<(String, String)>>>);
 
 impl Peers {
-    /// Notes that the node of this label is the server that calls itself so; it is refused if another node is.
+    /// Records a node's `run_id`. Fails if another node has the same one.
     pub(crate) fn meet(&self, label: &str, run_id: &str) -> fail::Result<()> {
         let mut met = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let twin =
             met.iter().find(|(other, id)| other != label && id == run_id).map(|(other, _)| other.clone());
         if let Some(other) = twin.filter(|_| !fault!("redis_votes_twice")) {
-            let message = format!("this server is the very one that is named {other}: it has one vote");
+            let message = format!("this is the same server as {other}: it has only one vote");
             return Err(Fail::new(StoreErrorKind::Unavailable, message)
-                .help("name servers that are independent of each other"));
+                .help("list servers that are independent of each other"));
         }
         met.retain(|(other, _)| other != label);
         met.push((label.to_owned(), run_id.to_owned()));
@@ -149,10 +151,10 @@ mod tests {
     #[test]
     fn what_makes_no_quorum_says_what_does() {
         for (bad, says) in [
-            ("redlock+redis://a", "1 host makes no quorum"),
-            ("redlock+redis://a,b", "2 hosts make no quorum"),
-            ("redlock+redis://a,b,c,d", "4 hosts make no quorum"),
-            ("redlock+redis://a,b,A:6379", "A:6379 stands twice"),
+            ("redlock+redis://a", "invalid quorum of 1 host"),
+            ("redlock+redis://a,b", "invalid quorum of 2 hosts"),
+            ("redlock+redis://a,b,c,d", "invalid quorum of 4 hosts"),
+            ("redlock+redis://a,b,A:6379", "A:6379 appears twice"),
             ("redlock+redis://a,b,c?node_timeout=1m", "node_timeout"),
             ("redlock+redis://a,b,c?longest_ttl=5", "longest_ttl"),
             ("redlock+redis://a,b,c?epoch=new", "epoch"),

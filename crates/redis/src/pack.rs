@@ -1,22 +1,23 @@
-//! How owners and shares are written into values, so that people can read them and scripts can cut them.
+//! Encodes owners and lock modes in a format that people can read and scripts can split.
 
 use std::fmt;
 
 use leasehold_core::{Owner, Share};
 
-/// `host/user/pid/program/tag`, with `/`, `|` and `%` of the parts written as `%..`.
+/// Formats an owner as `host/user/pid/program/tag`, percent-encoding `/`, `|`, `%` and ASCII control
+/// characters.
 pub(crate) struct Packed<'a>(pub(crate) &'a Owner);
 
 impl fmt::Display for Packed<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Destructured in full: what is forgotten here nobody would read.
+        // Destructured in full, so that a new field cannot be left out by accident.
         let Owner { host, user, pid, program, tag } = self.0;
         let [host, user, program, tag] = [host, user, program, tag].map(|text| Escaped(text));
         write!(f, "{host}/{user}/{pid}/{program}/{tag}")
     }
 }
 
-/// The owner that was written so; what was not is its program, for people to read.
+/// Parses a packed owner. Text in any other format becomes the `program` field, so it can still be displayed.
 pub(crate) fn owner_of(text: &str) -> Owner {
     let parts: Vec<String> = text.split('/').map(unescape).collect();
     match <[String; 5]>::try_from(parts) {
@@ -46,7 +47,7 @@ fn unescape(text: &str) -> String {
     percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
-/// A share as a member of a line has it; `None` for what cannot be one.
+/// Builds a lock mode from the numbers in a queue entry. Returns `None` if they are invalid.
 pub(crate) fn share(take: u64, of: u64) -> Option<Share> {
     Share::from_parts(u32::try_from(take).ok()?, u32::try_from(of).ok()?).ok()
 }

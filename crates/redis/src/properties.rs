@@ -1,5 +1,5 @@
-//! What holds of keys and of answers whatever comes in. Each function panics where it does not hold; fuzzing calls them, and
-//! so do the tests below.
+//! Properties of key naming and response parsing that must hold for any input. Each function panics on a
+//! violation. The fuzz targets and the tests below call them.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,10 +14,11 @@ use crate::line::Looked;
 use crate::stated::Stated;
 use crate::strangers::is_ours;
 
-/// What goes before names: as it comes, nothing, and what has a sign of its own.
+/// The key prefixes to test: the default, an empty one, and two with braces.
 const PREFIXES: [&str; 4] = ["lock:", "", "{app}:", "a}"];
 
-/// The keys of each line's name are in one slot and lead back to it, and no two names have one in common.
+/// Treats each input line as a lock name. Checks that its keys share a slot and map back to it, and that no
+/// two names share a key.
 pub fn names(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let names: HashSet<LockName> = text.split('\n').filter_map(|text| LockName::parse(text).ok()).collect();
@@ -41,8 +42,8 @@ fn keys_of(keys: &Keys) -> Vec<String> {
     keys.line().into_iter().chain(own).chain(marks).collect()
 }
 
-/// Whatever a server answers to a look, to a claim or to the question who has which slot is understood or refused; a value
-/// of another client is never taken for ours, and never shown whole.
+/// Checks that any response to an inspection, a claim or `CLUSTER SLOTS` is either parsed or rejected, and
+/// that a third-party value is never mistaken for a lease or displayed in full.
 pub fn answers(input: &[u8]) {
     let (Ok(name), answer) = (LockName::parse("report:daily"), value(input)) else { return };
     let Ok(keys) = Keys::of("lock:", &name) else { return };
@@ -100,8 +101,8 @@ fn claim(name: LockName) -> Claim {
     }
 }
 
-/// An answer as people can write it, an item in each line: `:7` a number, `_` nothing, `[` and `]` around an array, and
-/// anything else a text. The whole is an array.
+/// Parses a readable notation for responses, with one item per line: `:7` is an integer, `_` is nil, `[` and
+/// `]` enclose an array, and anything else is a string. The result is always an array.
 fn value(input: &[u8]) -> Value {
     let mut open: Vec<Vec<Value>> = vec![Vec::new()];
     for line in input.split(|byte| *byte == b'\n') {
@@ -119,7 +120,7 @@ fn value(input: &[u8]) -> Value {
             last.push(item);
         }
     }
-    // What is left open ends here.
+    // Close any arrays that are still open.
     let close = |inner: Vec<Value>, mut outer: Vec<Value>| {
         outer.push(Value::Array(inner));
         outer

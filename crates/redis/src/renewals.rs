@@ -1,5 +1,5 @@
-//! Renewals: by one script for plain leases, by another for those in the line, a hundred at a time; in a cluster those of
-//! one slot together, and all slots at once.
+//! Batched renewals, with one script for plain leases and another for leases stored in the queue. In a
+//! cluster, renewals are grouped by slot and the groups are sent concurrently.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,44 +14,50 @@ use crate::fail::{self, Fail};
 use crate::keys::{Hex, Keys, hex};
 use crate::link::Live;
 use crate::script::{Answer, RENEW, RENEW_ALONE, RENEW_LINE, Script};
+use crate::servers::Visit;
 use crate::stated::{is_plain, millis};
-use crate::store::{RedisStore, too_few};
+use crate::store::RedisStore;
 
-/// So many renewals share a script: more would keep the server from everybody else for too long.
+/// The maximum number of renewals per script call. More would block the server for too long.
 const MOST_AT_ONCE: usize = 100;
-/// In a cluster a node has this part of the shortest ttl for its answer, or the timeout of the URL if that is less. All
-/// are asked at once and answered for together: the leases at those that answer must not lapse because another does not.
+/// In a cluster, a node must respond within the shortest TTL divided by this, or within the URL's timeout if
+/// that is shorter. The results of all nodes are returned together, so one unresponsive node must not make
+/// leases on the others expire.
 const PART_OF_TTL: u32 = 5;
 
-/// The tombstone of a plain lease is prolonged by one renewal in so many, until after the next that does; renew.lua has the
-/// same.
+/// Only one in this many renewals extends a plain lease's tombstone, by enough to outlast the next extension.
+/// Must match renew.lua.
 const BURY_EVERY: u32 = 4;
-/// A tombstone outlives its lease by the ttl and this, less the grain of the server's clock.
+/// A tombstone outlives its lease by the TTL plus this margin: 10 s less the resolution of the server's
+/// clock.
 const TOMB: Duration = Duration::from_millis(9999);
 
-/// What became of one renewal in a script.
+/// The outcome of one renewal in a script.
 #[derive(Clone)]
 enum Renewed {
     Done(Renewal),
-    /// The other script must be asked.
+    /// The lease may be stored in the other form, so the other script must be tried.
     Elsewhere,
+    /// Renewed on the primary, but too few replicas confirmed it.
+    Unconfirmed(Fail),
 }
 
-/// Leases that one script renews.
+/// The leases renewed by one script call.
 struct Part {
     which: Vec<usize>,
-    /// Whether by the script for plain leases.
+    /// Whether to use the script for plain leases.
     plain: bool,
 }
 
 impl RedisStore {
-    /// Renews all of these, each where it stands.
+    /// Renews all leases in `batch` and returns one result per lease.
     pub(crate) async fn renew_all(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
         let mut answers: Vec<Option<Result<Renewal>>> = vec![None; batch.len()];
         let (plain, line): (Vec<usize>, Vec<usize>) =
             (0..batch.len()).partition(|at| is_plain(&batch[*at].claim));
         self.renew_where(batch, &plain, &line, &mut answers).await;
-        // A lease that changed its share stands where its claim does not say.
+        // After an upgrade or downgrade, a lease may not be stored where its claim suggests, so try the other
+        // script.
         let elsewhere = |which: Vec<usize>| -> Vec<usize> {
             which.into_iter().filter(|at| answers[*at].is_none()).collect()
         };
@@ -60,8 +66,8 @@ impl RedisStore {
         answers.into_iter().map(|answer| answer.unwrap_or(Ok(Renewal::Lost))).collect()
     }
 
-    /// Renews these by the script for plain leases, and those by that for leases in the line; what stands elsewhere is
-    /// left out.
+    /// Renews the `plain` and `line` indices of `batch`, each with its own script. Leaves the answer empty
+    /// for a lease that may be stored in the other form.
     async fn renew_where(
         &self,
         batch: &[Renew],
@@ -91,13 +97,13 @@ impl RedisStore {
                 match renewed {
                     Ok(Renewed::Done(renewal)) => answers[*at] = Some(Ok(renewal)),
                     Ok(Renewed::Elsewhere) => {}
-                    Err(fail) => answers[*at] = Some(Err(failed(fail))),
+                    Ok(Renewed::Unconfirmed(fail)) | Err(fail) => answers[*at] = Some(Err(failed(fail))),
                 }
             }
         }
     }
 
-    /// For how long a part of these may keep the others waiting.
+    /// Returns how long one group of renewals may delay the others. Only clusters have such a limit.
     fn limit(&self, batch: &[Renew]) -> Option<Duration> {
         let shortest = batch.iter().map(|renew| renew.claim.ttl).min()?;
         let limit = (shortest / PART_OF_TTL).min(self.0.settings.timeout);
@@ -119,7 +125,7 @@ impl RedisStore {
         groups.values().flat_map(|group| chunked(group)).collect()
     }
 
-    /// Where a plain lease stands.
+    /// Returns the plain key of a lease.
     fn plain_key(&self, renew: &Renew) -> String {
         [self.prefix(), renew.claim.name.as_str()].concat()
     }
@@ -128,7 +134,7 @@ impl RedisStore {
         let done = if plain { self.renew_plain(renews).await } else { self.renew_line(renews).await };
         match done {
             Ok(done) => done.into_iter().map(Ok).collect(),
-            // Their slot is on its way, and part of it has arrived: so each key where it is.
+            // The slot is migrating and its keys are split between two nodes, so renew one key at a time.
             Err(fail) if plain && fail.is("TRYAGAIN") && !fault!("cluster_renews_two_keys") => {
                 join_all(renews.iter().map(|renew| self.renew_alone(renew))).await
             }
@@ -140,7 +146,7 @@ impl RedisStore {
         let buries = |renew: &&&Renew| renew.renewals.is_multiple_of(BURY_EVERY);
         let mut call = RENEW.call(batch.len() + batch.iter().filter(buries).count(), 80 * batch.len());
         let mut leases = String::with_capacity(43 * batch.len());
-        // Most have the ttl of the one before.
+        // Most leases have the same TTL as the previous one, so reuse the formatted value.
         let mut ttl = (None, String::new());
         for renew in batch {
             let claim = &renew.claim;
@@ -148,7 +154,7 @@ impl RedisStore {
                 ttl = (Some(claim.ttl), format!("{:9}", claim.ttl.as_millis()));
             }
             let mark = if buries(&renew) { '+' } else { '-' };
-            // Writing to a text cannot fail.
+            // Writing to a `String` cannot fail.
             let _done = write!(leases, "{}|{mark}{}", Hex(claim.id), ttl.1);
             call.write_arg_fmt(format_args!("{}{}", self.prefix(), claim.name));
         }
@@ -163,11 +169,11 @@ impl RedisStore {
     }
 
     fn keys_of(&self, renew: &Renew) -> fail::Result<Keys> {
-        self.keys(&renew.claim.name).map_err(|_| Fail::garbled("a name without keys"))
+        self.keys(&renew.claim.name).map_err(|_| Fail::garbled("cannot derive the keys of a lock"))
     }
 
-    /// Renews one plain lease in two steps of one key each, which may be at two nodes for now. The tombstone comes first,
-    /// so that it never ends before the lease.
+    /// Renews one plain lease with two single-key requests, because the lease and its tombstone may be on
+    /// different nodes. Extends the tombstone first, so that it never expires before the lease.
     async fn renew_alone(&self, renew: &Renew) -> fail::Result<Renewed> {
         let (id, ttl) = (renew.claim.id, renew.claim.ttl);
         let keys = self.keys_of(renew)?;
@@ -178,7 +184,7 @@ impl RedisStore {
         let mut call = RENEW_ALONE.call(1, keys.plain().len() + 60);
         call.arg(keys.plain()).arg(format!("{}|", Hex(id))).arg(millis(ttl)).arg(tenure_of(renew));
         let renewed = self.renew_by(&RENEW_ALONE, &[renew], &call).await?;
-        renewed.into_iter().next().ok_or_else(|| Fail::garbled("no answer to a renewal"))
+        renewed.into_iter().next().ok_or_else(|| Fail::garbled("missing renewal result"))
     }
 
     async fn renew_line(&self, batch: &[&Renew]) -> fail::Result<Vec<Renewed>> {
@@ -200,27 +206,38 @@ impl RedisStore {
     }
 
     async fn renew_by(&self, script: &Script, batch: &[&Renew], call: &Cmd) -> fail::Result<Vec<Renewed>> {
-        let mut answer = Answer::new(self.run_renewals(script, batch, call).await?)?;
+        let (visit, value) = self.run_renewals(script, batch, call).await?;
+        let mut answer = Answer::new(value)?;
         let server_time = Some(ServerTime::from_micros(answer.natural()?));
         let told = answer.text()?;
         if told.len() != batch.len() {
-            return Err(Fail::garbled("another number of answers than of renewals"));
+            return Err(Fail::garbled("wrong number of renewal results"));
         }
+        // A loss is reported whatever the replicas say.
+        let confirmed = if told.contains('1') { self.await_replicas(&visit).await } else { Ok(()) };
         let renewed = |(renew, told): (&&Renew, u8)| {
             Ok(match told {
-                b'1' => Renewed::Done(Renewal::Kept { ttl: renew.claim.ttl, server_time }),
+                b'1' => match &confirmed {
+                    Ok(()) => Renewed::Done(Renewal::Kept { ttl: renew.claim.ttl, server_time }),
+                    Err(fail) => Renewed::Unconfirmed(fail.clone()),
+                },
                 b'2' => Renewed::Elsewhere,
                 b'0' if fault!("redis_ignores_lost") => {
                     Renewed::Done(Renewal::Kept { ttl: renew.claim.ttl, server_time })
                 }
                 b'0' => Renewed::Done(Renewal::Lost),
-                _ => return Err(Fail::garbled("an unknown outcome of a renewal")),
+                _ => return Err(Fail::garbled("unknown renewal result")),
             })
         };
         batch.iter().zip(told.bytes()).map(renewed).collect()
     }
 
-    async fn run_renewals(&self, script: &Script, batch: &[&Renew], call: &Cmd) -> fail::Result<Value> {
+    async fn run_renewals(
+        &self,
+        script: &Script,
+        batch: &[&Renew],
+        call: &Cmd,
+    ) -> fail::Result<(Visit, Value)> {
         let plain = std::ptr::eq(script, &*RENEW) && !fault!("cluster_renews_two_keys");
         let key = batch.first().map(|renew| self.plain_key(renew)).unwrap_or_default();
         let mut route = self.servers().route(&key);
@@ -230,28 +247,19 @@ impl RedisStore {
             let told = visit.run(script, call).await;
             asking.answered = !told.as_ref().is_err_and(Fail::outcome_unknown);
             drop(asking);
-            let value = match told {
-                Ok(value) => value,
-                // There is another way to renew these.
+            match told {
+                Ok(value) => return Ok((visit, value)),
+                // The caller falls back to single-key renewals.
                 Err(fail) if plain && fail.is("TRYAGAIN") => return Err(fail),
-                Err(fail) => {
-                    route.turn(&visit, fail).await?;
-                    continue;
-                }
-            };
-            let wanted = self.0.settings.min_replicas;
-            let link = &visit.node.link;
-            if wanted > 0 && !link.replicated(&visit.live, wanted).await.map_err(Fail::unknown)? {
-                // It may be lost with this server: who holds must not rely on it.
-                return Err(too_few(wanted).unknown());
+                Err(fail) => route.turn(&visit, fail).await?,
             }
-            return Ok(value);
         }
     }
 }
 
-/// Renewals under way. A firewall may have forgotten the connection: there is time to try a new one, and seldom to find out
-/// twice. Who asked has a deadline of his own, and drops them then.
+/// Discards the connection if a renewal gets no response, even when the caller's own deadline cancels it. A
+/// firewall may have dropped the connection, and a lease usually has time for a reconnect but not for a
+/// second timeout.
 struct Asking<'a> {
     live: &'a Live,
     answered: bool,
@@ -265,12 +273,12 @@ impl Drop for Asking<'_> {
     }
 }
 
-/// Whether what the key says of the tenure is still so.
+/// Returns whether the tenure is unchanged since the grant, so that the stored value needs no update.
 fn is_as_granted(Renew { claim, tenure, .. }: &Renew) -> bool {
     tenure.count == 1 && tenure.note == claim.note
 }
 
-/// A tenure as the scripts for plain leases read it.
+/// Encodes the tenure for the plain renewal scripts, or returns an empty string if it is unchanged.
 fn tenure_of(renew: &Renew) -> String {
     let Tenure { token, count, note } = &renew.tenure;
     if is_as_granted(renew) {
@@ -281,7 +289,7 @@ fn tenure_of(renew: &Renew) -> String {
 }
 
 fn too_late(limit: Duration) -> Fail {
-    let message = format!("the node of the cluster that has it did not answer within {limit:?}");
+    let message = format!("the cluster node that stores this lock did not respond within {limit:?}");
     Fail::new(StoreErrorKind::Unavailable, message)
         .help("see which node is down: `redis-cli --cluster check`")
         .unknown()

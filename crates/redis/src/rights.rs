@@ -1,4 +1,4 @@
-//! The least rights: what a user needs, and which of it this one lacks.
+//! The minimum ACL permissions, and a check for missing ones.
 
 use leasehold_core::{Check, ClaimId, Code, LockName, Op};
 
@@ -10,17 +10,17 @@ use crate::script::{Answer, NOTHING, RIGHTS};
 use crate::store::RedisStore;
 
 const NAME: &str = "rights";
-/// All commands of scripts and of ours; a test holds the page to them.
+/// Every command that the client or its scripts use. A test compares this list with the documentation.
 const COMMANDS: &str = "+eval +evalsha +get +mget +set +del +exists +pttl +pexpire +pexpireat +getset +time +type +publish \
                         +subscribe +unsubscribe +ping +info +role +select +scan +hget +hset +hdel +hgetall +hmget \
                         +zadd +zrem +zcard +zscore +zrange +zrevrange +zrangebyscore +zrevrangebyscore +wait";
-/// What a cluster takes besides.
+/// The additional commands needed in a cluster.
 const CLUSTER_COMMANDS: &str = "+asking +cluster|slots +spublish +ssubscribe +sunsubscribe";
-/// What works without, only less well.
+/// Commands without which locks still work, but replicas are detected later.
 const OPTIONAL: [&str; 2] = ["INFO", "ROLE"];
 
 impl RedisStore {
-    /// Whether this user may do all that locks need, found out by doing it where it has no effect.
+    /// Checks the user's permissions by running the required commands in ways that have no effect.
     pub(crate) async fn check_rights(&self) -> Check {
         match self.missing_rights().await {
             Ok(missing) if missing.iter().all(|right| OPTIONAL.contains(&right.as_str())) => {
@@ -28,26 +28,30 @@ impl RedisStore {
                 let less = if missing.is_empty() {
                     String::new()
                 } else {
-                    format!(", not {}, without which a replica is noticed late", missing.join(" and "))
+                    format!("; without {}, a replica is detected late", missing.join(" and "))
                 };
-                Check::ok(NAME, format!("all that locks under {prefix}* need is allowed{less}"))
+                Check::ok(
+                    NAME,
+                    format!("the user has all required permissions for locks under {prefix}*{less}"),
+                )
             }
             Ok(missing) => {
-                let says = format!("not allowed: {}", missing.join(", "));
+                let says = format!("missing permissions: {}", missing.join(", "));
                 Check::failed(NAME, Code::RIGHTS, says, self.acl_line())
             }
             Err(fail) => Check::untold(NAME, &self.failed(Op::Check, None)(fail)),
         }
     }
 
-    /// What is refused, as people write it in an ACL or would call it.
+    /// Returns the denied key patterns, commands and channels, formatted for display.
     async fn missing_rights(&self) -> Result<Vec<String>> {
         let mut missing = Vec::new();
         let keys = self.probe_keys()?;
         let tokens = self.servers().tokens(&keys);
         let [plain, .., info] = keys.line();
         let mut usable = None;
-        // A script that names a key is refused before it runs, so that nothing is touched.
+        // The server checks a script's declared keys before running it, so an empty script tests access
+        // without side effects.
         for (key, pattern) in [
             (plain, format!("~{}*", self.prefix())),
             (info, self.line_pattern()),
@@ -80,7 +84,7 @@ impl RedisStore {
         }
         let node = self.servers().node_of(keys.plain()).await?;
         for command in self.direct() {
-            // One by one over a connection of their own: what is asked for here must not bear on what others ask.
+            // Use a separate connection for each probe, so that probes cannot affect other requests.
             match node.link.ask_apart(&command).await {
                 Err(fail) if fail.is("NOPERM") => {
                     let word = command.args_iter().next();
@@ -105,7 +109,7 @@ impl RedisStore {
             match sink.subscribe(&channel).await {
                 Ok(()) => {}
                 Err(fail) if fail.is("NOPERM") => missing.push("SSUBSCRIBE to lh:wake:*".to_owned()),
-                // Servers before version 7 have none, and are told all over.
+                // Servers before Redis 7 have no shard channels and use the broadcast channel instead.
                 Err(fail) if fail.is_unknown_command() => {}
                 Err(fail) => return Err(fail),
             }
@@ -113,7 +117,7 @@ impl RedisStore {
         Ok(missing)
     }
 
-    /// What is sent outside of scripts.
+    /// Returns probes for the commands that are sent outside scripts.
     fn direct(&self) -> Vec<redis::Cmd> {
         let command = |words: &[&str]| {
             let mut command = redis::cmd(words[0]);
@@ -135,25 +139,25 @@ impl RedisStore {
         all
     }
 
-    /// Keys of a name that nobody uses.
+    /// Returns the keys of a random, unused lock name.
     pub(crate) fn probe_keys(&self) -> Result<Keys> {
-        let garbled = |_| Fail::garbled("no name for a probe");
+        let garbled = |_| Fail::garbled("cannot generate a probe name");
         let id = ClaimId::random().map_err(garbled)?;
         let name = LockName::parse(&format!("leasehold-doctor:{}", hex(id)));
-        self.keys(&name.map_err(|_| Fail::garbled("no name for a probe"))?).map_err(garbled)
+        self.keys(&name.map_err(|_| Fail::garbled("cannot generate a probe name"))?).map_err(garbled)
     }
 
     fn line_pattern(&self) -> String {
         let prefix = self.prefix();
-        // What stands in the braces then depends on the name.
+        // If the prefix contains braces, the hash tag depends on the lock name.
         if prefix.contains(['{', '}']) { "~lh:{*".to_owned() } else { format!("~lh:{{{}*", literal(prefix)) }
     }
 
-    /// The command that gives a user the least rights.
+    /// Returns the `ACL SETUSER` command that grants the minimum permissions.
     fn acl_line(&self) -> String {
         let user = self.0.settings.user.as_deref().unwrap_or("default");
         let (plain, line) = (literal(self.prefix()), self.line_pattern());
-        // A name with braces of its own has its tag in ours, and stands behind it.
+        // If a lock name contains braces, its keys start with a hash tag and the plain key follows.
         let line = format!("{line} ~lh:{{*}}{plain}*");
         let more = if self.servers().is_cluster() { format!(" {CLUSTER_COMMANDS}") } else { String::new() };
         format!(
@@ -162,12 +166,12 @@ impl RedisStore {
     }
 }
 
-/// A channel of this slot that nobody hears.
+/// Returns a shard channel in this slot that no waiter uses.
 fn probe_channel(slot: u16) -> String {
     format!("lh:wake:{{{}}}:doctor", tag_for(slot))
 }
 
-/// Whether a script was told so because of rights, in the words of any version.
+/// Returns whether a script error is a permission error, in the wording of any server version.
 fn is_of_rights(said: &str) -> bool {
     ["NOPERM", "permissions", "The user executing the script"].iter().any(|word| said.contains(word))
 }
@@ -178,7 +182,7 @@ mod tests {
 
     #[test]
     fn the_page_lists_the_same_rights() {
-        let page = include_str!("../../../docs/design/redis.md");
+        let page = include_str!("../../../docs/stores/redis.md");
         let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
         let keys = "resetkeys ~lock:* ~lh:{lock:* ~lh:{*}lock:* ~leasehold:*";
         let line = format!("{keys} resetchannels &lh:wake:* -@all {COMMANDS}");

@@ -1,4 +1,4 @@
-//! The scripts that are run on the server, and what they answer.
+//! The Lua scripts, and helpers for parsing their responses.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -8,7 +8,7 @@ use redis::{Arg, Cmd, Value};
 
 use crate::fail::{Fail, Result};
 
-/// A script, known to the server by its hash once it has seen it.
+/// A Lua script. Once the server has cached it, it is called by its hash.
 #[derive(Debug)]
 pub(crate) struct Script {
     source: Cow<'static, str>,
@@ -26,35 +26,37 @@ macro_rules! scripts {
 }
 
 scripts! {
-    /// States a claim.
+    /// Submits a claim.
     CLAIM = ["words", "claim_fast", "claim_line", "claim", "line", "law", "claim_end"];
-    /// States several as one.
+    /// Submits several claims atomically.
     CLAIM_ALL = ["words", "claim_all", "line", "law", "claim_all_end"];
-    /// Ends a claim.
+    /// Releases a lease or withdraws a waiter.
     RELEASE = ["words", "tokens", "pass_on", "release_fast", "line", "release"];
-    /// Gives plain leases back and grants others, where nobody else wants them.
+    /// Releases and grants uncontended plain leases in one batch.
     BATCH = ["batch"];
-    /// Prolongs plain leases.
+    /// Renews plain leases.
     RENEW = ["words", "renew_one", "renew"];
-    /// Prolongs one of them without its tombstone, which may be at another node for now.
+    /// Renews one plain lease without its tombstone, which may be on another node during a slot migration.
     RENEW_ALONE = ["words", "renew_one", "renew_alone"];
-    /// Prolongs those in the line.
+    /// Renews leases that are stored in the queue.
     RENEW_LINE = ["words", "line", "renew_line"];
-    /// Looks at a name.
+    /// Ends a cooldown early.
+    END_COOLDOWN = ["words", "line", "end_cooldown"];
+    /// Reads the state of a lock.
     LOOK = ["look"];
-    /// Makes a mark.
-    MARK = ["mark"];
-    /// Takes a mark away.
-    UNMARK = ["unmark"];
-    /// Writes a record.
+    /// Sets a marker.
+    MARK = ["markers", "mark"];
+    /// Removes a marker.
+    UNMARK = ["markers", "unmark"];
+    /// Appends a history record.
     RECORD = ["record"];
-    /// Does nothing, with whatever keys it is given.
+    /// Does nothing. Used to test access to keys.
     NOTHING = ["nothing"];
-    /// Finds out which commands a user may not call.
+    /// Reports the commands that the user may not call.
     RIGHTS = ["rights"];
-    /// Notes with what list of nodes a client came.
+    /// Records the client's list of quorum nodes.
     MEMBERS = ["members"];
-    /// Looks at whatever stands under keys.
+    /// Returns the start of the value, the type and the TTL of each key.
     HEADS = ["heads"];
 }
 
@@ -64,22 +66,22 @@ impl Script {
         Self { hash: redis::Script::new(&source).get_hash().to_owned(), source }
     }
 
-    /// The call by hash, which every server but a new one understands. So many keys are to follow, and the arguments, of
-    /// about so many bytes in all.
+    /// Starts an `EVALSHA` command. The caller appends `keys` keys and then the arguments. `bytes` is an
+    /// estimate of their total size.
     pub(crate) fn call(&self, keys: usize, bytes: usize) -> Cmd {
         let mut call = Cmd::with_capacity(keys + 12, bytes + 64);
         call.arg("EVALSHA").arg(&self.hash).arg(keys);
         call
     }
 
-    /// The same with these keys and arguments.
+    /// Builds a complete `EVALSHA` command.
     pub(crate) fn call_with(&self, keys: &[String], args: &[Vec<u8>]) -> Cmd {
         let mut call = self.call(keys.len(), 0);
         call.arg(keys).arg(args);
         call
     }
 
-    /// The same call, which brings the script along.
+    /// Converts an `EVALSHA` command to an `EVAL` command that includes the source.
     pub(crate) fn with_source(&self, call: &Cmd) -> Cmd {
         let mut with_source = redis::cmd("EVAL");
         with_source.arg(&*self.source);
@@ -92,10 +94,10 @@ impl Script {
     }
 }
 
-/// The script as it is, unless one of the [planted faults](mod@leasehold_core::fault) was picked.
+/// Returns the source unchanged, unless a [mutant](mod@leasehold_core::fault) that modifies it is enabled.
 fn broken(source: &'static str) -> Cow<'static, str> {
     if fault!("redis_renews_by_set") {
-        // Needs memory, which a full server does not give.
+        // `SET` needs memory, so it fails on a full server.
         let set = "call('SET', key, stands, 'PX', lasts)";
         return source.replace("call('PEXPIRE', key, lasts)", set).into();
     }
@@ -121,7 +123,7 @@ fn broken(source: &'static str) -> Cow<'static, str> {
     Cow::Borrowed(source)
 }
 
-/// The parts of an answer, taken one after the other.
+/// A reader for the elements of an array response.
 #[derive(Debug)]
 pub(crate) struct Answer(std::vec::IntoIter<Value>);
 
@@ -134,7 +136,7 @@ impl Answer {
     }
 
     pub(crate) fn next(&mut self) -> Result<Value> {
-        self.0.next().ok_or_else(|| Fail::garbled("it is too short"))
+        self.0.next().ok_or_else(|| Fail::garbled("too few elements"))
     }
 
     pub(crate) fn number(&mut self) -> Result<i64> {
@@ -149,12 +151,12 @@ impl Answer {
         text(self.next()?)
     }
 
-    /// What is left, as texts.
+    /// Returns the remaining elements as strings.
     pub(crate) fn texts(self) -> Result<Vec<String>> {
         self.0.map(text).collect()
     }
 
-    /// What is left.
+    /// Returns the remaining elements.
     pub(crate) fn rest(self) -> std::vec::IntoIter<Value> {
         self.0
     }
@@ -169,7 +171,8 @@ pub(crate) fn number(value: &Value) -> Result<i64> {
     number.ok_or_else(|| Fail::garbled(kind_of(value)))
 }
 
-/// A text; what is not UTF-8 in it was written by somebody else and is only looked at.
+/// Converts a value to a string. Invalid UTF-8 is replaced: only third-party clients write it, and their
+/// values are never written back.
 pub(crate) fn text(value: Value) -> Result<String> {
     match value {
         Value::BulkString(bytes) => {
@@ -182,14 +185,14 @@ pub(crate) fn text(value: Value) -> Result<String> {
     }
 }
 
-/// What a value is, without what is in it: that may be a secret.
+/// Describes the type of a value without its contents, which may be secret.
 fn kind_of(value: &Value) -> &'static str {
     match value {
-        Value::Nil => "nothing",
-        Value::Int(_) => "a number",
-        Value::BulkString(_) | Value::SimpleString(_) | Value::Okay => "a text",
-        Value::Array(_) => "an array",
-        _ => "something else",
+        Value::Nil => "unexpected nil",
+        Value::Int(_) => "unexpected integer",
+        Value::BulkString(_) | Value::SimpleString(_) | Value::Okay => "unexpected string",
+        Value::Array(_) => "unexpected array",
+        _ => "unexpected type",
     }
 }
 

@@ -1,4 +1,4 @@
-//! Sentinels: where they say that the master is, and the watch by which we hear that it is elsewhere now.
+//! Redis Sentinel support: discovers the master and listens for failovers.
 
 mod doctor;
 
@@ -19,67 +19,69 @@ use crate::fail::{Fail, Result};
 use crate::script::{Answer, text};
 use crate::transport::{Door, Manner, login};
 
-/// What they tell of failovers: that the master is elsewhere ..
+/// The channel on which sentinels announce a new master.
 const SWITCHED: &str = "+switch-master";
-/// .. and before that, only by the one who leads it, that a replica has become the master. He says the other once all
-/// replicas follow that one, or after `failover-timeout`, which is minutes; and the old master may take writes all the while.
+/// The channel on which the failover leader announces the promotion earlier. The leader publishes
+/// `+switch-master` only once all replicas follow the new master, or after `failover-timeout`. That can take
+/// minutes, during which the old master may still accept writes.
 const PROMOTED: &str = "+promoted-slave";
-/// How often one that we listen to is tried, since it may be dead.
+/// How often a subscribed sentinel is pinged, because a quiet connection may be dead.
 const TRY_EVERY: Duration = Duration::from_secs(2);
-/// Who could not be listened to is tried again after so long, and then ever more seldom.
+/// The initial backoff before resubscribing to a sentinel. It doubles up to `LONGEST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
-/// What a sentinel knows of the master.
+/// The master's address according to one sentinel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Known {
-    /// By which failover it became the master. Of two sentinels that say different things, the one with the higher
-    /// number has heard of the later failover. 0 where it is not told.
+    /// The master's `config-epoch`, or 0 if it is unavailable. When two sentinels disagree, the higher epoch
+    /// reflects the later failover.
     epoch: u64,
     host: String,
     port: u16,
 }
 
-/// What one of them said.
+/// One sentinel's response.
 #[derive(Debug)]
 enum Said {
     Knows(Known),
-    /// It watches others, if any.
+    /// The sentinel does not monitor this master. Lists the masters that it does monitor.
     KnowsOnly(Vec<String>),
     Failed(Fail),
 }
 
-/// Why something is to be believed.
+/// The evidence for a master's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Ground {
-    /// Most sentinels say so, or the newest of most: no failover goes without most of them.
+    /// The newest response from a majority of sentinels. Every failover needs a majority, so this is
+    /// authoritative.
     Majority,
-    /// One says that it has just become so.
+    /// A failover announcement from one sentinel.
     Switch,
-    /// One says so.
+    /// A response from fewer than a majority of sentinels.
     Answer,
 }
 
-/// Where we believe the master to be.
+/// The client's current view of the master.
 #[derive(Debug, Default)]
 struct Belief {
     known: Option<Known>,
-    /// How often that has changed.
+    /// How many times the address has changed.
     moves: u64,
 }
 
 impl Belief {
-    /// Whether this says that the master is elsewhere.
+    /// Applies a report if its evidence is strong enough. Returns whether the master's address changed.
     fn hears(&mut self, new: Known, ground: Ground) -> bool {
         let Some(old) = &self.known else {
             self.known = Some(new);
             return false;
         };
         let counts = match ground {
-            // Also what is older, as after an administrator has set up the sentinels anew.
+            // Accept even a lower epoch, as happens after an administrator sets up the sentinels again.
             Ground::Majority => true,
             Ground::Switch => new.epoch >= old.epoch,
-            // One that was frozen while the others switched tells of the past.
+            // A sentinel that was paused during a failover reports a stale address.
             Ground::Answer => new.epoch > old.epoch || fault!("sentinel_believes_the_past"),
         };
         if !counts {
@@ -92,28 +94,28 @@ impl Belief {
     }
 }
 
-/// Who asks the sentinels, and listens to them.
+/// Queries the sentinels and listens for their announcements.
 #[derive(Debug)]
 pub(crate) struct Lookout {
-    /// The way to each of them.
+    /// A connection factory for each sentinel.
     sentinels: Vec<Door>,
     master: String,
-    /// How the servers are spoken to that they name.
+    /// The TLS settings for connections to the master.
     tls: Tls,
     manner: Manner,
     belief: watch::Sender<Belief>,
 }
 
-/// A server, as long as it is the one to be used.
+/// A discovered server, valid until the next failover.
 #[derive(Debug, Clone)]
 pub(crate) struct Found {
     pub(crate) door: Arc<Door>,
-    /// Where it may change; it was found after so many moves.
+    /// With Sentinel: the current view of the master, and the failover count when this server was discovered.
     watched: Option<(watch::Receiver<Belief>, u64)>,
 }
 
 impl Found {
-    /// One that is where it is.
+    /// Wraps a server with a fixed address.
     pub(crate) fn fixed(door: Arc<Door>) -> Self {
         Self { door, watched: None }
     }
@@ -122,30 +124,31 @@ impl Found {
         self.watched.as_ref().map_or(0, |(_, moves)| *moves)
     }
 
-    /// Whether no sentinel that we hear knows another one.
+    /// Returns whether no failover has been reported since this server was discovered.
     pub(crate) fn is_current(&self) -> bool {
         self.watched.as_ref().is_none_or(|(belief, moves)| belief.borrow().moves == *moves)
     }
 
-    /// Returns once a sentinel says that it is another one.
+    /// Waits until a sentinel reports a different master.
     pub(crate) async fn outdated(&self) {
         let watched = self.watched.as_ref().filter(|_| !fault!("sentinel_hears_old_master"));
         let Some((belief, moves)) = watched else { return std::future::pending().await };
         let mut belief = belief.clone();
         if belief.wait_for(|belief| belief.moves != *moves).await.is_err() {
-            // Nobody listens any more.
+            // The `Lookout` has been dropped, so no failover will be reported.
             std::future::pending().await
         }
     }
 
-    /// A failure there. The name of a store at a fixed place says which server it was.
+    /// Adds the server's address to an error. A fixed server needs none, because the store's label identifies
+    /// it.
     pub(crate) fn told(&self, fail: Fail) -> Fail {
         if self.watched.is_some() { fail.at(self.door.place()) } else { fail }
     }
 }
 
 impl Lookout {
-    /// One whose master is spoken to in this manner.
+    /// Creates a Sentinel client that connects to the master with the options in `manner`.
     pub(crate) fn new(of: &Sentinels, manner: Manner) -> Result<Self> {
         let Sentinels { places, master, user, password } = of;
         let there = Manner { login: login(user.as_deref(), password.as_ref(), 0), ..manner.clone() };
@@ -158,7 +161,8 @@ impl Lookout {
         Ok(Self { sentinels, master, tls, manner, belief })
     }
 
-    /// Asks them all, and gives the server that most of them, or those who answer, know of the latest failover.
+    /// Queries all sentinels and returns the master with the highest epoch among a majority, or among those
+    /// that respond in time.
     pub(crate) async fn find(&self) -> Result<Found> {
         let most = self.sentinels.len() / 2 + 1;
         let asked = |door| async move { (door, self.ask(door).await) };
@@ -177,7 +181,8 @@ impl Lookout {
         if known.is_empty() {
             return Err(self.nobody_knows(&silent));
         }
-        // One may be behind the others: so they are waited for, but not for those who are down.
+        // The first response may be stale, so wait for a majority, but only briefly, because some sentinels
+        // may be down.
         let others = async {
             while known.len() < most {
                 match asking.next().await {
@@ -195,7 +200,7 @@ impl Lookout {
         self.found()
     }
 
-    /// The server that we believe in.
+    /// Returns the server currently believed to be the master.
     fn found(&self) -> Result<Found> {
         let belief = self.belief.subscribe();
         let (moves, place) = {
@@ -208,7 +213,7 @@ impl Lookout {
         Ok(Found { door, watched: Some((belief, moves)) })
     }
 
-    /// Nobody answered in time: where that was, if it is known.
+    /// Returns the error for a connection timeout, with the master's address if it is known.
     pub(crate) fn silent(&self) -> Fail {
         let silent = self.sentinels.first().map_or_else(|| Fail::garbled("no sentinel"), Door::silent);
         match &self.belief.borrow().known {
@@ -221,7 +226,7 @@ impl Lookout {
         self.belief.send_if_modified(|belief| belief.hears(known, ground));
     }
 
-    /// Returns once the master is elsewhere than it was after so many moves, and says how many there were since.
+    /// Returns a receiver for future changes of the master's address.
     pub(crate) fn moves(&self) -> Moves {
         let belief = self.belief.subscribe();
         let moves = belief.borrow().moves;
@@ -231,8 +236,8 @@ impl Lookout {
     fn nobody_knows(&self, said: &[(&Door, Said)]) -> Fail {
         let each = said.iter().map(|(door, said)| match said {
             Said::Knows(_) => format!("{} knows it", door.place()),
-            Said::KnowsOnly(names) if names.is_empty() => format!("{} watches nobody", door.place()),
-            Said::KnowsOnly(names) => format!("{} watches only {}", door.place(), names.join(", ")),
+            Said::KnowsOnly(names) if names.is_empty() => format!("{} monitors no master", door.place()),
+            Said::KnowsOnly(names) => format!("{} monitors only {}", door.place(), names.join(", ")),
             Said::Failed(fail) => format!("{}: {}", door.place(), fail.message()),
         });
         let each = each.collect::<Vec<_>>().join("; ");
@@ -242,22 +247,24 @@ impl Lookout {
         });
         if fails.clone().count() < said.len() {
             let message = format!("no sentinel knows a master {:?}: {each}", self.master);
-            let help = "name the master as `sentinel monitor` does: redis+sentinel://host1,host2,host3/name";
+            let help = "use the master name from `sentinel monitor`: redis+sentinel://host1,host2,host3/name";
             return Fail::new(StoreErrorKind::Protocol, message).help(help);
         }
-        // What the first one wants, if all want something: where one is only down, it may soon be up.
+        // An outage takes precedence over most other errors, because a sentinel that is down may soon be
+        // back.
         let up = |fail: &&Fail| fail.kind() == StoreErrorKind::Unavailable;
-        let worst = fails.clone().find(up).or_else(|| fails.clone().next());
+        // A rejected login ranks highest. Otherwise one sentinel that is down would let a fail-open policy
+        // cover it.
+        let denied = fails.clone().find(|fail| fail.kind() == StoreErrorKind::Denied);
+        let worst = denied.or_else(|| fails.clone().find(up)).or_else(|| fails.clone().next());
         let kind = worst.map_or(StoreErrorKind::Unavailable, Fail::kind);
         let help = match kind {
             StoreErrorKind::Denied => {
-                "check sentinel_user= and sentinel_password_file=, which are for the sentinels alone"
+                "check sentinel_user= and sentinel_password_file=, which apply only to the sentinels"
             }
-            _ => {
-                "check the hosts and the ports of the sentinels, which are 26379 as a rule, and that they are up"
-            }
+            _ => "check the sentinels' hosts and ports (usually 26379), and that they are up",
         };
-        Fail::new(kind, format!("no sentinel answers: {each}")).help(help)
+        Fail::new(kind, format!("no sentinel responds: {each}")).help(help)
     }
 
     async fn ask(&self, door: &Door) -> Said {
@@ -265,15 +272,13 @@ impl Lookout {
             let (connection, _) = door.open(|| ()).await?;
             self.ask_on(connection).await
         };
-        match timeout(self.manner.limit, asked).await {
-            Ok(Ok(said)) => said,
-            Ok(Err(fail)) => Said::Failed(fail),
-            Err(_) => Said::Failed(door.silent()),
-        }
+        let said = timeout(self.manner.limit, asked).await.unwrap_or_else(|_| Err(door.silent()));
+        door.diagnose(said).await.unwrap_or_else(Said::Failed)
     }
 
     async fn ask_on(&self, mut connection: MultiplexedConnection) -> Result<Said> {
-        // The number first: if it switches in between, the new address must not count as an old one.
+        // Read the epoch first. If a failover happens in between, the old address must not be paired with the
+        // new epoch.
         let mut say = async |what: &str, name: Option<&str>| {
             let mut command = redis::cmd("SENTINEL");
             command.arg(what).arg(name);
@@ -282,10 +287,10 @@ impl Lookout {
         let epoch = match say("MASTER", Some(&self.master)).await {
             Ok(value) => pairs(value)?.find(|(key, _)| key == "config-epoch").map(|(_, value)| value),
             Err(fail) if fail.is("NOPERM") => None,
-            // That there is no such master is told again, and better.
+            // The master is unknown. The next query detects that too and gives a better error.
             Err(fail) if fail.is("ERR") && !fail.message().contains("unknown command") => None,
             Err(fail) if fail.is("ERR") => {
-                let message = "what answers there is no sentinel";
+                let message = "this server is not a sentinel";
                 return Err(Fail::new(StoreErrorKind::Protocol, message));
             }
             Err(fail) => return Err(fail),
@@ -298,12 +303,12 @@ impl Lookout {
         }
         let mut address = Answer::new(address)?;
         let (host, port) = (address.text()?, address.text()?);
-        let port = port.parse().map_err(|_| Fail::garbled("a port that is none"))?;
+        let port = port.parse().map_err(|_| Fail::garbled("invalid port"))?;
         let epoch = epoch.and_then(|epoch| epoch.parse().ok()).unwrap_or(0);
         Ok(Said::Knows(Known { epoch, host, port }))
     }
 
-    /// Listens to each of them, until what this gives is dropped.
+    /// Spawns a listener for each sentinel. The listeners run until `tasks` is dropped.
     pub(crate) fn watch(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
         for sentinel in 0..self.sentinels.len() {
             tasks.spawn(self.clone().watch_one(sentinel));
@@ -317,20 +322,20 @@ impl Lookout {
             if self.listen(door).await {
                 pause = FIRST_PAUSE;
             }
-            // Not all clients at once.
+            // Add jitter, so that clients do not all reconnect at once.
             tokio::time::sleep(pause.mul_f64(0.5 + fastrand::f64())).await;
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
     }
 
-    /// Listens to one until it is gone, and says whether it was there.
+    /// Listens to one sentinel until the connection fails. Returns whether the subscription was established.
     async fn listen(&self, door: &Door) -> bool {
         let Ok((mut sink, mut stream)) = door.subscribe(SWITCHED).await else { return false };
         if !fault!("sentinel_waits_for_all") {
-            // A user may have the right to the other channel alone.
+            // Ignore failure, because the user may only have permission for the other channel.
             drop(timeout(self.manner.limit, sink.subscribe(PROMOTED)).await);
         }
-        // Since nobody says again what was said before.
+        // Announcements are not replayed, so ask for the current master.
         if let Said::Knows(known) = self.ask(door).await {
             self.hear(known, Ground::Answer);
         }
@@ -366,7 +371,7 @@ impl Lookout {
     }
 }
 
-/// Tells of each time that the master is elsewhere.
+/// A receiver for changes of the master's address.
 #[derive(Debug)]
 pub(crate) struct Moves {
     belief: watch::Receiver<Belief>,
@@ -374,7 +379,7 @@ pub(crate) struct Moves {
 }
 
 impl Moves {
-    /// Returns at the next move. `None` when nobody listens any more.
+    /// Waits for the next change. Returns `None` once the `Lookout` has been dropped.
     pub(crate) async fn next(&mut self) -> Option<()> {
         let before = self.moves;
         let belief = self.belief.wait_for(|belief| belief.moves != before).await.ok()?;
@@ -383,7 +388,7 @@ impl Moves {
     }
 }
 
-/// Where the master is from now on, if this tells of it.
+/// Parses a failover announcement. Returns the new address if the announcement concerns `master`.
 fn switched(channel: &str, told: &str, master: &str) -> Option<Known> {
     let words: Vec<&str> = told.split(' ').collect();
     let (name, host, port) = match (channel, &*words) {
@@ -399,7 +404,7 @@ async fn answer(connection: &mut MultiplexedConnection, command: &Cmd) -> Result
     Ok(connection.send_packed_command(command).await.and_then(Value::extract_error)?)
 }
 
-/// What is told as names and values by turns.
+/// Parses an array of alternating names and values.
 fn pairs(value: Value) -> Result<impl Iterator<Item = (String, String)>> {
     let mut parts = Answer::new(value)?.rest();
     let pair = move || Some((text(parts.next()?).ok()?, text(parts.next()?).ok()?));
@@ -414,7 +419,7 @@ mod tests {
         Known { epoch, host: "h".to_owned(), port }
     }
 
-    /// After believing in port 1 by failover 5.
+    /// Applies a report to a view in which the master is on port 1 with epoch 5.
     fn hears(new: Known, ground: Ground) -> (bool, Option<u16>) {
         let mut belief = Belief::default();
         assert!(!belief.hears(known(5, 1), Ground::Answer), "the first is no move");
@@ -426,7 +431,11 @@ mod tests {
     #[test]
     fn one_who_knows_less_than_we_do_is_not_believed() {
         for ground in [Ground::Answer, Ground::Switch] {
-            assert_eq!(hears(known(4, 2), ground), (false, Some(1)), "{ground:?}");
+            assert_eq!(
+                hears(known(4, 2), ground),
+                (false, Some(1)),
+                "{ground:?}: an old epoch must be ignored"
+            );
             assert_eq!(hears(known(6, 2), ground), (true, Some(2)), "{ground:?}");
             assert_eq!(hears(known(6, 1), ground), (false, Some(1)), "{ground:?}: the same server");
         }

@@ -1,4 +1,4 @@
-//! The servers of one store: one, or the masters of a cluster, of which each request goes to the one that has its slot.
+//! Routes requests to a store's single server, or to the cluster master that owns the key's slot.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -18,17 +18,17 @@ use crate::link::{Link, Live};
 use crate::script::Script;
 use crate::wake::Wakes;
 
-/// A server that is spoken to.
+/// A server that the client uses.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) link: Link,
-    /// By which it is told from others of this process, and from itself before it went and came again.
+    /// An id that is unique within this process. A node that is removed and added again gets a new one.
     pub(crate) number: u64,
-    /// Where it is, among the nodes of a cluster.
+    /// The node's address, if it is part of a cluster.
     pub(crate) address: Option<Address>,
-    /// Held while a subscription to it is made.
+    /// Held while a subscription is being set up.
     pub(crate) subscribing: tokio::sync::Mutex<()>,
-    /// It has no channels of slots, or lets us subscribe to none.
+    /// Whether to use the broadcast channel, because shard channels are unsupported or not permitted.
     pub(crate) tells_all: AtomicBool,
 }
 
@@ -45,25 +45,26 @@ impl Node {
     }
 }
 
-/// All of them.
+/// The servers of one store.
 #[derive(Debug)]
 pub(crate) enum Servers {
     One(Arc<Node>),
     Cluster(Arc<Cluster>),
 }
 
-/// A request that has arrived where it belongs, as far as we know.
+/// The node and connection chosen for one attempt at a request.
 #[derive(Debug)]
 pub(crate) struct Visit {
     pub(crate) node: Arc<Node>,
     pub(crate) live: Arc<Live>,
-    /// Whether it was sent here by the node that still has the slot.
+    /// Whether this attempt follows an `ASK` redirect.
     pub(crate) asking: bool,
 }
 
-/// What seldom happens is put on the heap, here and elsewhere: each request has room for all that it may come to.
+/// Rare paths are boxed, here and elsewhere, because every request's future is as large as its largest
+/// branch.
 impl Visit {
-    /// Runs a script by its [call](Script::call).
+    /// Runs a script, given its [call](Script::call).
     pub(crate) async fn run(&self, script: &Script, call: &Cmd) -> Result<Value> {
         if self.asking {
             return Box::pin(self.node.link.call_asking(&self.live, &script.with_source(call))).await;
@@ -80,8 +81,8 @@ impl Visit {
     }
 }
 
-/// The way of one request. Where it was refused because it belongs elsewhere, or for now, the same request may be made
-/// again at the next stop.
+/// The routing state of one request. A request that was redirected or temporarily rejected can be retried on
+/// the next node.
 #[derive(Debug)]
 pub(crate) enum Route<'a> {
     One(&'a Arc<Node>),
@@ -89,7 +90,7 @@ pub(crate) enum Route<'a> {
 }
 
 impl Route<'_> {
-    /// Where to make the request.
+    /// Returns the node and connection for the next attempt.
     pub(crate) async fn here(&mut self) -> Result<Visit> {
         match self {
             Self::One(node) => {
@@ -100,7 +101,8 @@ impl Route<'_> {
         }
     }
 
-    /// Whether there is another stop after this failure. If not, it is told as it is to be told.
+    /// Handles a failed attempt. Returns `Ok` if the request should be retried, and otherwise the error to
+    /// report.
     pub(crate) async fn turn(&mut self, visit: &Visit, fail: crate::fail::Fail) -> Result<()> {
         match self {
             Self::One(_) => Err(fail),
@@ -117,7 +119,7 @@ impl Servers {
         }
     }
 
-    /// The way of a request for this key.
+    /// Starts routing a request for `key`.
     pub(crate) fn route(&self, key: &str) -> Route<'_> {
         match self {
             Self::One(node) => Route::One(node),
@@ -125,20 +127,30 @@ impl Servers {
         }
     }
 
-    /// Runs a script where its first key is.
+    /// Runs a script on the server that stores its first key.
     pub(crate) async fn run(&self, script: &Script, keys: &[String], args: &[Vec<u8>]) -> Result<Value> {
+        self.visit(script, keys, args).await.map(|(_, value)| value)
+    }
+
+    /// Like [`run`](Self::run), and also returns the connection that the script ran on.
+    pub(crate) async fn visit(
+        &self,
+        script: &Script,
+        keys: &[String],
+        args: &[Vec<u8>],
+    ) -> Result<(Visit, Value)> {
         let mut route = self.route(keys.first().map_or("", String::as_str));
         let call = script.call_with(keys, args);
         loop {
             let visit = route.here().await?;
             match visit.run(script, &call).await {
                 Err(fail) => route.turn(&visit, fail).await?,
-                done => return done,
+                Ok(value) => return Ok((visit, value)),
             }
         }
     }
 
-    /// Sends a command where this key is.
+    /// Sends a command to the server that stores `key`.
     pub(crate) async fn call(&self, key: &str, command: &Cmd) -> Result<Value> {
         let mut route = self.route(key);
         loop {
@@ -150,12 +162,12 @@ impl Servers {
         }
     }
 
-    /// The one that has this key, as far as we know.
+    /// Returns the node that stores `key`, according to the cached slot map.
     pub(crate) async fn node_of(&self, key: &str) -> Result<Arc<Node>> {
         Ok(self.route(key).here().await?.node)
     }
 
-    /// Each of them.
+    /// Returns the single server, or all masters of the cluster.
     pub(crate) async fn all(&self) -> Result<Vec<Arc<Node>>> {
         match self {
             Self::One(node) => Ok(vec![node.clone()]),
@@ -163,12 +175,12 @@ impl Servers {
         }
     }
 
-    /// Whether it takes more than one.
+    /// Returns whether the store is a cluster.
     pub(crate) fn is_cluster(&self) -> bool {
         matches!(self, Self::Cluster(_))
     }
 
-    /// The slots of a cluster that are nobody's, as far as we know.
+    /// Returns the slot ranges without a master in the cached slot map, or `None` outside a cluster.
     pub(crate) fn uncovered(&self) -> Option<Vec<String>> {
         match self {
             Self::One(_) => None,
@@ -176,12 +188,13 @@ impl Servers {
         }
     }
 
-    /// The slot of this key, where slots are at different servers.
+    /// Returns the slot of `key`, or `None` outside a cluster.
     pub(crate) fn slot(&self, key: &str) -> Option<u16> {
         self.is_cluster().then(|| slot(key))
     }
 
-    /// These keys, those of one slot together where that matters to a script.
+    /// Groups keys by slot, so that one script can use each group. Outside a cluster, all keys form one
+    /// group.
     pub(crate) fn by_slot(&self, keys: Vec<String>) -> Vec<Vec<String>> {
         let mut groups: BTreeMap<Option<u16>, Vec<String>> = BTreeMap::new();
         for key in keys {
@@ -190,12 +203,12 @@ impl Servers {
         groups.into_values().collect()
     }
 
-    /// The counter behind the tokens of this name.
+    /// Returns the key of the token counter for a lock.
     pub(crate) fn tokens(&self, keys: &Keys) -> Cow<'static, str> {
         keys.tokens(self.slot(keys.plain()))
     }
 
-    /// Returns once what they granted may be gone.
+    /// Waits until leases granted by any of the servers may have been lost.
     pub(crate) async fn doubt(&self) -> Doubt {
         match self {
             Self::One(node) => node.link.doubt().await,
@@ -203,7 +216,7 @@ impl Servers {
         }
     }
 
-    /// Gives all connections up.
+    /// Closes all connections.
     pub(crate) async fn close(&self) {
         match self {
             Self::One(node) => node.link.close().await,

@@ -1,4 +1,4 @@
-//! A claim as scripts read it, and what they answer.
+//! Encodes claims as script arguments and parses the responses.
 
 use std::fmt::{self, Write as _};
 use std::time::Duration;
@@ -15,29 +15,29 @@ use crate::line::closure;
 use crate::pack::{self, Packed};
 use crate::script::Answer;
 
-/// The most that a member of a line says of its aftermath.
+/// The maximum lock delay or `at_least` duration stored in a queue entry.
 const MOST_AFTERMATH: Duration = Duration::from_secs(40 * 24 * 3600);
 
-/// Where a claim stands, as the server said.
+/// The status of a claim, as reported by the server.
 #[derive(Debug)]
 pub(crate) struct Stated {
     pub(crate) state: State,
     pub(crate) at: ServerTime,
-    /// Whether it holds and waits for more.
+    /// Whether the claim holds the lock and has a pending upgrade.
     pub(crate) wants: bool,
-    /// When to look again at the latest.
+    /// The maximum time to wait before polling again.
     pub(crate) retry: Option<Duration>,
-    /// Whether it is the first in line behind another client's key.
+    /// Whether the claim is the first waiter behind a third-party holder.
     pub(crate) foreign: bool,
 }
 
 impl Stated {
-    /// Granted, as was heard of then.
+    /// Creates the status of a claim that is known to be granted as of server time `at`.
     pub(crate) fn granted(grant: Grant, at: ServerTime) -> Self {
         Self { state: State::Granted(grant), at, wants: false, retry: None, foreign: false }
     }
 
-    /// Granted the fast way: as asked for, with the time as its token.
+    /// Creates the status of a fast-path grant, which has the requested TTL and the server time as its token.
     pub(crate) fn simply(claim: &Claim, token: Token) -> Self {
         Self::granted(Grant { token, tokens: 1, ttl: claim.ttl }, ServerTime::from_micros(token.get()))
     }
@@ -70,7 +70,7 @@ impl Stated {
             "s" | "S" => {
                 let left = answer.natural()?;
                 let closure = closure(left, &answer.text()?, &answer.text()?);
-                // Who holds and waits for more waits no longer than its lease.
+                // A holder with a pending upgrade waits no longer than its lease lasts.
                 let lapse = answer.number().ok().and_then(|micros| u64::try_from(micros).ok());
                 let lapse = lapse.map_or(PLACE_LIFE, Duration::from_micros);
                 let retry = Some(closure.left.min(lapse));
@@ -91,7 +91,7 @@ impl Stated {
                     _ => Overruled::CannotGrow { held: share },
                 }));
             }
-            _ => return Err(Fail::garbled("an unknown state")),
+            _ => return Err(Fail::garbled("unknown claim state")),
         }))
     }
 
@@ -101,19 +101,19 @@ impl Stated {
             State::Granted(_) => Watch::Hold(claim.id).cursor(),
             State::Waiting { .. } | State::Closed(_) if self.wants => turn(),
             State::Waiting { .. } | State::Closed(_) if claim.turn != Turn::Now => turn(),
-            // Nobody has looked, so whatever is there may be a change.
+            // The lock was not inspected, so any state may count as a change.
             _ => Cursor::default(),
         };
         Standing { state: self.state, cursor, server_time: Some(self.at) }
     }
 }
 
-/// A cursor with the number of the claim that it came with.
+/// Appends a claim's sequence number to a cursor.
 pub(crate) fn joined(cursor: &Cursor, claimed: u64) -> Cursor {
     Cursor::new([cursor.as_bytes(), &claimed.to_be_bytes()].concat())
 }
 
-/// The two again.
+/// Splits a cursor built by [`joined`] into the original cursor and the sequence number.
 pub(crate) fn split(cursor: &Cursor) -> (Cursor, Option<u64>) {
     match cursor.as_bytes().split_last_chunk::<8>() {
         Some((watch, claimed)) if watch.len() == 17 => {
@@ -123,7 +123,8 @@ pub(crate) fn split(cursor: &Cursor) -> (Cursor, Option<u64>) {
     }
 }
 
-/// Whether a plain key tells all there is to a lease of this claim.
+/// Returns whether the claim's lease fits in the plain key alone: it is exclusive, with no lock delay or
+/// `at_least`.
 pub(crate) fn is_plain(claim: &Claim) -> bool {
     claim.share == Share::EXCLUSIVE && claim.aftermath == Aftermath::NONE
 }
@@ -132,13 +133,13 @@ pub(crate) fn millis(duration: Duration) -> String {
     duration.as_millis().to_string()
 }
 
-/// As a member of a line has it: 49 days at the most.
+/// Converts to the 32-bit milliseconds of a queue entry, saturating at about 49 days.
 fn short_millis(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// Writes what the script that states a claim is told: the plain lease that it would be, if one tells all there is to it,
-/// and the claim, with whether it may be told of its grant instead of asking for it.
+/// Appends the arguments of the claim script: the plain lease for the fast path (empty if that does not
+/// apply), then the full claim, including whether it accepts a direct handoff.
 pub(crate) fn tell_claim(claim: &Claim, channel: &str, passes_on: bool, call: &mut Cmd) {
     if is_simple(claim) {
         tell_lease(claim, Some(claim.id), call);
@@ -154,37 +155,39 @@ fn tells_all(claim: &Claim) -> bool {
     is_plain(claim) && claim.succeeds.is_none() && claim.proposed.is_none()
 }
 
-/// Whether a free name is granted to it without the law: as a plain lease, with the time as its one token.
+/// Returns whether the claim qualifies for the fast path, which grants a free lock as a plain lease with the
+/// server time as its only token and skips the queue state machine.
 pub(crate) fn is_simple(claim: &Claim) -> bool {
     tells_all(claim) && claim.tokens <= 1
 }
 
-/// Writes the lease of such a claim, behind this id, and for how long it and its tombstone live.
+/// Appends a fast-path lease: its value template (prefixed with `id`, if given), its TTL and its tombstone's
+/// TTL.
 pub(crate) fn tell_lease(claim: &Claim, id: Option<ClaimId>, call: &mut Cmd) {
     let Claim { owner, reshape, ttl, note, .. } = claim;
     let (id, ttl) = (Perhaps(id.map(Hex)), u64::from(short_millis(*ttl)));
     let (owner, note) = (Doubled(Packed(owner)), Doubled(note.text().unwrap_or("")));
-    // Its token and the time of the grant are the same number.
+    // The script fills every `%s` with the same number, which is both the token and the grant time.
     call.write_arg_fmt(format_args!("{id}|1|%s|1|{ttl}|%s|{reshape}|{owner}|%s|1|{note}"));
     call.arg(ttl.saturating_sub(1)).arg(2 * ttl + 9999);
 }
 
-/// Whether [`tell_lease`] writes the same of both.
+/// Returns whether [`tell_lease`] writes the same arguments for both claims, apart from the id.
 pub(crate) fn is_same_lease(one: &Claim, other: &Claim) -> bool {
     (&one.owner, one.reshape, one.ttl, &one.note) == (&other.owner, other.reshape, other.ttl, &other.note)
 }
 
-/// Writes between which moments of the server's clock it may be granted so.
+/// Appends the range of server times within which a fast-path grant is allowed.
 pub(crate) fn tell_moments(seen: Option<Token>, not_after: Option<ServerTime>, call: &mut Cmd) {
     let after = seen.map_or(0, Token::get);
     let until = not_after.map_or(END_OF_DIGITS, |last| last.as_micros().min(END_OF_DIGITS));
     call.write_arg_fmt(format_args!("{after:016}{until:016}"));
 }
 
-/// The last moment that a clock tells with 16 digits.
+/// The largest timestamp that fits in 16 digits.
 const END_OF_DIGITS: u64 = 9_999_999_999_999_999;
 
-/// A text in which a script puts something: its signs of percent stand twice.
+/// Escapes text for Lua's `string.format` by doubling each `%`.
 struct Doubled<T>(T);
 
 impl<T: fmt::Display> fmt::Display for Doubled<T> {
@@ -204,18 +207,18 @@ impl<T: fmt::Display> fmt::Display for Doubled<T> {
     }
 }
 
-/// A claim as scripts read it, with the channel by which its owner is told.
+/// Formats a claim for the scripts, together with the client's notification channel.
 pub(crate) struct Text<'a> {
     pub(crate) claim: &'a Claim,
     pub(crate) channel: &'a str,
-    /// How many tokens it wants, if it is to be told of its grant.
+    /// The number of tokens to grant in a direct handoff, or 0 if the claim does not accept one.
     pub(crate) run: u32,
 }
 
 impl fmt::Display for Text<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { claim, channel, run } = self;
-        // Destructured in full: a script that is not told of something new would pass it over in silence.
+        // Destructured in full, so that a new field cannot be left out by accident.
         let Claim {
             name: _,
             id,
@@ -225,7 +228,7 @@ impl fmt::Display for Text<'_> {
             turn,
             ttl,
             note,
-            // No kernel tells this server who lives.
+            // Redis cannot detect process liveness.
             anchored: _,
             aftermath: Aftermath { delay, at_least },
             succeeds,
@@ -241,19 +244,19 @@ impl fmt::Display for Text<'_> {
         };
         let [ttl, delay, least] =
             [*ttl, (*delay).min(MOST_AFTERMATH), (*at_least).min(MOST_AFTERMATH)].map(short_millis);
-        // As the member of a line that it would be, which needs no more than the time then.
+        // The claim starts with its queue entry, to which the script only has to append the time.
         write!(f, "{}{turn}", Hex(*id))?;
         for number in [share.take(), share.of(), 0, *run, ttl, delay, least, *reshape] {
             write_hex(&number.to_be_bytes(), f)?;
         }
         write!(f, "|{}|{}|{}|", tokens.max(&1), Perhaps(*seen), Perhaps(*proposed))?;
         write!(f, "{}|{}", Perhaps(not_after.map(ServerTime::as_micros)), Perhaps(succeeds.map(Hex)))?;
-        // The note may have anything in it, and so stands last.
+        // The note can contain any character, so it comes last.
         write!(f, "|{channel}|{}|{}", Packed(owner), note.text().unwrap_or(""))
     }
 }
 
-/// Something, or an empty text.
+/// Formats `None` as an empty string.
 struct Perhaps<T>(Option<T>);
 
 impl<T: fmt::Display> fmt::Display for Perhaps<T> {

@@ -1,4 +1,4 @@
-//! The store: the trait's verbs as scripts, and the waits.
+//! The `Store` implementation for Redis.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -9,8 +9,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::{
     Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Error, Expiry, Fencing, Leave, Ledger,
-    LockName, Minting, Op, Overruled, Queueing, Reach, Release, Renew, Renewal, Result, Ruling, Shares,
-    Snapshot, Standing, Store, StoreErrorKind, StoreUrl, Together, Turn, Unsupported, Wake, Watch,
+    LockName, Minting, Op, Overruled, Owner, Queueing, Reach, Release, Renew, Renewal, Result, Ruling,
+    Shares, Snapshot, Standing, Store, StoreErrorKind, StoreUrl, Together, Turn, Unsupported, Wake, Watch,
 };
 use redis::{RedisWrite as _, Value};
 
@@ -20,14 +20,15 @@ use crate::dial::{Dial, Dialer};
 use crate::fail::{self, Fail};
 use crate::keys::Keys;
 use crate::line::Looked;
-use crate::script::{Answer, CLAIM_ALL, LOOK};
+use crate::pack::Packed;
+use crate::script::{Answer, CLAIM_ALL, END_COOLDOWN, LOOK, number};
 use crate::servers::{Servers, Visit};
 use crate::stated::{Stated, Text, split};
 use crate::wake::Wakes;
 
-/// Locks in a Redis, Valkey or Tair server. Clones share one connection.
+/// A lock store backed by Redis, Valkey or Tair. Clones share one connection.
 ///
-/// See the [crate] for what it promises and what it cannot.
+/// See the [crate] documentation for guarantees and limitations.
 #[derive(Clone)]
 pub struct RedisStore(pub(crate) Arc<Shared>);
 
@@ -40,31 +41,32 @@ pub(crate) struct Shared {
 }
 
 impl RedisStore {
-    /// Prepares to speak to the server of a URL: `redis:`, `valkey:`, `tair:`, `redis+sentinel:`, each also over TLS,
-    /// or `redis+unix:`; or to the nodes of a cluster: `redis+cluster:`, `rediss+cluster:`. Reads the files that the
-    /// URL names; connects with the first call, not here.
+    /// Creates a store from a URL: `redis:`, `valkey:`, `tair:`, `redis+sentinel:`, `redis+cluster:`, their
+    /// TLS variants, or `redis+unix:`. Reads the files that the URL names, but does not connect until the
+    /// first request.
     ///
     /// # Errors
     ///
-    /// A URL that cannot be used, or a file in it that cannot be read.
+    /// Returns an error if the URL is invalid or a file that it names cannot be read.
     pub fn open(url: &StoreUrl) -> Result<Self> {
         Self::open_with(url, Clock::system())
     }
 
-    /// As [`open`](Self::open), with waits by this clock. Leases are judged by the server's clock alone.
+    /// Like [`open`](Self::open), but times waits with `clock`. Lease expiry still depends only on the
+    /// server's clock.
     ///
     /// # Errors
     ///
-    /// As [`open`](Self::open).
+    /// Same as [`open`](Self::open).
     pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<Self> {
         Self::with(Settings::parse(url)?, clock)
     }
 
-    /// As [`open_with`](Self::open_with), with connections that are opened by `dial`.
+    /// Like [`open_with`](Self::open_with), but opens connections through `dial`.
     ///
     /// # Errors
     ///
-    /// As [`open`](Self::open).
+    /// Same as [`open`](Self::open).
     pub fn open_through(url: &StoreUrl, clock: Clock, dial: Arc<dyn Dial>) -> Result<Self> {
         Self::with(Settings { dialer: Dialer(dial), ..Settings::parse(url)? }, clock)
     }
@@ -95,7 +97,7 @@ impl RedisStore {
         move |fail| fail.into_error(op, name, &self.0.settings.label)
     }
 
-    /// The server's clock says when, ours how long.
+    /// Converts a duration reported by the server to a deadline on the local clock.
     pub(crate) fn after(&self, wait: Duration) -> leasehold_core::BootTime {
         self.0.clock.now().after(wait)
     }
@@ -105,27 +107,27 @@ impl RedisStore {
         Looked::parse(name, keys.plain(), value)
     }
 
-    /// What the server said of a claim.
+    /// Parses the server's response to a claim.
     fn stated(&self, claim: &Claim, keys: &Keys, value: Value) -> Result<Stated> {
         let fails = self.failed(Op::Claim, Some(&claim.name));
         let stated = Stated::parse(claim, keys, value).map_err(fails)?;
         stated.map_err(|overruled| overruled.into_error(&self.0.settings.label, claim))
     }
 
-    /// Whether a name may go straight to the next in line, or be granted in a batch. A grant that replicas must have is asked
-    /// for alone, and so is one that a server may have to refuse after a restart; and the counter of tokens of a cluster is no
-    /// one key.
+    /// Returns whether direct handoff and batching are allowed. Grants that need replica confirmation or are
+    /// subject to `restart_delay` must be requested individually, and a cluster has no single token counter.
     pub(crate) fn passes_on(&self) -> bool {
         let Shared { settings, servers, .. } = &*self.0;
         !servers.is_cluster() && settings.min_replicas == 0 && settings.restart_delay.is_zero()
     }
 
-    /// What a server of this store has to be told of besides: see [`Keys::untold`].
+    /// Returns the extra keys that a script must declare, which is none outside a cluster. See
+    /// [`Keys::untold`].
     pub(crate) fn untold(&self, keys: &Keys, ids: &[ClaimId]) -> Vec<String> {
         if self.0.servers.is_cluster() { keys.untold(ids) } else { Vec::new() }
     }
 
-    /// Where too few replicas have what was just granted, it is given back.
+    /// Waits until `min_replicas` replicas have the new grants, and releases the grants if too few do.
     pub(crate) async fn replicate(&self, visit: &Visit, claims: &[&Claim]) -> Result<()> {
         let wanted = self.0.settings.min_replicas;
         if wanted == 0 {
@@ -135,20 +137,33 @@ impl RedisStore {
         match Box::pin(visit.node.link.replicated(&visit.live, wanted)).await {
             Ok(true) => Ok(()),
             Ok(false) => {
+                let mut undone = true;
                 for claim in claims {
-                    // Whoever asks again does so under the same id, which is then spent.
-                    self.release(&claim.name, claim.id, Leave::Open).await?;
+                    // An upgrade, downgrade or transfer changes a lease that is in use, which must not be released.
+                    // Any other claim is retried under the same id, which is then spent.
+                    undone &= claim.succeeds.is_none()
+                        && self.release(&claim.name, claim.id, Leave::Open).await.is_ok();
                 }
-                Err(self.failed(Op::Claim, name)(too_few(wanted)))
+                let fail = too_few(wanted);
+                Err(self.failed(Op::Claim, name)(if undone { fail } else { fail.unknown() }))
             }
             Err(fail) => Err(self.failed(Op::Claim, name)(fail.unknown())),
         }
     }
+
+    /// Waits until `min_replicas` replicas have everything written during this visit.
+    pub(crate) async fn await_replicas(&self, visit: &Visit) -> fail::Result<()> {
+        let wanted = self.0.settings.min_replicas;
+        if wanted == 0 || visit.node.link.replicated(&visit.live, wanted).await.map_err(Fail::unknown)? {
+            return Ok(());
+        }
+        Err(too_few(wanted).unknown())
+    }
 }
 
-pub(crate) fn too_few(wanted: u32) -> Fail {
-    let message = format!("fewer than {wanted} replicas have it (min_replicas={wanted})");
-    Fail::new(StoreErrorKind::Unavailable, message).help("look at its replicas: `redis-cli INFO replication`")
+fn too_few(wanted: u32) -> Fail {
+    let message = format!("fewer than {wanted} replicas confirmed the write (min_replicas={wanted})");
+    Fail::new(StoreErrorKind::Unavailable, message).help("check the replicas: `redis-cli INFO replication`")
 }
 
 #[async_trait]
@@ -176,9 +191,15 @@ impl Store for RedisStore {
         let granted = self.claim_in_batch(claim).await;
         match granted.map_err(self.failed(Op::Claim, Some(&claim.name)))? {
             Some(token) => Ok(Stated::simply(claim, token).standing(claim, 0)),
-            // On the heap, or all who go in a batch would carry the room for it about.
-            None => Box::pin(self.claim_alone(claim)).await,
+            // Boxed so that batched claims do not pay for the size of this future.
+            None => Box::pin(self.claim_alone(claim, true)).await,
         }
+    }
+
+    /// A claim and a renewal take one round trip each, so the usual entry and grant last long enough, provided the
+    /// grant starts with the waiter's own request and not with another client's release.
+    async fn claim_with_allowance(&self, claim: &Claim, _allowance: std::time::Duration) -> Result<Standing> {
+        self.claim_alone(claim, false).await
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
@@ -190,7 +211,7 @@ impl Store for RedisStore {
         let Some(first) = of.first() else { return Ok(Together::All(Vec::new())) };
         let slot = |keys: &Keys| self.0.servers.slot(keys.plain());
         if of.iter().any(|keys| slot(keys) != slot(first)) {
-            let what = "claiming names of several slots of a cluster in one step";
+            let what = "acquiring locks in different cluster slots atomically";
             let help = "names with the same part in braces share a slot: {orders}:1, {orders}:2";
             return Err(Unsupported::new(what).help(help).into());
         }
@@ -231,10 +252,11 @@ impl Store for RedisStore {
         }
         let index = usize::try_from(answer.natural().map_err(&fails)?).unwrap_or(0);
         let Some((claim, keys)) = claims.get(index).zip(of.get(index)) else {
-            return Err(fails(Fail::garbled("a claim that was not stated")));
+            return Err(fails(Fail::garbled("a result for a claim that was not sent")));
         };
         let stated = self.stated(claim, keys, answer.next().map_err(&fails)?)?;
-        // Whatever its turn, it stands nowhere, so there is no turn to wait for.
+        // A failed multi-claim leaves no queue entry, so there is no turn to wait for, whatever the queue
+        // policy.
         let now = Claim { turn: Turn::Now, ..claim.clone() };
         Ok(Together::None { index, standing: Stated { wants: false, ..stated }.standing(&now, 0) })
     }
@@ -272,6 +294,14 @@ impl Store for RedisStore {
             return Ok(Release::Released);
         }
         Box::pin(self.release_alone(name, id, leave)).await
+    }
+
+    async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
+        let keys = self.keys(name)?;
+        let mut all = vec![keys.plain().to_owned(), keys.index()];
+        all.extend(self.untold(&keys, &[]));
+        let ended = self.0.servers.run(&END_COOLDOWN, &all, &[Packed(by).to_string().into_bytes()]).await;
+        Ok(ended.and_then(|ended| number(&ended)).map_err(self.failed(Op::Release, Some(name)))? == 1)
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {

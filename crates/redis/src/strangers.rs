@@ -1,4 +1,4 @@
-//! Keys under our prefix that are not ours: locks of other clients, and what they forgot.
+//! Finds third-party keys under the lock prefix, including leaked locks without a TTL.
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use crate::script::{Answer, HEADS, text};
 use crate::store::RedisStore;
 
 const NAME: &str = "foreign_keys";
-/// So many are named.
+/// The maximum number of keys named in the report.
 const SHOWN: usize = 3;
-/// How many keys the server looks at in one go.
+/// The `COUNT` hint for `SCAN`.
 const COUNT: usize = 200;
-/// A server with millions of keys is not gone through for this.
+/// The time limit for the scan, because a server can have millions of keys.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// A key of somebody else's.
+/// A third-party key.
 #[derive(Debug)]
 struct Stranger {
     key: String,
@@ -32,14 +32,14 @@ struct Stranger {
 struct Found {
     strangers: u64,
     endless: u64,
-    /// The first few; those without an end before all others.
+    /// The keys to name in the report, those without a TTL first.
     shown: Vec<Stranger>,
     seen: u64,
     all: bool,
 }
 
 impl RedisStore {
-    /// Whose keys stand under our prefix.
+    /// Reports third-party keys under the prefix, and warns if any has no TTL.
     pub(crate) async fn check_strangers(&self) -> Check {
         let found = match self.strangers().await {
             Ok(found) => found,
@@ -47,9 +47,9 @@ impl RedisStore {
         };
         let prefix = self.prefix();
         let Found { strangers, endless, shown, seen, all } = &found;
-        let most = if *all { "" } else { ", as far as was looked" };
+        let most = if *all { "" } else { " (partial scan)" };
         if *strangers == 0 {
-            return Check::ok(NAME, format!("no lock of another client among {seen} under {prefix}*{most}"));
+            return Check::ok(NAME, format!("no third-party locks among {seen} under {prefix}*{most}"));
         }
         let list: Vec<_> = shown.iter().map(Stranger::told).collect();
         let more = if usize::try_from(*strangers).is_ok_and(|all| all > list.len()) { ", .." } else { "" };
@@ -57,7 +57,7 @@ impl RedisStore {
         if *endless == 0 {
             return Check::ok(
                 NAME,
-                format!("{strangers} of {seen} locks under {prefix}* are of other clients{most}: {list}"),
+                format!("{strangers} of {seen} locks under {prefix}* belong to other clients{most}: {list}"),
             );
         }
         let first = shown.first().map_or("", |stranger| stranger.key.as_str());
@@ -65,7 +65,7 @@ impl RedisStore {
             NAME,
             Code::LEAKED,
             format!(
-                "{strangers} of {seen} locks under {prefix}* are of other clients{most}, {endless} without an end: {list}"
+                "{strangers} of {seen} locks under {prefix}* belong to other clients{most}, {endless} without a TTL: {list}"
             ),
             format!("if its holder is gone: redis-cli DEL {}", quoted(first)),
         )
@@ -108,7 +108,7 @@ impl Found {
         for (key, head) in names.iter().zip(Answer::new(heads)?.rest()) {
             let mut head = Answer::new(head)?;
             let (start, kind, left) = (head.text()?, head.text()?, head.number()?);
-            // What ran out meanwhile is nobody's.
+            // The key expired after the scan found it.
             if kind == "none" {
                 continue;
             }
@@ -131,7 +131,7 @@ impl Stranger {
     fn told(&self) -> String {
         let Self { key, kind, left } = self;
         let key: String = key.chars().map(|c| if c.is_control() { '?' } else { c }).take(80).collect();
-        let left = left.map_or_else(|| "no ttl".to_owned(), |left| format!("{}s left", left.as_secs()));
+        let left = left.map_or_else(|| "no TTL".to_owned(), |left| format!("{}s left", left.as_secs()));
         format!("{key} ({kind}, {left})")
     }
 }
@@ -144,7 +144,7 @@ fn is_text(key: &Value) -> bool {
     matches!(key, Value::BulkString(bytes) if std::str::from_utf8(bytes).is_ok())
 }
 
-/// A key as a word of a shell.
+/// Quotes a key for use as a shell argument.
 fn quoted(key: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./:=@%+,^".contains(c);
     if key.chars().all(plain) { key.to_owned() } else { format!("'{}'", key.replace('\'', r"'\''")) }
@@ -173,7 +173,7 @@ mod tests {
         let heads = (0..9).map(|at| head("string", if at == 7 { -1 } else { 5000 })).collect();
         found.add(&names, Value::Array(heads)).unwrap();
         assert_eq!((found.strangers, found.endless, found.shown.len()), (9, 1, SHOWN));
-        assert_eq!(found.shown[0].told(), "lock:7 (string, no ttl)");
+        assert_eq!(found.shown[0].told(), "lock:7 (string, no TTL)");
         assert_eq!(quoted("a'b"), r"'a'\''b'");
     }
 }

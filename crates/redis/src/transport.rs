@@ -1,10 +1,12 @@
-//! One way to one server: at a port, at a socket of this machine, or over TLS.
+//! Opens connections to one server over TCP, TLS or a Unix socket.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use leasehold_core::{Secret, StoreErrorKind};
 use redis::aio::{MultiplexedConnection, PubSub, PubSubSink, PubSubStream};
+use redis::io::tcp::TcpSettings;
 use redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, ProtocolVersion,
     PushInfo, RedisConnectionInfo, RedisResult, TlsCertificates, Value,
@@ -15,14 +17,15 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 use crate::config::Place;
-use crate::dial::{Dialer, Wire};
+use crate::dial::{Dialer, Wire, keepalive};
 use crate::fail::{Fail, Result};
+use crate::trust;
 
-/// So many requests may wait to be written. The library's 50 are fewer than one turn of the client's thread makes, and the
-/// others would each be woken once more.
+/// The capacity of the outgoing request buffer. The library's default of 50 is less than the client's thread
+/// can produce in one scheduler turn, and each request beyond it would cost an extra wake-up.
 const UNSENT: usize = 256;
 
-/// Who we are to a server, and which of its databases we use.
+/// Builds the login settings: user, password and database.
 pub(crate) fn login(user: Option<&str>, password: Option<&Secret>, database: i64) -> RedisConnectionInfo {
     let mut login = RedisConnectionInfo::default().set_db(database).set_skip_set_lib_name();
     if let Some(user) = user {
@@ -34,21 +37,23 @@ pub(crate) fn login(user: Option<&str>, password: Option<&Secret>, database: i64
     login
 }
 
-/// How servers are spoken to.
+/// The options for connecting to a server.
 #[derive(Debug, Clone)]
 pub(crate) struct Manner {
     pub(crate) login: RedisConnectionInfo,
-    /// How long one answer may take.
+    /// The timeout for one request.
     pub(crate) limit: Duration,
     pub(crate) dialer: Dialer,
 }
 
-/// The way to one server, by which any number of connections can be opened.
+/// A connection factory for one server.
 pub(crate) struct Door {
     client: Client,
     place: Place,
     limit: Duration,
     dialer: Dialer,
+    /// Whether the server has ever replied, which shows that the URL's scheme is right.
+    reached: AtomicBool,
 }
 
 impl Door {
@@ -58,7 +63,8 @@ impl Door {
             Place::Unix(path) => (ConnectionAddr::Unix(path.clone()), None),
             Place::Tcp { host, port, tls: None } => (ConnectionAddr::Tcp(host.clone(), *port), None),
             Place::Tcp { host, port, tls: Some(ca) } => {
-                // Without one the library panics, where it should say so. An application may have chosen its own.
+                // The library panics without a crypto provider. Keep the application's provider if it has
+                // installed one.
                 if rustls::crypto::CryptoProvider::get_default().is_none() {
                     drop(rustls::crypto::ring::default_provider().install_default());
                 }
@@ -66,38 +72,83 @@ impl Door {
                 (ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None }, Some(ca.clone()))
             }
         };
-        let info: ConnectionInfo = addr.into_connection_info()?.set_redis_settings(login);
+        let tcp = TcpSettings::default().set_nodelay(true).set_keepalive(keepalive());
+        let info: ConnectionInfo =
+            addr.into_connection_info()?.set_redis_settings(login).set_tcp_settings(tcp);
         let client = match ca {
             None => Client::open(info),
             Some(root_cert) => Client::build_with_tls(info, TlsCertificates { client_tls: None, root_cert }),
         };
         let client = client.map_err(|error| advised(error.into(), place))?;
-        Ok(Self { client, place: place.clone(), limit, dialer })
+        Ok(Self { client, place: place.clone(), limit, dialer, reached: AtomicBool::new(false) })
     }
 
-    /// Where it leads.
+    /// Returns the server's address.
     pub(crate) fn place(&self) -> &Place {
         &self.place
     }
 
-    /// A failure before anything was asked for that changes something.
+    /// Marks a failure during connection setup as having had no effect, and adds help text if it has none.
     pub(crate) fn failed(&self, fail: Fail) -> Fail {
         advised(fail, &self.place)
     }
 
-    /// Nobody answers there.
+    /// Passes on the result of a new connection's first requests. A failure that only looks like an outage becomes a
+    /// configuration error, so that no fail-open policy covers it.
+    pub(crate) async fn diagnose<T>(&self, result: Result<T>) -> Result<T> {
+        match result {
+            Ok(value) => {
+                self.reached.store(true, Ordering::Relaxed);
+                Ok(value)
+            }
+            Err(fail) if fail.is_away() && !fail.is_reply() => {
+                Err(Box::pin(self.misconfiguration(&fail)).await.unwrap_or(fail))
+            }
+            Err(fail) => Err(fail),
+        }
+    }
+
+    async fn misconfiguration(&self, fail: &Fail) -> Option<Fail> {
+        let denied = |message: &str, help: &str| Fail::new(StoreErrorKind::Denied, message).help(help);
+        let Place::Tcp { host, port, tls } = &self.place else {
+            return (fail.io_kind() == Some(io::ErrorKind::PermissionDenied)).then(|| {
+                denied(
+                    "this user has no permission to open the socket",
+                    "check its permissions (unixsocketperm) and its directory's",
+                )
+            });
+        };
+        // A TLS server hangs up on a plaintext client; a plaintext server usually leaves a TLS client waiting.
+        if self.reached.load(Ordering::Relaxed) || (tls.is_none() && !fail.is_disconnect()) {
+            return None;
+        }
+        let dialer = if tls.is_some() { Dialer::default() } else { self.dialer.clone() };
+        let probe = async { trust::speaks_tls(dialer.0.dial(host, *port).await.ok()?).await };
+        // A connection attempt may take twice the timeout, and the failure may already have used half of
+        // that.
+        match (tls.is_some(), timeout(self.limit * 3 / 4, probe).await.ok()??) {
+            (false, true) => Some(denied("this port requires TLS", "write rediss:// in the URL")),
+            (true, false) => Some(denied(
+                "this port does not use TLS",
+                "use the server's TLS port, or write redis:// in the URL",
+            )),
+            _ => None,
+        }
+    }
+
+    /// Returns the error for a connection timeout.
     pub(crate) fn silent(&self) -> Fail {
         let message = format!("no connection within {:?}", self.limit);
         Fail::new(StoreErrorKind::Unavailable, message).help(self.place.advice())
     }
 
-    /// Opens a connection, and has its end noticed at once: whoever holds something must not learn of it by the next
-    /// renewal. Of one over TLS, which the library opens, that is so all the same, but nobody is told.
+    /// Opens a connection and calls `ended` as soon as it closes, so that holders find out before their next
+    /// renewal. `ended` is never called for TLS connections, which the library opens and drives itself.
     pub(crate) async fn open(
         &self,
         ended: impl FnOnce() + Send + 'static,
     ) -> RedisResult<(MultiplexedConnection, Option<AbortHandle>)> {
-        // Deadlines are ours, so that the library's own, which cost a timer for each request, are off.
+        // `Link` enforces timeouts, so disable the library's, which cost a timer per request.
         let config = AsyncConnectionConfig::new().set_response_timeout(None).set_pipeline_buffer_size(UNSENT);
         let Some(wire) = self.wire().await? else {
             let config = config.set_connection_timeout(Some(self.limit));
@@ -114,7 +165,7 @@ impl Door {
         Ok((connection, Some(driver.abort_handle())))
     }
 
-    /// What a connection goes over, unless it is encrypted: those the library opens.
+    /// Opens the byte stream for a connection. Returns `None` for TLS, which the library handles.
     async fn wire(&self) -> io::Result<Option<Box<dyn Wire>>> {
         match &self.place {
             Place::Tcp { host, port, tls: None } => {
@@ -126,19 +177,22 @@ impl Door {
         }
     }
 
-    /// Sends one request over a connection that is given up afterwards, whoever answers there.
+    /// Sends one request over a temporary connection, without checking the server's role.
     pub(crate) async fn ask(&self, command: &Cmd) -> Result<Value> {
         let asking = async {
             let (mut connection, driver) = self.open(|| ()).await?;
             let _driver = driver.map(AbortOnDrop);
             connection.send_packed_command(command).await?.extract_error()
         };
-        let told = timeout(self.limit, asking).await.map_err(|_| self.silent())?;
-        told.map_err(|error| self.failed(error.into()))
+        let told = match timeout(self.limit, asking).await {
+            Ok(told) => told.map_err(|error| self.failed(error.into())),
+            Err(_) => Err(self.silent()),
+        };
+        self.diagnose(told).await
     }
 
-    /// A connection of its own for what is told, with all that comes over it: in a cluster a server also tells that it
-    /// ended a subscription, which the older protocol of the library does not know.
+    /// Opens a RESP3 connection and returns it with a receiver for all push messages. Cluster nodes can end a
+    /// subscription themselves, which the library does not report over RESP2.
     pub(crate) async fn hear(&self) -> Result<(MultiplexedConnection, UnboundedReceiver<PushInfo>)> {
         let (pushes, heard) = unbounded_channel();
         let config = AsyncConnectionConfig::new()
@@ -154,7 +208,7 @@ impl Door {
         }
     }
 
-    /// A connection of its own that hears one channel.
+    /// Opens a dedicated connection subscribed to `channel`.
     pub(crate) async fn subscribe(&self, channel: &str) -> Result<(PubSubSink, PubSubStream)> {
         let subscribing = async {
             let mut pubsub = match self.wire().await? {
@@ -171,7 +225,7 @@ impl Door {
     }
 }
 
-/// Ends a task with whoever needed it.
+/// Aborts a task when dropped.
 struct AbortOnDrop(AbortHandle);
 
 impl Drop for AbortOnDrop {

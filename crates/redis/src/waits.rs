@@ -1,4 +1,4 @@
-//! Waits: for a push, for the moment when something in the way may run out, or by looking again.
+//! Waits for a lock to change, using notifications, expiry timers and polling.
 
 use std::time::Duration;
 
@@ -9,11 +9,12 @@ use crate::keys::Keys;
 use crate::line::Looked;
 use crate::store::{RedisStore, Shared};
 
-/// How often those look again whom nobody pushes: watchers of a name, and holders.
+/// The poll interval when no notification can be expected, as for observers and holders.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 impl RedisStore {
-    /// Waits for the pushes of one claim, and looks when something in the way may have run out.
+    /// Waits until a claim may be admitted. Wakes on a notification, and polls when a blocking entry may have
+    /// expired.
     pub(crate) async fn await_turn(
         &self,
         name: &LockName,
@@ -27,7 +28,8 @@ impl RedisStore {
         let mut pushes = match registered {
             Some(pushes) => pushes,
             None => {
-                // Asked by another client, or long ago: whoever is pushed is whoever claimed last.
+                // The cursor is stale or belongs to another client. Only the last client to submit a claim is
+                // notified, so poll.
                 wakes.expect(id, clock.now(), None);
                 match wakes.pushes(id) {
                     Some(pushes) => pushes,
@@ -64,7 +66,7 @@ impl RedisStore {
         }
     }
 
-    /// Looks again and again: nobody tells of everything that moves.
+    /// Polls until `over` returns true or claim `id` is notified. Not every change produces a notification.
     pub(crate) async fn await_change(
         &self,
         name: &LockName,
@@ -102,7 +104,7 @@ impl RedisStore {
     }
 }
 
-/// Whether this claim stands in the line.
+/// Returns whether the claim has an unexpired entry in the queue.
 fn stands(looked: &Looked, id: ClaimId) -> bool {
     looked.line.members.iter().any(|member| member.id == id && member.until > looked.at.boot)
 }

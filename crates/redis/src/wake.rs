@@ -1,4 +1,4 @@
-//! Who of this process waits for what, and the subscribed connections by which it is told: one to each server.
+//! Tracks this client's waiters and delivers notifications to them, using one Pub/Sub connection per server.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
@@ -18,20 +18,20 @@ use crate::keys::tag_for;
 use crate::link::Live;
 use crate::servers::Node;
 
-/// How often a subscribed connection is tried, since one on which nothing arrives may be dead.
+/// How often a Pub/Sub connection is pinged, because a quiet connection may be dead.
 const TRY_EVERY: Duration = Duration::from_secs(5);
-/// Registrations of claims that nobody asked about for so long are dropped.
+/// A waiter registration that has not been used for this long is removed.
 const STALE: Duration = Duration::from_secs(60);
-/// After so many tries in which nobody waited by it a channel of a slot is given up.
+/// A slot's channel is unsubscribed after this many ping intervals without a waiter.
 const IDLE: u32 = 12;
 const MANY: usize = 64;
 
-/// The waits of one store.
+/// The waiter registry of one store.
 #[derive(Debug)]
 pub(crate) struct Wakes {
-    /// By which pushes for this process are told from others.
+    /// A random client id that makes this client's channel names unique.
     me: String,
-    /// Its channel at a server that is no node of a cluster.
+    /// The notification channel on a server that is not part of a cluster.
     channel: Arc<str>,
     inner: Mutex<Inner>,
 }
@@ -40,24 +40,24 @@ pub(crate) struct Wakes {
 struct Inner {
     waits: HashMap<ClaimId, Registered>,
     claims: u64,
-    /// By the number of the server.
+    /// The Pub/Sub connections, by node number.
     hearings: HashMap<u64, Hearing>,
 }
 
-/// A subscribed connection to one server.
+/// A Pub/Sub connection to one server.
 #[derive(Debug)]
 struct Hearing {
-    /// What is listened to, and in how many tries nobody waited by it.
+    /// The subscribed channels, each with its number of consecutive ping intervals without a waiter.
     channels: HashMap<Arc<str>, u32>,
     ears: Ears,
     joins: UnboundedSender<Join>,
     task: Option<tokio::task::AbortHandle>,
 }
 
-/// A channel that is to be listened to as well, and whom to tell that it is.
+/// A request to subscribe to a channel, with a sender for the result.
 type Join = (Arc<str>, oneshot::Sender<Result<()>>);
 
-/// Where pushes for a claim of this process go: to a channel of the server that has its line.
+/// The destination of a claim's notifications: a channel on the server that stores the lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Ear {
     node: u64,
@@ -67,33 +67,33 @@ pub(crate) struct Ear {
 #[derive(Debug)]
 struct Registered {
     pushes: watch::Sender<u64>,
-    /// How many pushes there had been before the claim was sent.
+    /// The notification count just before the claim was sent.
     before: u64,
-    /// When to look again at the latest.
+    /// The deadline for the next poll.
     until: Option<BootTime>,
     touched: BootTime,
-    /// By which a cursor tells whether it is from the last claim.
+    /// The sequence number of the latest claim request, used to detect stale cursors.
     claimed: u64,
-    /// Where they come from, if the claim was sent by us.
+    /// Where notifications arrive, if this client sent the claim and expects any.
     ear: Option<Ear>,
-    /// What the server said last, since when nothing was sent.
+    /// The response to the latest request. Cleared before the next one is sent.
     stood: Option<Stood>,
-    /// What it got meanwhile, if a push has said so.
+    /// The grant from a direct handoff, if a notification carried one.
     handed: Option<Handed>,
 }
 
-/// A wait for the pushes of one claim.
+/// A receiver for one claim's notifications.
 #[derive(Debug)]
 pub(crate) struct Pushes {
     heard: watch::Receiver<u64>,
     before: u64,
     pub(crate) until: Option<BootTime>,
-    /// The number of the last claim.
+    /// The sequence number of the latest claim request.
     pub(crate) claimed: u64,
 }
 
 impl Pushes {
-    /// Returns once a push has come since the claim was sent, or none can come any more.
+    /// Waits until a notification has arrived since the claim was sent, or the claim is unregistered.
     pub(crate) async fn next(&mut self) {
         let before = self.before;
         drop(self.heard.wait_for(|pushes| *pushes != before).await);
@@ -104,10 +104,14 @@ impl Wakes {
     pub(crate) fn new() -> Result<Self> {
         let mut bytes = [0; 8];
         getrandom::fill(&mut bytes).map_err(|error| {
-            Fail::new(leasehold_core::StoreErrorKind::Unexpected, format!("no random bytes: {error}"))
+            Fail::new(
+                leasehold_core::StoreErrorKind::Unexpected,
+                format!("cannot generate random bytes: {error}"),
+            )
         })?;
         let me = format!("{:016x}", u64::from_be_bytes(bytes));
-        // No cursor of another client may be taken for one of ours.
+        // Start at a random sequence number, so that another client's cursor is not mistaken for one of this
+        // client's.
         let inner = Inner { claims: u64::from_be_bytes(bytes), ..Inner::default() };
         Ok(Self { channel: format!("lh:wake:{me}").into(), me, inner: Mutex::new(inner) })
     }
@@ -116,9 +120,9 @@ impl Wakes {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Where pushes go of a line that this server has, in this slot if it is a node of a cluster. There scripts reach
-    /// the channels of their own slot, and are told who hears them; where there are none, everybody is told, by the
-    /// other nodes too, and nobody knows who heard it.
+    /// Returns the notification channel for a lock on `node`. `slot` is the lock's slot in a cluster, where
+    /// scripts publish to a shard channel of that slot and learn whether it has a subscriber. Without shard
+    /// channels, notifications are broadcast to all nodes and scripts cannot tell whether they were received.
     pub(crate) fn ear(&self, node: &Node, slot: Option<u16>) -> Ear {
         let channel = match slot {
             None => self.channel.clone(),
@@ -128,18 +132,18 @@ impl Wakes {
         Ear { node: node.number, channel }
     }
 
-    /// Whether pushes arrive there.
+    /// Returns whether the channel is subscribed.
     pub(crate) fn hears(&self, ear: &Ear) -> bool {
         self.lock().hears(ear)
     }
 
-    /// Notes that a claim is about to be sent, so that no push for it is missed.
-    /// Gives the number of this claim.
+    /// Registers a claim before it is sent, so that no notification is missed. Returns the request's sequence
+    /// number.
     pub(crate) fn expect(&self, id: ClaimId, now: BootTime, ear: Option<&Ear>) -> u64 {
         let mut inner = self.lock();
         let inner = &mut *inner;
         inner.claims = inner.claims.wrapping_add(1);
-        // Not each time, or every claim would cost as much more as there are others.
+        // Sweep only occasionally. Otherwise the cost of a claim would grow with the number of waiters.
         if inner.waits.len() >= MANY
             && inner.claims.is_multiple_of(inner.waits.len().next_power_of_two() as u64)
         {
@@ -172,19 +176,20 @@ impl Wakes {
         claimed
     }
 
-    /// Whether a claim has had to wait.
+    /// Returns whether the claim is registered as a waiter.
     pub(crate) fn expects(&self, id: ClaimId) -> bool {
         self.lock().waits.contains_key(&id)
     }
 
-    /// Notes where a claim stands, and when to look again even if no push comes.
+    /// Records the response to a waiting claim, and when to poll if no notification arrives.
     pub(crate) fn look_at(&self, id: ClaimId, stood: Stood, until: Option<BootTime>) {
         if let Some(wait) = self.lock().waits.get_mut(&id) {
             (wait.until, wait.stood) = (until, Some(stood));
         }
     }
 
-    /// What this claim has got without asking, when the server said so, if that can be relied on.
+    /// Returns the grant from a direct handoff and the server time of the last response, if the handoff can
+    /// be verified.
     pub(crate) fn handed(&self, claim: &Claim, by: &Arc<Live>, now: BootTime) -> Option<(Grant, ServerTime)> {
         let inner = self.lock();
         let Registered { stood: Some(stood), handed: Some(handed), .. } = inner.waits.get(&claim.id)? else {
@@ -193,7 +198,7 @@ impl Wakes {
         Some((handed.left(claim, stood, by, now)?, stood.at))
     }
 
-    /// The pushes for a claim that was sent.
+    /// Returns a receiver for a registered claim's notifications.
     pub(crate) fn pushes(&self, id: ClaimId) -> Option<Pushes> {
         let inner = self.lock();
         let wait = inner.waits.get(&id)?;
@@ -201,14 +206,14 @@ impl Wakes {
         Some(Pushes { heard, before: wait.before, until: wait.until, claimed: wait.claimed })
     }
 
-    /// Whether pushes for this claim arrive.
+    /// Returns whether the claim's channel is subscribed.
     pub(crate) fn hears_of(&self, id: ClaimId) -> bool {
         let inner = self.lock();
         inner.waits.get(&id).and_then(|wait| wait.ear.as_ref()).is_some_and(|ear| inner.hears(ear))
     }
 
-    /// Notes whether a claim waits, as the first in line, for the end of a key that another client holds; it is
-    /// then pushed when the server tells of that, if it does.
+    /// Sets or clears the keyspace channel of a third-party key for which this claim is the first waiter. If
+    /// the server sends keyspace events, the claim is woken when the key is removed.
     pub(crate) fn mind(&self, id: ClaimId, foreign: Option<String>) {
         let mut inner = self.lock();
         let Some(channel) = foreign else { return inner.unhear(id) };
@@ -218,7 +223,7 @@ impl Wakes {
         }
     }
 
-    /// The claim waits no longer; who still waits on it is told.
+    /// Unregisters a claim and wakes any task that is still waiting on it.
     pub(crate) fn forget(&self, id: ClaimId) {
         self.lock().forget(id);
     }
@@ -232,7 +237,7 @@ impl Wakes {
                 if let Some(hearing) = inner.hearings.get_mut(&node) {
                     hearing.channels.remove(channel.as_str());
                 }
-                // Pushes may have been missed.
+                // Notifications may have been missed.
                 inner.push_those(|wait| {
                     wait.ear.as_ref().is_some_and(|ear| ear.node == node && *ear.channel == *channel)
                 });
@@ -253,8 +258,8 @@ impl Wakes {
         }
     }
 
-    /// Carries an order out, and says whether the connection is still good. A server that lets nobody listen to its
-    /// events is none that lacks anything: whoever waits looks again anyway.
+    /// Subscribes to or unsubscribes from a keyspace channel. Returns whether the connection is still usable.
+    /// A rejected subscription is not an error, because waiters also poll.
     async fn obey(&self, node: u64, order: Order, sink: &mut Sink) -> bool {
         let done = match &order {
             Order::Hear(channel) => timeout(TRY_EVERY, sink.subscribe(channel)).await,
@@ -273,7 +278,7 @@ impl Wakes {
         true
     }
 
-    /// Listens to one more channel, and says whether the connection is still good.
+    /// Subscribes to another notification channel. Returns whether the connection is still usable.
     async fn join(&self, node: u64, (channel, joined): Join, sink: &mut Sink) -> bool {
         let done = match timeout(TRY_EVERY, sink.subscribe(&channel)).await {
             Ok(done) => done,
@@ -289,8 +294,7 @@ impl Wakes {
         good
     }
 
-    /// Listens no longer to channels of slots in which nobody has waited for a while. Says whether the connection is
-    /// still good.
+    /// Unsubscribes from idle slot channels. Returns whether the connection is still usable.
     async fn leave_idle(&self, node: u64, sink: &mut Sink) -> bool {
         let idle = self.lock().idle(node);
         for channel in idle {
@@ -301,14 +305,15 @@ impl Wakes {
         true
     }
 
-    /// Ends all waits for pushes of this server: they may have been missed.
+    /// Forgets a server's subscription and wakes all its waiters, because notifications may have been missed.
     fn deafen(&self, node: u64) {
         let mut inner = self.lock();
         inner.hearings.remove(&node);
         inner.push_those(|wait| wait.ear.as_ref().is_some_and(|ear| ear.node == node));
     }
 
-    /// Listens there, unless that is so. Gives where it really is: not every server has channels of slots.
+    /// Subscribes to the notification channel if necessary. Returns the channel in use, which is the
+    /// broadcast channel if shard channels are unavailable.
     pub(crate) async fn listen(self: &Arc<Self>, node: &Node, slot: Option<u16>) -> Result<Ear> {
         let _alone = node.subscribing.lock().await;
         let ear = self.ear(node, slot);
@@ -349,7 +354,7 @@ impl Wakes {
         let end = End(self.clone(), node);
         let (orders, mut given) = mpsc::unbounded_channel();
         let (joins, mut joining) = mpsc::unbounded_channel();
-        // That of a single server is listened to from the start.
+        // Outside a cluster, the connection is already subscribed to the channel.
         let listens = matches!(sink, Sink::Server(_));
         let channels = listens.then(|| (ear.channel.clone(), 0)).into_iter().collect();
         let hearing = Hearing { channels, ears: Ears::over(orders), joins, task: None };
@@ -359,7 +364,7 @@ impl Wakes {
             let _end = end;
             let mut tries = tokio::time::interval(TRY_EVERY);
             tries.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-            // It has just answered.
+            // Skip the immediate first tick, because the server has just responded.
             tries.reset();
             loop {
                 let good = tokio::select! {
@@ -368,7 +373,7 @@ impl Wakes {
                         wakes.heard(node, heard);
                         true
                     }
-                    // The other ends lie in the store, which ends this task with itself.
+                    // The store owns the senders and aborts this task when it is dropped.
                     Some(order) = given.recv() => wakes.obey(node, order, &mut sink).await,
                     Some(join) = joining.recv() => wakes.join(node, join, &mut sink).await,
                     _ = tries.tick() => {
@@ -388,7 +393,7 @@ impl Wakes {
         }
     }
 
-    /// Ends the subscription to one server, and the waits for it.
+    /// Closes the subscription to one server, which wakes its waiters.
     pub(crate) fn leave(&self, node: u64) {
         let task = self.lock().hearings.get_mut(&node).and_then(|hearing| hearing.task.take());
         if let Some(task) = task {
@@ -396,7 +401,7 @@ impl Wakes {
         }
     }
 
-    /// Ends all subscriptions.
+    /// Closes all subscriptions.
     pub(crate) fn close(&self) {
         let nodes: Vec<u64> = self.lock().hearings.keys().copied().collect();
         nodes.into_iter().for_each(|node| self.leave(node));
@@ -418,13 +423,13 @@ impl Inner {
         self.waits.values().filter(|wait| which(wait)).for_each(Registered::push);
     }
 
-    /// Pushes those who wait for the end of a foreign key.
+    /// Wakes the claims that are waiting for a third-party key to be removed.
     fn push_listeners(&self, node: u64, channel: &str) {
         let Some(hearing) = self.hearings.get(&node) else { return };
         hearing.ears.listeners(channel).filter_map(|id| self.waits.get(&id)).for_each(Registered::push);
     }
 
-    /// This claim waits for no foreign key.
+    /// Stops listening to keyspace events for this claim.
     fn unhear(&mut self, id: ClaimId) {
         let node = self.waits.get(&id).and_then(|wait| wait.ear.as_ref()).map(|ear| ear.node);
         if let Some(hearing) = node.and_then(|node| self.hearings.get_mut(&node)) {
@@ -437,7 +442,7 @@ impl Inner {
         self.waits.remove(&id);
     }
 
-    /// Takes out the channels of slots by which nobody has waited in the last few tries.
+    /// Removes and returns the slot channels that have had no waiter for more than `IDLE` ping intervals.
     fn idle(&mut self, node: u64) -> Vec<Arc<str>> {
         let ears = self.waits.values().filter_map(|wait| wait.ear.as_ref());
         let used: HashSet<&str> = ears.filter(|ear| ear.node == node).map(|ear| &*ear.channel).collect();
@@ -454,7 +459,7 @@ impl Inner {
     }
 }
 
-/// However a subscription ends, also with its runtime, all waits for it end with it.
+/// Wakes a subscription's waiters when its task ends for any reason, including runtime shutdown.
 struct End(Arc<Wakes>, u64);
 
 impl Drop for End {

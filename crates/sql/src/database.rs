@@ -1,4 +1,4 @@
-//! What a kind of database has to say for itself: how it is reached, and what it words differently.
+//! The traits that a SQL back end implements: how to connect, and its SQL dialect.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,153 +9,185 @@ use leasehold_core::{Check, StoreUrl, UrlError};
 use crate::fail::Result;
 use crate::statement::{Row, Statement};
 
-/// How long one answer may take unless the URL says otherwise. Somebody may have fallen silent with the name that is asked
-/// for, and is thrown out after a second; others may stand before us by then.
+/// The default request timeout. It allows for a stalled client that holds the row lock, which the server
+/// disconnects after a second, and for other clients queued for that row.
 pub const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// A kind of database server, and where one is.
+/// A SQL back end, with the settings to reach its server.
 #[async_trait]
 pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
-    /// A connection to it.
+    /// The connection type.
     type Connection: Connection;
 
-    /// What it words differently from others.
+    /// The SQL that is specific to this database.
     const DIALECT: Dialect;
 
-    /// Reads a URL, and the files that it names. Connects to nothing.
+    /// Statements that follow [`Dialect::begin`] on a slow link, to raise its idle timeout to three seconds.
+    const SLOW_LINK: &'static [&'static str] = &[];
+
+    /// Parses a store URL and reads the files that it names. Does not connect.
     ///
     /// # Errors
     ///
-    /// When it cannot be used.
+    /// Returns an error if the URL or one of its files is unusable.
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError>;
 
-    /// The store as errors name it, without secrets.
+    /// Returns the store's name for error messages, without secrets.
     fn label(&self) -> &str;
 
-    /// How long one answer may take.
+    /// Returns the request timeout.
     fn timeout(&self) -> Duration;
 
-    /// What stands before the names of our tables: a schema, perhaps, and the beginning that all of them share.
+    /// Returns the prefix of Leasehold's table names, including the schema if there is one.
     fn tables(&self) -> &str;
 
-    /// ShedLock's table, as SQL has it, if it is to be shared with that.
+    /// Returns the SQL name of ShedLock's table, if locks are shared with ShedLock.
     fn shedlock(&self) -> Option<String>;
 
-    /// Connects to a server that can be written to.
+    /// Returns how long a pooled connection may be idle and still be reused. A driver without TCP keepalive
+    /// needs a limit, because firewalls drop idle connections silently.
+    fn max_idle(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Wraps the batch that commits a grant, so that its statements wait at most a second for a lock. The server executes
+    /// a batch to its end even if the client has gone, and a late grant would block the lock for a whole TTL.
+    fn with_short_lock_waits(&self, batch: Vec<Statement>) -> Vec<Statement> {
+        batch
+    }
+
+    /// Connects to a writable server.
     ///
     /// # Errors
     ///
-    /// When there is none, or it refuses us.
+    /// Returns an error if no writable server is reachable, or if it rejects the login.
     async fn connect(&self) -> Result<Self::Connection>;
 
-    /// Hears what is said to this ear, over a connection of its own, until that ends. Tells when it has begun, and then
-    /// each word.
+    /// Listens for notifications to the listener id `ear` on a dedicated connection, until that connection
+    /// ends. Calls `heard` with `None` once it is listening, and then with each payload.
     ///
     /// # Errors
     ///
-    /// Always, in the end: that is why it no longer hears.
+    /// Always ends with an error, which says why listening stopped.
     async fn hear(&self, ear: &str, heard: Heard<'_>) -> Result<()>;
 
-    /// What was reached, in a few words: kind, version, as whom.
+    /// Returns a short description of the server: product, version and login.
     ///
     /// # Errors
     ///
-    /// When it does not tell.
+    /// Returns an error if the query fails.
     async fn greet(&self, connection: &mut Self::Connection) -> Result<String>;
 
-    /// What only this kind of database can be asked about its fitness to keep locks.
+    /// Runs the `doctor` checks that are specific to this database.
     async fn checkup(&self, connection: &mut Self::Connection) -> Vec<Check>;
 }
 
-/// Is told what an ear hears: nothing once it has begun to listen, then word by word.
+/// A listener callback. It receives `None` when listening starts, and then each notification payload.
 pub type Heard<'a> = &'a (dyn Fn(Option<&str>) + Send + Sync);
 
-/// A connection to a database. What is dropped is closed, and what it had begun is undone by the server.
+/// A database connection. Dropping it closes it, and the server rolls back any open transaction.
 #[async_trait]
 pub trait Connection: fmt::Debug + Send + 'static {
-    /// Has these statements executed in their order, in one round trip where the protocol can do that. Gives the rows of
-    /// each.
+    /// Executes the statements in order, in one round trip if the protocol allows. Returns the rows of each.
     ///
     /// # Errors
     ///
-    /// When one fails; those behind it are not executed then. The connection is not used again.
+    /// Returns the error of the first statement that fails. Later statements are not executed, and the
+    /// connection is not reused.
     ///
     /// # Cancel safety
     ///
-    /// Some of them may have been executed. The connection is not used again.
+    /// Some statements may have been executed. The connection is not reused.
     async fn run(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>>;
 
-    /// By what one server can be told from another that has taken its place.
+    /// Returns the server's identity, which is used to detect a failover.
     fn server(&self) -> &str;
 
-    /// Whether it has ended.
+    /// Returns whether the connection is known to be closed.
     fn is_closed(&self) -> bool;
+
+    /// Returns the name of the server's native lock for `name`: the value of `?` in [`Dialect::bare`].
+    fn lock_name(&self, name: &str) -> String {
+        name.to_owned()
+    }
+
+    /// Returns the name of the native lock that guards table creation: the value of `?` in [`Dialect::build`]
+    /// and [`Dialect::built`].
+    fn build_lock_name(&self, tables: &str) -> String {
+        self.lock_name(tables)
+    }
 }
 
-/// What databases word differently. `{t}` stands for what our tables are called by, `{now}` for the server's clock.
+/// The SQL fragments that differ between databases. `{t}` expands to the table prefix and `{now}` to the
+/// server's clock.
 #[derive(Debug, Clone, Copy)]
 pub struct Dialect {
-    /// Microseconds since 1970 by the server's clock, when the statement began or later.
+    /// The server's time in microseconds since 1970, read no earlier than the start of the statement.
     pub now: &'static str,
-    /// Begins a transaction that sees what is committed, statement by statement, and that the server ends when its client
-    /// is silent for a second.
+    /// Begins a `READ COMMITTED` transaction that the server aborts if the client is idle for a second.
     pub begin: &'static [&'static str],
-    /// Begins one whose commit need not be on the disk: what is lost with it is done again within a second.
+    /// Begins a transaction whose commit need not be durable, because a lost write is repeated within a
+    /// second.
     pub lightly: &'static [&'static str],
-    /// Makes the rows of names that have none, `[[?|, ]]` for a name each. A row that is there stays as it is: `used` says
-    /// when the line was written, by which a clock that stepped back is known.
+    /// Inserts missing lock rows, with `[[..|, ]]` repeated for each name. It must leave existing rows
+    /// unchanged, because `used` records the last write and is how a backward clock step is detected.
     pub make: &'static str,
-    /// The same without a wait for those who have rows that are there.
+    /// Like `make`, but does not wait for locks on existing rows.
     pub make_free: &'static str,
-    /// What follows `FOR UPDATE` to pass over rows that somebody else has, where the database can do that.
+    /// The suffix for `FOR UPDATE` that skips locked rows, if the database has one.
     pub free: &'static str,
-    /// Ends the transaction, and lets its client be silent again.
+    /// Commits the transaction and restores the normal idle timeout.
     pub commit: &'static [&'static str],
-    /// What follows the values of names' rows that are there: `version`, `last_token` and `used` are the new ones.
+    /// The upsert clause for lock rows. It overwrites `version`, `last_token` and `used`.
     pub moved: &'static str,
-    /// What follows the values of a tombstone that may be there: the later end counts.
+    /// The upsert clause for tombstones. It keeps the later expiry.
     pub later: &'static str,
-    /// What follows the values of a mark that may be there: the new one counts.
+    /// The upsert clause for markers. It overwrites the old marker.
     pub anew: &'static str,
-    /// Reads the number that the last insertion made.
+    /// Selects the id generated by the last insert.
     pub number: &'static str,
-    /// Says a word to an ear, once the transaction is committed. Ear and word go with it.
+    /// Sends a notification when the transaction commits. Parameters: the listener id and the payload.
     pub say: &'static str,
-    /// What else it takes for the ear to hear it, behind the commit in the same batch. The ear goes with it. A connection
-    /// does not fail for it: whoever is not there to hear it looks by himself.
+    /// Wakes the listener, for databases where `say` alone does not. It follows the commit in the same batch.
+    /// Parameter: the listener id. Its failure must not fail the batch, because a waiter that is not woken
+    /// falls back on polling.
     pub ring: Option<&'static str>,
-    /// Takes and gives back a name by the database's cheapest means, a text with it each; and what that is.
+    /// The statements that acquire and release the database's cheapest native lock, each with one text
+    /// parameter, and a description of them. They serve as a baseline.
     pub bare: (&'static [&'static str], &'static str),
-    /// Keeps others from making the tables at the same time; takes effect over what follows on the same connection.
+    /// Takes a lock that serializes table creation. It covers the following statements on the same
+    /// connection.
     pub build: &'static [&'static str],
-    /// Ends that.
+    /// Releases the lock taken by `build`.
     pub built: &'static [&'static str],
-    /// How a row of ShedLock's table is taken, read and written.
+    /// The statements that lock, read and write a row of ShedLock's table.
     pub shedlock: ShedlockWords,
-    /// What makes the tables: a step for each version of them.
+    /// The schema migrations, one per version.
     pub schema: &'static [Step],
-    /// What an administrator grants to a user who may use locks, and no more; `{user}` is who.
+    /// The minimal grants for a user of locks. `{user}` expands to the user and `{schema}` to the schema of
+    /// the tables.
     pub grants: &'static str,
 }
 
-/// How ShedLock's table is spoken to. `{shedlock}` stands for it. Its dates are those of UTC, and say no zone.
+/// The statements for ShedLock's table, which `{shedlock}` expands to. Its timestamps are UTC and carry no
+/// time zone.
 #[derive(Debug, Clone, Copy)]
 pub struct ShedlockWords {
-    /// Makes the row of a name, taken by nobody, if there is none, and keeps it from others until the commit. The name goes
-    /// with each.
+    /// Inserts an unheld row for the lock if there is none, and locks the row until commit. Each statement
+    /// takes the lock name as its parameter.
     pub take: &'static [&'static str],
-    /// Reads the name as it stands there, until when it is taken and since when, in microseconds since 1970, and by whom. The
-    /// name goes with it.
+    /// Selects the stored name, `lock_until` and `locked_at` in microseconds since 1970, and `locked_by`.
+    /// Parameter: the lock name.
     pub look: &'static str,
-    /// Writes all of these, and the name of the row goes with it once more.
+    /// Updates the row. Parameters: the four columns of `look`, then the lock name again.
     pub write: &'static str,
 }
 
-/// One step of the layout.
+/// One schema migration.
 #[derive(Debug, Clone, Copy)]
 pub struct Step {
-    /// Statements, each ended by a `;` at the end of its line.
+    /// The statements, each terminated by a `;` at the end of a line.
     pub sql: &'static str,
-    /// The lowest version whose programs may go on using the tables.
+    /// The oldest schema version whose clients can still use the migrated tables.
     pub compatible: i64,
 }

@@ -1,9 +1,9 @@
-//! What a database tells of itself beside locks.
+//! The `Doctor` implementation for SQL stores.
 
 use async_trait::async_trait;
 use leasehold_core::{Check, Doctor, LockName, Op, Result, ServerTime};
 
-use crate::database::Database;
+use crate::database::{Connection as _, Database};
 use crate::fail::{self, Fail};
 use crate::pool::Haste;
 use crate::statement::Statement;
@@ -26,6 +26,7 @@ impl<D: Database> Core<D> {
 
     async fn taken_and_given(&self, name: &LockName) -> fail::Result<()> {
         let mut lent = self.pool.lend(Haste::Usual).await?;
+        let name = lent.connection()?.lock_name(name.as_str());
         for text in D::DIALECT.bare.0 {
             lent.run(&[Statement { text: (*text).into(), values: vec![name.as_str().into()] }]).await?;
         }
@@ -42,8 +43,9 @@ impl<D: Database> Doctor for SqlStore<D> {
 
     async fn ping(&self) -> Result<Option<ServerTime>> {
         let now = self.core().read(Statement::new(&self.core().texts.now, Vec::new())).await;
-        let now =
-            now.and_then(|rows| rows.into_iter().next().ok_or_else(|| Fail::garbled("no clock"))?.count());
+        let now = now.and_then(|rows| {
+            rows.into_iter().next().ok_or_else(|| Fail::garbled("the server time is missing"))?.count()
+        });
         Ok(Some(ServerTime::from_micros(now.map_err(self.failed(Op::Check, None))?)))
     }
 

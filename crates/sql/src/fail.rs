@@ -1,11 +1,11 @@
-//! What went wrong with a database, before it is known for whom.
+//! Database errors, before the caller's context is added.
 
 use std::error::Error as StdError;
 use std::sync::Arc;
 
 use leasehold_core::{Code, Effect, Error, LockName, Op, StoreError, StoreErrorKind};
 
-/// A failure without its operation, its lock and its store, which only the caller knows.
+/// An error without its operation, lock name and store, which the caller adds.
 #[derive(Debug, Clone)]
 pub struct Fail {
     kind: StoreErrorKind,
@@ -17,24 +17,24 @@ pub struct Fail {
     source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
-/// Short for what may go wrong here.
+/// A result whose error type defaults to [`Fail`].
 pub type Result<T, E = Fail> = std::result::Result<T, E>;
 
-/// What the caller may do about a failure.
+/// How the caller can recover from an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum What {
-    /// Nothing but to tell.
+    /// The error is not retryable. Report it.
     Final,
-    /// The connection is of no use any more: another one may be.
+    /// The connection is broken. A new one may work.
     Away,
-    /// Others were in the way, and nothing was done: the same again may work.
+    /// A conflict with another transaction, which had no effect. A retry may succeed.
     Again,
     /// The tables are missing.
     Missing,
 }
 
 impl Fail {
-    /// A failure that had no effect.
+    /// Creates an error for an operation that had no effect.
     #[must_use]
     pub fn new(kind: StoreErrorKind, message: impl Into<String>) -> Self {
         let message = message.into();
@@ -42,73 +42,81 @@ impl Fail {
         Self { kind, code, message, help, effect, what, source: None }
     }
 
-    /// The connection ended, or could not be made.
+    /// Creates an error for a connection that was lost or could not be opened.
     #[must_use]
     pub fn away(message: impl Into<String>) -> Self {
         Self::new(StoreErrorKind::Unavailable, message).to_do(What::Away)
     }
 
-    /// What the database has is not what we wrote.
+    /// Creates an error for table contents that cannot be decoded.
     #[must_use]
     pub fn garbled(what: &str) -> Self {
-        Self::new(StoreErrorKind::Protocol, format!("the tables hold what cannot be read: {what}")).help(
-            "somebody else wrote to them, or a newer Leasehold: look at them before anything is removed",
+        Self::new(StoreErrorKind::Protocol, format!("unexpected data in the lock tables: {what}")).help(
+            "another program or a newer Leasehold may have written to them: inspect them before deleting anything",
         )
     }
 
-    /// Gives it a number of its own.
+    /// Sets the error code.
     #[must_use]
     pub fn code(mut self, code: Code) -> Self {
         self.code = Some(code);
         self
     }
 
-    /// Says what to do about it.
+    /// Sets the help text.
     #[must_use]
     pub fn help(mut self, help: impl Into<String>) -> Self {
         self.help = Some(help.into());
         self
     }
 
-    /// Says what the caller may do about it.
+    /// Sets how the caller can recover.
     #[must_use]
     pub fn to_do(mut self, what: What) -> Self {
         self.what = what;
         self
     }
 
-    /// Keeps what is behind it.
+    /// Sets the source error.
     #[must_use]
     pub fn because(mut self, source: impl StdError + Send + Sync + 'static) -> Self {
         self.source = Some(Arc::new(source));
         self
     }
 
-    /// It may have been done all the same.
+    /// Marks the outcome as unknown: the operation may have taken effect.
     #[must_use]
     pub fn unknown(mut self) -> Self {
         self.effect = Effect::Unknown;
         self
     }
 
-    /// What the caller may do about it.
+    /// Returns how the caller can recover.
     #[must_use]
     pub fn what(&self) -> What {
         self.what
     }
 
-    /// Whether it may have been done all the same.
+    /// Picks the failure to report after trying two servers: a refusal must not be hidden behind an outage, which callers
+    /// may be told to ignore.
+    #[must_use]
+    pub fn or_later(self, later: Self) -> Self {
+        let is_outage = |fail: &Self| fail.kind == StoreErrorKind::Unavailable;
+        if is_outage(&later) && !is_outage(&self) { self } else { later }
+    }
+
+    /// Returns whether the operation may have taken effect.
     pub(crate) fn is_unknown(&self) -> bool {
         self.effect == Effect::Unknown
     }
 
-    /// What happened, in one sentence.
+    /// Returns the error message.
     #[must_use]
     pub fn message(&self) -> &str {
         &self.message
     }
 
-    /// The error for whoever asked.
+    /// Converts to the public error type, adding the caller's context.
     #[must_use]
     pub fn into_error(self, op: Op, name: Option<&LockName>, store: &str) -> Error {
         let Self { kind, code, message, help, effect, what: _, source } = self;

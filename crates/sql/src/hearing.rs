@@ -1,5 +1,5 @@
-//! The ear of a client: what is said to it reaches those who wait, and how well it hears says how often they look by
-//! themselves.
+//! The notification listener. It forwards notifications to local waiters, and its health decides how often
+//! they poll.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,17 +12,17 @@ use crate::pool::Haste;
 use crate::statement::Statement;
 use crate::store::Core;
 
-/// What an ear is told by its own client, to see whether it hears.
+/// The probe payload that a client sends to its own listener to test delivery.
 pub const HELLO: &str = "hello";
-/// How long to wait for it.
+/// How long to wait for the probe to arrive.
 const ECHO: Duration = Duration::from_millis(500);
-/// The first pause before an ear is tried again that ended, or that hears nothing: a server that has just started may be slow,
-/// and whoever waits without an ear keeps it so. It doubles up to [`MOST_PAUSE`].
+/// The first delay before reconnecting a listener or repeating a probe. It is short because a freshly started
+/// server may be slow, and waiters without a listener add load by polling. It doubles up to [`MOST_PAUSE`].
 const PAUSE: Duration = Duration::from_millis(100);
-/// Behind some poolers no ear ever hears.
+/// The maximum delay. Behind some poolers, notifications never arrive.
 const MOST_PAUSE: Duration = Duration::from_secs(30);
 
-/// How what concerns a claim is written.
+/// Encodes a notification payload.
 pub(crate) fn word_of(called: Called, word: Word) -> String {
     let word = match word {
         Word::Go => 'g',
@@ -41,7 +41,7 @@ fn parse(text: &str) -> Option<(Called, Word)> {
     Some((Called(u64::from_str_radix(called, 16).ok()?), word))
 }
 
-/// Whether the ear hears, for those who wait.
+/// Whether the listener is known to receive notifications.
 #[derive(Debug)]
 pub(crate) struct Hearing(watch::Sender<bool>);
 
@@ -57,7 +57,7 @@ impl Hearing {
     }
 }
 
-/// Hears until the task is ended.
+/// Runs the listener, reconnecting with backoff, until the task is aborted.
 pub(crate) async fn listen<D: Database>(core: Arc<Core<D>>) {
     let mut pause = PAUSE;
     loop {
@@ -66,7 +66,7 @@ pub(crate) async fn listen<D: Database>(core: Arc<Core<D>>) {
             None => began.notify_one(),
             Some(HELLO) => {
                 if !core.hearing.0.send_replace(true) {
-                    // What was said before was not heard.
+                    // Earlier notifications were missed, so make all waiters poll.
                     core.waits.tell_all();
                 }
             }
@@ -75,7 +75,7 @@ pub(crate) async fn listen<D: Database>(core: Arc<Core<D>>) {
         tokio::select! {
             ended = core.pool.database.hear(&core.ear, &heard) => {
                 if let Err(fail) = ended {
-                    tracing::debug!(why = fail.message(), "the database can say nothing to us");
+                    tracing::debug!(why = fail.message(), "cannot listen for database notifications");
                 }
             }
             () = greet(&core, &began) => {}
@@ -96,7 +96,8 @@ fn say(waits: &Waits, word: &str) {
     }
 }
 
-/// Says hello to the own ear by another connection: behind a pooler it may listen and never hear.
+/// Probes this client's listener from another connection. Behind a pooler, listening can succeed although
+/// nothing is ever delivered.
 async fn greet<D: Database>(core: &Core<D>, began: &Notify) {
     began.notified().await;
     let mut hears = core.hearing.0.subscribe();
@@ -107,7 +108,7 @@ async fn greet<D: Database>(core: &Core<D>, began: &Notify) {
         if heard.is_ok() {
             return std::future::pending().await;
         }
-        tracing::debug!("what the database says does not reach us: those who wait look by themselves");
+        tracing::debug!("database notifications do not arrive: waiters poll instead");
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(MOST_PAUSE);
     }

@@ -1,9 +1,12 @@
-//! Claims and releases of one client that come at once share a transaction, and so its round trips and its wait for the disk.
+//! Group commit: a client's concurrent claims and releases share a transaction, with its round trips and its
+//! disk sync.
 //!
-//! There are two lanes, so that no release stands behind a claim. In each, one transaction is under way as a rule; what comes
-//! meanwhile goes with the next. One that takes long is left behind, and the next begins beside it.
+//! There are two lanes, so a release never waits behind a claim. Each lane normally has one transaction in
+//! flight, and requests that arrive meanwhile form the next batch. If a transaction is slow, the next starts
+//! alongside it.
 //!
-//! Who shares a transaction waits for nobody's names but his own: what somebody else has is left out, and asked for alone.
+//! A request in a batch never waits for another request's row lock. Rows that are locked are skipped, and
+//! their requests are retried individually.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -18,21 +21,22 @@ use crate::pool::{Haste, lock};
 use crate::step::{Asked, Others, Ruled};
 use crate::store::{Core, Stands, reach};
 
-/// So many share a transaction at most; more would keep others out of their names for too long.
+/// Maximum requests per transaction. More would hold row locks for too long.
 const MOST_AT_ONCE: usize = 64;
-/// How long the next transaction waits for the one before it.
+/// How long a batch waits for the previous one before it starts anyway.
 const PATIENCE: Duration = Duration::from_millis(20);
-/// So many are under way beside each other at most: as many as have connections.
+/// Maximum transactions in flight per lane. It matches the pool size.
 const MOST_UNDER_WAY: usize = 6;
 
-/// What is to be done to the line of a name.
+/// An operation on one lock's queue.
 #[derive(Debug)]
 pub(crate) enum Order {
-    Claim(Claim),
+    /// A claim, with the allowance of a waiter on a slow link, or zero.
+    Claim(Claim, Duration),
     Release(LockName, ClaimId, Leave),
 }
 
-/// What came of it.
+/// The result of an operation.
 #[derive(Debug)]
 pub(crate) enum Answer {
     Stands(Result<Stands, Overruled>),
@@ -42,22 +46,22 @@ pub(crate) enum Answer {
 impl Order {
     fn haste(&self) -> Haste {
         match self {
-            Self::Claim(_) => Haste::Usual,
+            Self::Claim(..) => Haste::Usual,
             Self::Release(..) => Haste::Urgent,
         }
     }
 
     fn asks(&self) -> Asked {
         match self {
-            Self::Claim(claim) => (claim.name.clone(), Some(claim.id)),
+            Self::Claim(claim, _) => (claim.name.clone(), Some(claim.id)),
             Self::Release(name, id, _) => (name.clone(), Some(*id)),
         }
     }
 
     fn rule(&self, line: &mut Line, at: Moment, counter: &mut Counter, ear: &Arc<str>) -> Answer {
         match self {
-            Self::Claim(claim) => {
-                let state = line.claim(at, claim, counter, Some(ear.clone()));
+            Self::Claim(claim, allowance) => {
+                let state = line.claim_with_allowance(at, claim, *allowance, counter, Some(ear.clone()));
                 Answer::Stands(state.map(|state| {
                     reach(line, claim.id, ear);
                     Stands::new(line, claim.id, state, at)
@@ -68,7 +72,7 @@ impl Order {
     }
 }
 
-/// An order, and who waits for the answer.
+/// An operation and the channel for its result.
 #[derive(Debug)]
 struct Job {
     order: Order,
@@ -77,8 +81,13 @@ struct Job {
 }
 
 impl Job {
+    /// Whether this is a claim whose caller has given up. Granting it would block the lock for nothing.
+    fn is_abandoned_claim(&self) -> bool {
+        matches!(self.order, Order::Claim(..)) && self.answer.is_closed()
+    }
+
     fn tell(self, done: Result<Answer>) {
-        // Whoever went away asks again, or releases by the id.
+        // A caller that went away either retries or releases by id.
         let _ = self.answer.send(done);
     }
 }
@@ -104,15 +113,16 @@ struct Lane(Mutex<Waiting>);
 #[derive(Debug, Default)]
 struct Waiting {
     jobs: Vec<Job>,
-    /// Whether a task sees to them.
+    /// Whether a task is serving this lane.
     served: bool,
 }
 
 impl Lane {
-    /// Those who go next, one for each name. None, and the lane is left, if nobody waits.
+    /// Takes the next batch, with at most one request per lock. If there are none, marks the lane idle and
+    /// returns `None`.
     fn next(&self) -> Option<Vec<Job>> {
         let mut waiting = lock(&self.0);
-        // Whoever has given up need not be served: what he may have left is released by its id.
+        // Drop requests whose caller has given up. Anything that it left behind is released by id.
         waiting.jobs.retain(|job| !job.answer.is_closed());
         let mut batch: Vec<Job> = Vec::with_capacity(waiting.jobs.len().min(MOST_AT_ONCE));
         let mut names = std::collections::HashSet::new();
@@ -129,7 +139,7 @@ impl Lane {
     }
 }
 
-/// Leaves a lane whose task ends before its time, with the runtime that it ran on.
+/// Resets a lane if its task is dropped early, as happens when the runtime shuts down.
 struct Serves<'a> {
     lane: &'a Lane,
     done: bool,
@@ -144,7 +154,7 @@ impl Drop for Serves<'_> {
 }
 
 impl<D: Database> Core<D> {
-    /// Has an order done. It may be done although the caller goes away.
+    /// Submits an operation and waits for its result. It may still run if the caller goes away.
     pub(crate) async fn ask(self: Arc<Self>, order: Order) -> Result<Answer> {
         let (answer, answered) = oneshot::channel();
         let (haste, asks) = (order.haste(), order.asks());
@@ -156,7 +166,7 @@ impl<D: Database> Core<D> {
         if begins {
             tokio::spawn(self.serve(haste));
         }
-        answered.await.unwrap_or_else(|_| Err(Fail::away("the runtime of the store has ended").unknown()))
+        answered.await.unwrap_or_else(|_| Err(Fail::away("the store's runtime has shut down").unknown()))
     }
 
     async fn serve(self: Arc<Self>, haste: Haste) {
@@ -187,16 +197,19 @@ impl<D: Database> Core<D> {
     }
 
     async fn by_itself(self: Arc<Self>, haste: Haste, job: Job) {
-        let Job { order, asks, answer } = job;
-        let asked = [asks];
+        let asked = [job.asks.clone()];
         let done = self.step(haste, &asked, |lines, at, counter| {
-            let [line] = lines else { return Err(Fail::garbled("no line")) };
-            Ok(order.rule(line, at, counter, &self.ear))
+            let [line] = lines else { return Err(Fail::garbled("the queue is missing")) };
+            if job.is_abandoned_claim() {
+                return Err(Fail::away("the caller cancelled the request"));
+            }
+            Ok(job.order.rule(line, at, counter, &self.ear))
         });
-        let _ = answer.send(done.await.flatten());
+        let done = done.await.flatten();
+        job.tell(done);
     }
 
-    /// Has orders done in one transaction. Gives back those that have to be done alone.
+    /// Runs a batch in one transaction. Returns the jobs that must be run individually.
     async fn together(&self, haste: Haste, batch: Vec<Job>) -> Vec<Job> {
         let asked: Vec<Asked> = batch.iter().map(|job| job.asks.clone()).collect();
         let taken = async {
@@ -211,11 +224,14 @@ impl<D: Database> Core<D> {
                 batch.into_iter().for_each(|job| job.tell(Err(fail.clone())));
                 return Vec::new();
             }
-            // Nothing was done, and one of them may be the reason.
+            // Nothing was written, and a single job may be the cause.
             Err(_) => return batch,
         };
         let (mut alone, mut done, mut ruled) = (Vec::new(), Vec::new(), Vec::new());
         for ((job, (name, _)), before) in batch.into_iter().zip(&asked).zip(lines) {
+            if job.is_abandoned_claim() {
+                continue;
+            }
             let Some(before) = before else {
                 alone.push(job);
                 continue;

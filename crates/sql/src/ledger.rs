@@ -1,4 +1,4 @@
-//! Marks and records: what the store keeps beside claims.
+//! The ledger: markers and records, stored alongside claims.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use crate::statement::{Row, Statement, Value};
 use crate::store::{Core, SqlStore};
 
 impl<D: Database> Core<D> {
-    /// Marks of a name are made and taken away by who has its row, one after the other.
+    /// Begins a transaction and reads a marker. Locks the row of the lock name, which serializes changes to
+    /// its markers.
     async fn take_mark(
         &self,
         lent: &mut Lent<'_, D>,
@@ -61,6 +62,10 @@ impl<D: Database> Core<D> {
     async fn write_record(&self, record: &Record) -> fail::Result<RecordId> {
         let Record { kind, name, by, text, age: _ } = record;
         let mut lent = self.pool.lend(Haste::Usual).await?;
+        // The pool retries a first batch that fails on a reused connection, which must not happen to one that inserts.
+        if lent.is_reused() {
+            lent.run(&[Statement::new(&self.texts.now, Vec::new())]).await?;
+        }
         let mut batch = self.begin();
         batch.push(Statement::new(&self.texts.one_by_one, Vec::new()));
         let name: Value = name.as_str().into();
@@ -73,10 +78,10 @@ impl<D: Database> Core<D> {
         let mut answers = self.commit(&mut lent, batch).await?;
         lent.give_back();
         let row = answers.get_mut(numbered).and_then(Vec::pop);
-        Ok(RecordId(row.ok_or_else(|| Fail::garbled("a record has no number"))?.count()?))
+        Ok(RecordId(row.ok_or_else(|| Fail::garbled("a record has no id"))?.count()?))
     }
 
-    /// The rows of one question that changes nothing.
+    /// Runs a read-only query, with retries, and returns its rows.
     pub(crate) async fn read(&self, question: Statement) -> fail::Result<Vec<Row>> {
         let mut patience = self.patience().await?;
         loop {
@@ -163,7 +168,7 @@ fn mark_of(mut row: Row, kind: MarkKind, name: &LockName) -> fail::Result<Mark> 
     Ok(Mark { kind, name: name.clone(), key, by, text, lasting, age })
 }
 
-/// A record as it is read back; `None` for a kind that only a later version knows.
+/// Converts a row to a record. Returns `None` for a record kind from a later version.
 fn record_of(mut row: Row) -> fail::Result<Option<(RecordId, Record)>> {
     let (id, word, name) = (row.count()?, row.text()?, row.text()?);
     let (by, text) = (row.text()?, row.text()?);

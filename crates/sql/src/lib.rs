@@ -1,22 +1,25 @@
-//! What the stores of Leasehold in SQL databases share: a line as rows, a step as a short transaction, and waits.
+//! The shared implementation of Leasehold's SQL stores: queues stored as rows, short transactions and
+//! notifications.
 //!
-//! Whoever uses locks wants the `leasehold` crate; whoever adds a database writes a [`Database`] and has a store.
+//! To use locks, depend on the `leasehold` crate. To support another database, implement [`Database`].
 //!
 //! # How it works
 //!
-//! - **One law.** The rows of a name are read under its lock, [`Line`](leasehold_core::Line) rules over them in this
-//!   process, and what changed is written back: nothing of the law is said a second time in SQL. That takes two round trips.
-//! - **The server's clock alone** judges leases, read after the wait for the lock. When it steps back, leases are cut to their
-//!   ttl; when it steps forward they end early, and the token protects.
-//! - **No connection is held** by those who hold or wait, so that any pooler may stand between: nothing outlives a
-//!   transaction on the server but rows. A few connections serve all; one more hears for all who wait.
-//! - **Whoever falls silent** in a transaction is thrown out by the server after a second.
+//! - **One state machine.** A transaction locks and reads a lock's rows, the client applies
+//!   [`Line`](leasehold_core::Line) to them, and the changes are written back. This takes two round trips,
+//!   and no queue logic is duplicated in SQL.
+//! - **Only the server's clock decides expiry.** It is read after the row lock is acquired. If it steps back,
+//!   leases are capped at their TTL. If it steps forward, they end early and only the fencing token protects
+//!   the resource.
+//! - **Holders and waiters keep no connection**, so any pooler works: only rows outlive a transaction. A
+//!   client uses a small pool, plus one listener for all of its waiters.
+//! - **The server disconnects a client that stalls** in a transaction, after a second.
 //!
-//! # What it does not do
+//! # Limitations
 //!
-//! - It lets no database decide by itself who holds: rows that are written by others count as they stand.
-//! - It cannot know of commits that a stand-by never had. After a failover to one that lags, leases may be gone; their
-//!   holders are told at once, and tokens rise by the clock.
+//! - The database does not enforce the locking rules. Rows written by other programs are trusted as they are.
+//! - A failover to a lagging standby can lose leases. Their holders are notified immediately, and tokens keep
+//!   increasing because they follow the clock.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 

@@ -1,8 +1,8 @@
-//! A statement about any number of rows: a part of its text stands there once for each.
+//! Statement templates for a variable number of rows.
 
 use crate::statement::{Statement, Value};
 
-/// Its text has `[[each|between]]`.
+/// A template that contains `[[each|between]]`. `each` is repeated once per row, separated by `between`.
 #[derive(Debug)]
 pub(crate) struct Many {
     head: String,
@@ -20,7 +20,7 @@ impl Many {
         Self { head, each, between, tail }
     }
 
-    /// The statement with the values of each row; none without rows.
+    /// Builds the statement from each row's values. Returns `None` if there are no rows.
     pub(crate) fn of(&self, rows: Vec<Vec<Value>>) -> Option<Statement> {
         if rows.is_empty() {
             return None;
@@ -39,7 +39,7 @@ impl Many {
         Some(Statement { text: text.into(), values: rows.into_iter().flatten().collect() })
     }
 
-    /// The same where each row is one value.
+    /// Like `of`, with one value per row.
     pub(crate) fn of_each(&self, values: impl IntoIterator<Item = Value>) -> Option<Statement> {
         self.of(values.into_iter().map(|value| vec![value]).collect())
     }

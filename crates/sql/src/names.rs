@@ -1,4 +1,4 @@
-//! Which names there are, and tidying up behind those that nobody asks for again.
+//! Lists lock names, and cleans up the rows of locks that are no longer used.
 
 use std::collections::HashSet;
 use std::sync::Mutex;
@@ -14,20 +14,22 @@ use crate::statement::{Row, Statement, Value};
 use crate::step::Asked;
 use crate::store::Core;
 
-/// So often a busy client tidies up, in steps.
+/// A busy client cleans up after this many operations.
 const EVERY: u32 = 1024;
-/// One step in so many does it at random, since most clients of cron take two.
+/// A short-lived client cleans up on one operation in this many, at random. A typical cron job makes only
+/// two.
 const ONE_IN: u32 = 256;
-/// A client that took more steps than this is no such client.
+/// A client counts as short-lived until it has made this many operations.
 const FEW: u32 = 32;
-/// No client does it more often than that: it reads all tombstones, of which a busy one leaves thousands a second.
+/// The minimum interval between a busy client's cleanups. Each reads all tombstones, and a busy client leaves
+/// thousands per second.
 const PAUSE: Duration = Duration::from_secs(5);
-/// So many names are known to have a row at most.
+/// Maximum size of the cache of locks that have a row.
 const MOST_KNOWN: usize = 10_000;
-/// So many names are swept at once.
+/// Maximum locks swept per cleanup.
 const MOST_NAMES: i64 = 100;
 
-/// Names that had a row when they were taken last: none is made for them.
+/// The locks that had a row when last accessed. The insert is skipped for them.
 #[derive(Debug, Default)]
 pub(crate) struct Known(Mutex<HashSet<LockName>>);
 
@@ -36,7 +38,7 @@ impl Known {
         lock(&self.0).contains(name)
     }
 
-    /// Remembers those that had a row now, and forgets those that had none.
+    /// Adds the locks that have a row, and removes those that do not.
     pub(crate) fn note<'a>(&self, names: impl Iterator<Item = (&'a LockName, bool)>) {
         let mut known = lock(&self.0);
         for (name, there) in names {
@@ -53,7 +55,7 @@ impl Known {
 }
 
 impl<D: Database> Core<D> {
-    /// Names that start with `prefix` and are not free, in byte order, after `after`.
+    /// Returns up to `most` names in use that start with `prefix` and sort after `after`, in byte order.
     pub(crate) async fn names(
         &self,
         prefix: &str,
@@ -61,7 +63,7 @@ impl<D: Database> Core<D> {
         most: i64,
     ) -> Result<Vec<LockName>> {
         let now = self.read(Statement::new(&self.texts.now, Vec::new())).await?;
-        let now = now.into_iter().next().ok_or_else(|| Fail::garbled("no clock"))?.int()?;
+        let now = now.into_iter().next().ok_or_else(|| Fail::garbled("the server time is missing"))?.int()?;
         let after: Value = after.map_or("", LockName::as_str).into();
         let (prefixed, now): (Value, Value) = (prefix.into(), now.into());
         let holders = [after.clone(), prefixed.clone(), now.clone(), now.clone(), now.clone()];
@@ -71,14 +73,14 @@ impl<D: Database> Core<D> {
         Ok(names.into_iter().take_while(|name| name.as_str().starts_with(prefix)).collect())
     }
 
-    /// Tidies up once in a while. A failure is left to whoever comes next.
+    /// Runs a cleanup if one is due. Errors are only logged, because a later cleanup retries.
     pub(crate) async fn tidy_seldom(&self) {
         let steps = self.steps.fetch_add(1, Ordering::Relaxed);
         let rarely = steps < FEW && fastrand::u32(..ONE_IN) == 0;
         if rarely || (steps >= EVERY && self.may_tidy()) {
             self.steps.store(0, Ordering::Relaxed);
             if let Err(fail) = self.tidy().await {
-                tracing::debug!(why = fail.message(), "what has run out stays in the tables for now");
+                tracing::debug!(why = fail.message(), "cannot delete expired rows; will retry later");
             }
         }
     }
@@ -98,7 +100,7 @@ impl<D: Database> Core<D> {
         let lapsed = lent.run(&[Statement::new(&self.texts.lapsed, vec![MOST_NAMES.into()])]).await?;
         lent.give_back();
         for row in lapsed.into_iter().flatten() {
-            // Whoever waits there is told.
+            // An empty operation sweeps the queue and notifies its waiters.
             let asked: [Asked; 1] = [(name_of(row)?, None)];
             self.step(Haste::Usual, &asked, |_, _, _| ()).await?;
         }

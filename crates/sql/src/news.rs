@@ -1,17 +1,18 @@
-//! Which of the words that a step has for waiters are news to them.
+//! Filters out notifications that would tell a waiter nothing new.
 //!
-//! A word is dear here: PostgreSQL wakes every session that listens, MariaDB has a connection ended and made anew, and whoever
-//! hears it reads the line. A change of the owner had five of them, and needs one.
+//! Notifications are expensive. PostgreSQL wakes every listening session, MariaDB needs a connection killed
+//! and reopened, and the receiver then reads the queue. Filtering reduces a handoff from five notifications
+//! to one.
 
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Line, Member, SHORT_GRANT, Word};
 
-/// Whoever waits for his turn looks by himself after so long, so he need not be told of what lasts longer. It costs nothing, since
-/// his place is refreshed before.
+/// A waiter polls after this long regardless, so it needs no notification about a later expiry. The poll is
+/// free in practice, because the waiter refreshes its queue entry sooner.
 pub(crate) const LOOKS_ANYWAY: Duration = SHORT_GRANT;
 
-/// Whether this word tells a member anything, after a step that made one line of the other now.
+/// Returns whether `word` tells `member` anything new, given that the queue changed from `before` to `after`.
 pub(crate) fn is_news(before: &Line, after: &Line, now: BootTime, (member, word): (&Member, Word)) -> bool {
     let is_ready = |line: &Line| line.ready().any(|ready| ready == member);
     let ends_unseen = |one: &Member| one.until.since(now) < LOOKS_ANYWAY && !before.members.contains(one);
@@ -30,7 +31,7 @@ mod tests {
 
     const AT: Moment = Moment { boot: BootTime::from_nanos(1), wall: ServerTime::from_micros(1) };
 
-    /// The words for those who stay in the line.
+    /// Returns the notifications for the entries that remain in the queue.
     fn words(line: &mut Line, step: impl FnOnce(&mut Line)) -> Vec<Word> {
         let before = line.clone();
         step(line);

@@ -1,8 +1,9 @@
-//! Who only goes on waiting takes no line to itself: of many who refresh their places each would have to wait for all the
-//! others, and so would the holder who wants to renew its lease or give it back.
+//! A fast path that refreshes a waiter's queue entry without locking the whole queue. Otherwise waiters would
+//! serialize on the lock's row, and delay the holder's renewals and release.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use leasehold_core::{BootTime, Called, Claim, ClaimId, Counter, Listening, PLACE_LIFE, State, Told, Turn};
 
@@ -13,21 +14,21 @@ use crate::rows::{self, Loaded, micros};
 use crate::statement::Statement;
 use crate::store::{Core, Stands};
 
-/// The claims of this client that had to wait when they were stated last, and since when each hears.
+/// This client's claims that were waiting at their last response, each with its notification subscription.
 #[derive(Debug, Default)]
 pub(crate) struct Places(Mutex<HashMap<ClaimId, Option<Since>>>);
 
-/// What was heard from before a claim was stated: nothing that came after the answer is missed.
+/// A subscription made before a claim was sent, so that no notification after the response is missed.
 #[derive(Debug)]
 pub(crate) struct Since {
     pub(crate) listening: Listening,
     pub(crate) told: Told,
-    /// Until when the answer stands, if nothing is told.
+    /// How long the response stays valid if no notification arrives.
     pub(crate) stands: BootTime,
 }
 
 impl Places {
-    /// Remembers what became of a claim.
+    /// Records the outcome of a claim.
     pub(crate) fn note(&self, claim: &Claim, stands: Option<&Stands>, since: Option<Since>) {
         let state = stands.map(|stands| &stands.standing.state);
         let waits = matches!(state, Some(State::Waiting { .. } | State::Closed(_)));
@@ -40,7 +41,7 @@ impl Places {
         }
     }
 
-    /// Since when a claim hears, for one wait.
+    /// Takes the claim's subscription, which serves one wait.
     pub(crate) fn since(&self, id: ClaimId) -> Option<Since> {
         lock(&self.0).get_mut(&id)?.take()
     }
@@ -55,7 +56,7 @@ impl Places {
 }
 
 impl<D: Database> Core<D> {
-    /// Begins to hear for a claim that may have to wait, where that spares a look when it does.
+    /// Subscribes for a claim that may have to wait, if that would save its first poll.
     pub(crate) fn hears_since(&self, claim: &Claim) -> Option<Since> {
         let hears = claim.turn != Turn::Now && self.shedlock.is_none() && self.hearing.hears();
         hears.then(|| {
@@ -64,18 +65,18 @@ impl<D: Database> Core<D> {
         })
     }
 
-    /// Refreshes the place of a claim that has waited, and says where it stands if it has to go on waiting. `None` if it
-    /// may be anything else: that is for a step to find out.
-    pub(crate) async fn still_waits(&self, claim: &Claim) -> Result<Option<Stands>> {
+    /// Refreshes a waiter's queue entry and returns its status if it must keep waiting. Returns `None` in
+    /// every other case, which needs a full transaction.
+    pub(crate) async fn still_waits(&self, claim: &Claim, allowance: Duration) -> Result<Option<Stands>> {
         if !self.places.has(claim.id) || leasehold_core::fault!("sql_takes_the_line_to_wait") {
             return Ok(None);
         }
         let mut lent = self.pool.lend(Haste::Usual).await?;
         let mut batch: Vec<_> =
             self.texts.lightly.iter().map(|text| Statement::new(text, Vec::new())).collect();
-        // Only a place that still stands, and that nobody has granted meanwhile.
+        // Refresh the entry only if it has neither expired nor been granted.
         let values = vec![
-            micros(PLACE_LIFE),
+            micros(PLACE_LIFE.max(allowance)),
             (&*self.ear).into(),
             claim.name.as_str().into(),
             claim.id.to_bytes().into(),
@@ -90,7 +91,7 @@ impl<D: Database> Core<D> {
     }
 }
 
-/// What a step would say, unless it would do more than refresh a place.
+/// Returns what a full transaction would respond, or `None` if it would do more than refresh the entry.
 fn goes_on_waiting(loaded: &Loaded, claim: &Claim) -> Option<Stands> {
     let at = loaded.at;
     let mut line = loaded.present(at.boot);

@@ -1,74 +1,92 @@
-//! A few connections, each for one transaction at a time.
+//! A small connection pool. Each connection runs one transaction at a time.
 //!
-//! Durable writes are never sent over one connection at once: a database commits one after the other there, each with a
-//! wait for the disk, where those of several connections share one.
+//! Transactions are not pipelined on one connection, because the database would sync each commit separately.
+//! Commits on separate connections can share a sync.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{Doubt, StoreErrorKind};
+use leasehold_core::{BootTime, Clock, Doubt, RoundTrip, StoreErrorKind};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use crate::database::{Connection, Database};
 use crate::fail::{Fail, Result, What};
 use crate::statement::{Row, Statement};
 
-/// So many transactions at once; more would only wait for each other.
+/// The approximate number of round trips to open a connection.
+const TO_CONNECT: u32 = 4;
+/// From this round-trip time on, the usual idle timeout of a transaction is too short.
+const SLOW: Duration = Duration::from_millis(400);
+/// Maximum concurrent transactions. More would only wait for each other.
 const MOST: usize = 6;
-/// So many more for what must not wait behind claims: renewals and releases.
+/// Extra connections for renewals and releases, which must not wait behind claims.
 const MOST_URGENT: usize = 2;
 
-/// What a transaction is for.
+/// The priority of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Haste {
-    /// It may wait.
+    /// It can wait for a connection.
     Usual,
-    /// Somebody loses a lease if it does.
+    /// A delay could cost a lease.
     Urgent,
 }
 
 #[derive(Debug)]
 pub(crate) struct Pool<D: Database> {
     pub(crate) database: Arc<D>,
-    idle: Mutex<Vec<D::Connection>>,
+    /// Each connection with the time of its last use.
+    idle: Mutex<Vec<(D::Connection, BootTime)>>,
+    clock: Clock,
     usual: Semaphore,
     urgent: Semaphore,
-    /// Which server answered last.
+    /// The identity of the server that the last connection reached.
     server: Mutex<Option<String>>,
-    /// Whether the last try to connect came to nothing.
+    /// Whether the last connection attempt failed.
     unreached: AtomicBool,
-    /// Whose turn it is to try then.
+    /// Serializes connection attempts while `unreached` is set.
     turn: tokio::sync::Mutex<()>,
+    pub(crate) round_trip: RoundTrip,
     doubt: Mutex<Option<Doubt>>,
     doubts: Notify,
 }
 
 impl<D: Database> Pool<D> {
-    pub(crate) fn new(database: Arc<D>) -> Self {
+    pub(crate) fn new(database: Arc<D>, clock: Clock) -> Self {
         Self {
             database,
             idle: Mutex::default(),
+            clock,
             usual: Semaphore::new(MOST),
             urgent: Semaphore::new(MOST_URGENT),
             server: Mutex::default(),
             unreached: AtomicBool::new(false),
             turn: tokio::sync::Mutex::default(),
+            round_trip: RoundTrip::default(),
             doubt: Mutex::default(),
             doubts: Notify::new(),
         }
     }
 
-    /// Lends a connection: an idle one, or a new one.
+    /// Returns whether the link is slow enough to need a longer idle timeout in transactions.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.round_trip.get() >= SLOW
+    }
+
+    /// Checks out an idle connection, or opens a new one.
     pub(crate) async fn lend(&self, haste: Haste) -> Result<Lent<'_, D>> {
         let room = match haste {
             Haste::Usual => &self.usual,
             Haste::Urgent => &self.urgent,
         };
         let timeout = self.database.timeout();
-        let room = within(timeout, "all connections are in use", room.acquire()).await?;
+        let room = within(timeout, "no pooled connection became free", room.acquire()).await?;
         let room = room.map_err(|_| closed())?;
-        while let Some(connection) = lock(&self.idle).pop() {
+        if let Some(max_idle) = self.database.max_idle() {
+            let now = self.clock.now();
+            lock(&self.idle).retain(|(_, used)| now.since(*used) < max_idle);
+        }
+        while let Some((connection, _)) = lock(&self.idle).pop() {
             if !connection.is_closed() {
                 return Ok(Lent {
                     pool: self,
@@ -85,13 +103,16 @@ impl<D: Database> Pool<D> {
     }
 
     async fn connect(&self) -> Result<D::Connection> {
-        let silent = format!("{} does not answer", self.database.label());
+        let silent = format!("no response from {}", self.database.label());
         let connecting = async {
-            // A server that is in trouble is asked by one at a time: what all of us give up lies before it when it wakes, and
-            // there is an end to how many it takes.
+            // Connect one at a time to a struggling server. Abandoned attempts pile up until it recovers, and
+            // it accepts only a limited number.
             let _turn =
                 if self.unreached.load(Ordering::Acquire) { Some(self.turn.lock().await) } else { None };
-            self.database.connect().await
+            let started = Clock::system().now();
+            let connection = self.database.connect().await?;
+            self.round_trip.record(Clock::system().now().since(started) / TO_CONNECT);
+            Ok(connection)
         };
         let connection = within(self.database.timeout(), &silent, connecting).await.flatten();
         self.unreached.store(connection.is_err(), Ordering::Release);
@@ -129,15 +150,15 @@ impl<D: Database> Pool<D> {
     }
 }
 
-/// A connection that is lent. It is closed unless it is [given back](Self::give_back), since nobody knows what state it
-/// is in.
+/// A checked-out connection. It is closed on drop unless it is [returned](Self::give_back), because its state
+/// is unknown.
 #[derive(Debug)]
 pub(crate) struct Lent<'a, D: Database> {
     pool: &'a Pool<D>,
     connection: Option<D::Connection>,
-    /// It has served others, and nobody knows yet whether it still does.
+    /// Whether it came from the pool and has not responded since, so it may be stale.
     reused: bool,
-    /// How long one answer may take.
+    /// The request timeout.
     timeout: Duration,
     _room: SemaphorePermit<'a>,
 }
@@ -145,18 +166,20 @@ pub(crate) struct Lent<'a, D: Database> {
 impl<D: Database> Lent<'_, D> {
     pub(crate) async fn run(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
         let database = &self.pool.database;
-        // Taken out, so that it is closed if this is dropped half-way.
+        // Take the connection out, so that cancellation closes it.
         let mut connection = self.connection.take().ok_or_else(closed)?;
         for statement in batch {
-            tracing::trace!(text = &*statement.text, "asks the database");
+            tracing::trace!(text = &*statement.text, "sending statement");
         }
-        let silent = format!("{} does not answer", database.label());
+        let silent = format!("no response from {}", database.label());
+        let sent = Clock::system().now();
         let (done, timed_out) = match within(self.timeout, &silent, connection.run(batch)).await {
             Ok(done) => (done, false),
             Err(silent) => (Err(silent), true),
         };
         match done {
             Ok(rows) => {
+                self.pool.round_trip.record(Clock::system().now().since(sent));
                 self.connection = Some(connection);
                 self.reused = false;
                 Ok(rows)
@@ -165,26 +188,36 @@ impl<D: Database> Lent<'_, D> {
                 if fail.what() == What::Away {
                     self.pool.doubt(Doubt::Cut);
                 }
-                // It had ended since it served last. Nothing of ours is committed by a first batch.
+                if fail.what() == What::Away && self.reused {
+                    // The other idle ones are older, so they are probably dead too, and each would cost another attempt.
+                    lock(&self.pool.idle).clear();
+                }
+                // The connection died while idle. A retry is safe, because a first batch never commits
+                // anything.
                 let ended = self.reused && fail.what() == What::Away && !timed_out;
                 Err(if ended { fail.to_do(What::Again) } else { fail })
             }
         }
     }
 
+    /// Returns whether the connection came from the pool and has not responded since.
+    pub(crate) fn is_reused(&self) -> bool {
+        self.reused
+    }
+
     pub(crate) fn connection(&mut self) -> Result<&mut D::Connection> {
         self.connection.as_mut().ok_or_else(closed)
     }
 
-    /// Allows more time to what is done once.
+    /// Multiplies the timeout, for slow one-time work.
     pub(crate) fn wait_longer(&mut self, times: u32) {
         self.timeout *= times;
     }
 
-    /// It is between two transactions, and may serve another one.
+    /// Returns the connection to the pool. It must have no open transaction.
     pub(crate) fn give_back(mut self) {
         if let Some(connection) = self.connection.take().filter(|_| !self.pool.usual.is_closed()) {
-            lock(&self.pool.idle).push(connection);
+            lock(&self.pool.idle).push((connection, self.pool.clock.now()));
         }
     }
 }
@@ -196,7 +229,7 @@ fn closed() -> Fail {
 async fn within<T>(limit: Duration, silent: &str, done: impl Future<Output = T>) -> Result<T> {
     tokio::time::timeout(limit, done).await.map_err(|_| {
         Fail::away(format!("{silent} within {limit:?}"))
-            .help("look at the server and the network to it; timeout= in the URL allows it more time")
+            .help("check the server and the network, or raise timeout= in the URL")
     })
 }
 

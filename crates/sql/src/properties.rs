@@ -1,18 +1,18 @@
-//! What holds of the rows of a line whatever stands in them. The function panics where it does not hold; fuzzing calls it,
-//! and so does the test below.
+//! Properties of the row decoder that hold for any input. A violation panics. The fuzzer and the test below
+//! call this.
 
 use leasehold_core::{BootTime, LockName, Member};
 
 use crate::rows::{columns, load, member};
 use crate::statement::{Cell, Row, Value};
 
-/// Rows are a line or are refused, and each claim of it is written as it was read.
+/// Checks that rows either decode to a queue or are rejected, and that each decoded claim round-trips.
 pub fn rows(input: &[u8]) {
     let rows = input.split(|byte| *byte == b'\n').map(|line| Row::new(cells(line))).collect();
     let Ok(loaded) = load(rows) else { return };
     let now = loaded.at.boot;
     assert!(loaded.line.members.is_sorted_by_key(|member| member.place));
-    // The clock of a server may have stepped to anywhere.
+    // The server's clock may have stepped to any value.
     for now in [BootTime::from_nanos(0), now, BootTime::from_nanos(u64::MAX)] {
         let line = loaded.present(now);
         assert_eq!(line.members.len(), loaded.line.members.len());
@@ -23,7 +23,7 @@ pub fn rows(input: &[u8]) {
     loaded.line.members.iter().filter(|member| is_dated(member)).for_each(comes_back);
 }
 
-/// Whether all its dates can be told in nanoseconds: those after the year 2554 cannot.
+/// Returns whether all timestamps fit in nanoseconds. Those after the year 2554 do not.
 fn is_dated(member: &Member) -> bool {
     let held = member.held.as_ref().map_or(BootTime::default(), |held| held.since);
     [member.since, member.until, member.renewed, held].iter().all(|at| at.as_nanos() < u64::MAX)
@@ -36,7 +36,7 @@ fn comes_back(one: &Member) {
     assert_eq!(read.ok().as_ref(), Some(one));
 }
 
-/// What a database gives for a value that it was given.
+/// Returns the cell that a database would return for a stored value.
 fn cell(value: Value) -> Cell {
     match value {
         Value::Int(number) => number.map_or(Cell::Null, Cell::Int),
@@ -45,8 +45,8 @@ fn cell(value: Value) -> Cell {
     }
 }
 
-/// A row as people can write it, its cells between `|`: `_` for nothing, a number, `#` before an id in hexadecimal, and
-/// anything else a text.
+/// Parses a row in text form, with cells separated by `|`: `_` is null, digits are an integer, `#` starts a
+/// hex id, and anything else is text.
 fn cells(line: &[u8]) -> Vec<Cell> {
     let cell = |text: &[u8]| {
         let text = String::from_utf8_lossy(text).into_owned();

@@ -1,4 +1,4 @@
-//! A line of claims, read from rows, and its parts as values.
+//! Converts between a lock's queue and its rows.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,22 +13,22 @@ use crate::shedlock::Beside;
 use crate::statement::{Row, Statement, Value};
 use crate::texts::Texts;
 
-/// What a database says of a name.
+/// The stored state of one lock.
 #[derive(Debug, Clone)]
 pub(crate) struct Loaded {
     pub(crate) line: Line,
-    /// The last token that the name gave.
+    /// The last token issued for this lock.
     pub(crate) last: u64,
-    /// When its row was written, by the server's clock; `None` if it has none.
+    /// When the lock's row was last written, by the server's clock. `None` if it has no row.
     pub(crate) written: Option<BootTime>,
-    /// The server's clock.
+    /// The server's time of the read.
     pub(crate) at: Moment,
-    /// What stands in ShedLock's table, where that is shared.
+    /// The lock's row in ShedLock's table, if that is shared.
     pub(crate) beside: Option<Beside>,
 }
 
 impl Loaded {
-    /// The line by the server's clock as it is now, which may have stepped back since it was written.
+    /// Returns the queue, adjusted for any backward step of the server's clock since it was written.
     pub(crate) fn present(&self, now: BootTime) -> Line {
         let mut line = self.line.clone();
         if !leasehold_core::fault!("sql_clock_steps_back") {
@@ -37,7 +37,7 @@ impl Loaded {
         line
     }
 
-    /// The same, as a step finds it: without what has run out, and with whoever else has ShedLock's row.
+    /// Like `present`, but without expired entries and with any ShedLock holder added.
     pub(crate) fn swept(&self) -> Line {
         let now = self.at.boot;
         let mut line = self.present(now);
@@ -46,18 +46,18 @@ impl Loaded {
         line
     }
 
-    /// Here, since a database may make a table on the disk for it.
+    /// Sorts on the client, because `ORDER BY` may make the server use an on-disk temporary table.
     fn in_order(&mut self) {
         self.line.members.sort_unstable_by_key(|member| member.place);
     }
 }
 
-/// What to ask for the line of a name that others may change meanwhile. Its tombstones are not asked for.
+/// Returns the query that reads a queue without locking it. It omits tombstones.
 pub(crate) fn look(texts: &Texts, name: &LockName) -> Statement {
     Statement::new(&texts.line, vec![name.as_str().into(), name.as_str().into()])
 }
 
-/// Reads the answer to [`look`].
+/// Decodes the response to [`look`].
 pub(crate) fn load(rows: Vec<Row>) -> Result<Loaded> {
     let mut loaded = None;
     for mut row in rows {
@@ -68,13 +68,14 @@ pub(crate) fn load(rows: Vec<Row>) -> Result<Loaded> {
             loaded.line.members.push(member(&mut row, unsigned(place))?);
         }
     }
-    let mut loaded = loaded.ok_or_else(|| Fail::garbled("no row at all"))?;
+    let mut loaded = loaded.ok_or_else(|| Fail::garbled("the query returned no rows"))?;
     loaded.in_order();
     Ok(loaded)
 }
 
-/// Reads what was [asked](Texts::heads) of names that are taken: their rows, with the clock all claims in their lines, and
-/// the tombstones that matter. Gives the lines in the order of `names`; `None` where a name has no row.
+/// Decodes the responses for [locked rows](Texts::heads): the lock rows, the claims with the server's time,
+/// and the relevant tombstones. Returns the queues in the order of `names`, with `None` for a lock that has
+/// no row.
 pub(crate) fn load_taken(
     names: &[&LockName],
     heads: Vec<Row>,
@@ -85,7 +86,7 @@ pub(crate) fn load_taken(
         names.iter().enumerate().map(|(index, name)| (name.as_str(), index)).collect();
     let place = |row: &mut Row| Ok::<_, Fail>(row.maybe_text()?.and_then(|name| places.get(&*name).copied()));
     let mut lines: Vec<Option<Loaded>> = names.iter().map(|_| None).collect();
-    let at = claims.first().cloned().ok_or_else(|| Fail::garbled("no clock"));
+    let at = claims.first().cloned().ok_or_else(|| Fail::garbled("the server time is missing"));
     let at = at.and_then(|mut row| moment_of(&mut row))?;
     for mut row in heads {
         if let Some(index) = place(&mut row)? {
@@ -108,8 +109,9 @@ pub(crate) fn load_taken(
     Ok(lines)
 }
 
-/// Takes out lines of which somebody else has a row, given those that are free: whoever writes in a transaction of his own
-/// under a lease keeps its row until he commits.
+/// Drops each queue in which another transaction has locked a claim row. `free` lists the claim rows that are
+/// not locked. A holder that checks its lease inside its own transaction keeps that row locked until it
+/// commits.
 pub(crate) fn leave_out(names: &[&LockName], lines: &mut [Option<Loaded>], free: Vec<Row>) -> Result<()> {
     let mut rows: HashMap<String, usize> = HashMap::new();
     for mut row in free {
@@ -129,7 +131,7 @@ fn moment_of(row: &mut Row) -> Result<Moment> {
     Ok(Moment { boot: from_micros(now), wall: ServerTime::from_micros(now) })
 }
 
-/// What the row of a name says.
+/// Decodes a lock's own row.
 fn head(row: &mut Row, at: Moment) -> Result<Loaded> {
     let (version, last, used) = (row.maybe_int()?, row.maybe_int()?, row.maybe_int()?);
     let line = Line { version: version.map_or(0, unsigned), shut: shut(row)?, ..Line::default() };
@@ -146,7 +148,7 @@ fn shut(row: &mut Row) -> Result<Option<Shut>> {
     else {
         return Ok(None);
     };
-    let pid = u32::try_from(pid).map_err(|_| Fail::garbled("a process number"))?;
+    let pid = u32::try_from(pid).map_err(|_| Fail::garbled("invalid process id"))?;
     let by = Owner { host, user, pid, program, tag };
     Ok(Some(Shut { until: from_micros(unsigned(until)), by, note: note_of(&note)? }))
 }
@@ -157,9 +159,11 @@ pub(crate) fn member(row: &mut Row, place: u64) -> Result<Member> {
     let (host, user, pid, program, tag) = (row.text()?, row.text()?, row.count()?, row.text()?, row.text()?);
     let owner = Owner { host, user, pid, program, tag };
     let (take, whole) = (row.count()?, row.count()?);
-    let share = |take| Share::from_parts(take, whole).map_err(|_| Fail::garbled("a share"));
+    let share = |take| Share::from_parts(take, whole).map_err(|_| Fail::garbled("invalid lock mode"));
     let wants = row.maybe_int()?;
-    let wants = wants.map(|wants| u32::try_from(wants).map_err(|_| Fail::garbled("a share"))).transpose()?;
+    let wants = wants
+        .map(|wants| u32::try_from(wants).map_err(|_| Fail::garbled("invalid lock mode")))
+        .transpose()?;
     let reshape = row.count()?;
     let turn = turn_of(&row.text()?)?;
     let (ttl, delay, at_least) = (span(row)?, span(row)?, span(row)?);
@@ -193,18 +197,18 @@ pub(crate) fn member(row: &mut Row, place: u64) -> Result<Member> {
         until,
         renewed,
         held,
-        // No server knows who lives: what is anchored elsewhere ends by its ttl here.
+        // A database server cannot see whether a process is alive, so leases end only by their TTL.
         anchored: false,
         life,
     })
 }
 
 fn note_of(text: &str) -> Result<Note> {
-    Note::parse(text).map_err(|_| Fail::garbled("a note"))
+    Note::parse(text).map_err(|_| Fail::garbled("invalid note"))
 }
 
 fn token_of(number: i64) -> Result<Token> {
-    Token::new(unsigned(number)).ok_or_else(|| Fail::garbled("a token"))
+    Token::new(unsigned(number)).ok_or_else(|| Fail::garbled("invalid token"))
 }
 
 fn span(row: &mut Row) -> Result<Duration> {
@@ -215,7 +219,7 @@ fn moment(row: &mut Row) -> Result<BootTime> {
     Ok(from_micros(row.count()?))
 }
 
-/// The words for turns in the tables; never to be given to another turn.
+/// The stored names of the queue policies. They must never be reassigned.
 const TURNS: [(Turn, &str); 3] = [(Turn::Now, "now"), (Turn::Any, "any"), (Turn::Fifo, "fifo")];
 
 fn turn_word(turn: Turn) -> &'static str {
@@ -227,10 +231,10 @@ fn turn_of(word: &str) -> Result<Turn> {
         .iter()
         .find(|(_, other)| *other == word)
         .map(|(turn, _)| *turn)
-        .ok_or_else(|| Fail::garbled("a turn"))
+        .ok_or_else(|| Fail::garbled("invalid queue policy"))
 }
 
-/// In the order of the columns that [`Texts`] names.
+/// Encodes a queue entry in the column order that [`Texts`] uses.
 pub(crate) fn columns(member: &Member) -> Vec<Value> {
     let Member {
         id: _,
@@ -313,12 +317,12 @@ pub(crate) fn micros(duration: Duration) -> Value {
     number(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX))
 }
 
-/// A beginning, in whole microseconds.
+/// Encodes a start time in microseconds, rounding down.
 pub(crate) fn early(at: BootTime) -> Value {
     number(at.as_nanos() / 1000)
 }
 
-/// An end: never before what was promised.
+/// Encodes an expiry in microseconds, rounding up so that it is never earlier than promised.
 pub(crate) fn late(at: BootTime) -> Value {
     number(at.as_nanos().div_ceil(1000))
 }

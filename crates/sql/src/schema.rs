@@ -1,41 +1,42 @@
-//! The tables: made by whoever comes first, brought up by whoever knows more, and refused where they know more than we.
+//! Creates and migrates the tables on first use, and rejects an incompatible newer schema.
 
 use leasehold_core::{Code, StoreErrorKind, UrlError};
 
-use crate::database::{Database, Dialect, Step};
+use crate::database::{Connection as _, Database, Dialect, Step};
 use crate::fail::{Fail, Result, What};
 use crate::pool::{Haste, Lent};
 use crate::statement::{Row, Statement};
 use crate::store::Core;
 
-/// So much longer than other answers it may take to make the tables, and to wait for somebody else who does.
+/// The timeout multiplier for creating the tables, or waiting for another client to create them.
 const SLOWER: u32 = 10;
 
-/// What has to be done to a database before it can keep locks, for an administrator to read and to run.
+/// The SQL that prepares a database for locks, for an administrator to review and run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setup {
-    /// The statements that make the tables.
+    /// The statements that create the tables.
     pub schema: String,
-    /// What a user must be granted to use locks, and no more.
+    /// The minimal grants that a user of locks needs.
     pub grants: String,
 }
 
-/// What makes the tables of a database, and what this user needs, in words.
+/// Returns the SQL that creates the tables and grants `user` access to them.
 ///
 /// # Errors
 ///
-/// When the user has a name that would end the words it stands in.
+/// Returns an error if the user name is empty or cannot be quoted safely.
 pub(crate) fn setup<D: Database>(database: &D, user: &str) -> Result<Setup, UrlError> {
     if user.is_empty() || user.contains(|c: char| c.is_control() || "\"'`\\;".contains(c)) {
-        let help = "write the grants by hand, with the name as this database quotes it";
-        return Err(UrlError::new(format!("the user {user:?} cannot stand in a statement"), help));
+        let help = "write the grants by hand, quoting the user name as this database requires";
+        return Err(UrlError::new(format!("cannot safely quote user {user:?} in SQL"), help));
     }
     let Dialect { schema, grants, now, .. } = D::DIALECT;
     let steps = schema.iter().map(|step| worded(step.sql, database.tables(), now));
     let marks = mark(schema, database.tables());
+    let namespace = database.tables().rsplit_once('.').map_or("", |(namespace, _)| namespace);
     Ok(Setup {
         schema: steps.chain([format!("{marks};\n")]).collect::<Vec<_>>().join("\n"),
-        grants: worded(grants, database.tables(), now).replace("{user}", user),
+        grants: worded(grants, database.tables(), now).replace("{schema}", namespace).replace("{user}", user),
     })
 }
 
@@ -43,20 +44,20 @@ fn worded(text: &str, tables: &str, now: &str) -> String {
     text.replace("{now}", now).replace("{t}", tables)
 }
 
-/// Says which version the tables have.
+/// Returns the statement that records the schema version.
 fn mark(schema: &[Step], tables: &str) -> String {
     let (version, compatible) = (schema.len(), schema.last().map_or(1, |step| step.compatible));
     format!("INSERT INTO {tables}layout (version, compatible) VALUES ({version}, {compatible})")
 }
 
-/// The statements of a text, each of which ends with a `;` at the end of its line.
+/// Splits a script into statements at each `;` that ends a line.
 fn statements(text: &str) -> impl Iterator<Item = Statement> {
     let whole = text.split(";\n").map(str::trim);
     whole.filter(|statement| statement.lines().any(|line| !line.starts_with("--"))).map(Statement::from)
 }
 
 impl<D: Database> Core<D> {
-    /// Sees to it that the tables are there, once.
+    /// Ensures that the tables exist. Does nothing after the first success.
     pub(crate) async fn ready(&self) -> Result<()> {
         self.prepared.get_or_try_init(|| self.prepare()).await.copied()
     }
@@ -74,7 +75,7 @@ impl<D: Database> Core<D> {
         Ok(())
     }
 
-    /// Which version the tables have; `None` while somebody makes them.
+    /// Returns the schema version, or `None` if the tables are still being created.
     async fn layout(&self, lent: &mut Lent<'_, D>) -> Result<Option<usize>> {
         let rows = lent.run(&[Statement::new(&self.texts.layout, Vec::new())]).await?;
         let Some(mut row) = rows.into_iter().flatten().next() else { return Ok(None) };
@@ -83,7 +84,7 @@ impl<D: Database> Core<D> {
         let known = D::DIALECT.schema.len();
         if compatible > known {
             let message =
-                format!("the tables have the layout of version {compatible}, this program knows {known}");
+                format!("the tables require schema version {compatible}, but this program supports {known}");
             return Err(Fail::new(StoreErrorKind::Protocol, message)
                 .code(Code::NEWER_SCHEMA)
                 .help("a newer Leasehold uses this database: update this program too"));
@@ -91,17 +92,22 @@ impl<D: Database> Core<D> {
         Ok(Some(version))
     }
 
-    /// Makes what is missing. Ten hosts may start at once: one does it, the others wait and find it done.
+    /// Creates or migrates the tables under a lock. If several clients start at once, one does the work and
+    /// the rest wait for it.
     async fn build(&self) -> Result<()> {
         let Dialect { build, built, schema, now, .. } = D::DIALECT;
         let tables = self.pool.database.tables();
-        let plain =
-            |texts: &[&str]| texts.iter().map(|text| Statement::from(&*worded(text, tables, now))).collect();
-        let (begin, end): (Vec<Statement>, Vec<Statement>) = (plain(build), plain(built));
         let mut lent = self.pool.lend(Haste::Urgent).await?;
+        let lock = lent.connection()?.build_lock_name(tables);
+        let statement = |text: &&str| Statement {
+            text: worded(text, tables, now).into(),
+            values: vec![lock.as_str().into(); text.matches('?').count()],
+        };
+        let begin: Vec<_> = build.iter().map(statement).collect();
+        let end: Vec<_> = built.iter().map(statement).collect();
         lent.wait_longer(SLOWER);
         lent.run(&begin).await?;
-        // Asked by another connection, since a failure ends the transaction of this one.
+        // Use another connection, because a failed query would abort this transaction.
         let mut other = self.pool.lend(Haste::Usual).await?;
         let from = match self.layout(&mut other).await {
             Ok(version) => {
@@ -117,7 +123,7 @@ impl<D: Database> Core<D> {
             batch.push(Statement::from(&*format!("DELETE FROM {tables}layout")));
             batch.push(Statement::from(&*mark(schema, tables)));
             lent.run(&batch).await.map_err(|fail| {
-                let help = "have an administrator run what `leasehold init --print schema.sql` prints for this store";
+                let help = "have an administrator run the output of `leasehold init --print schema.sql` for this store";
                 fail.help(help)
             })?;
         }

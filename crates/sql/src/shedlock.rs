@@ -1,7 +1,8 @@
-//! ShedLock's table beside ours: whoever has a row of it is a holder to us, and whoever of ours holds has the row.
+//! ShedLock interoperability: a ShedLock holder counts as a holder here, and a Leasehold holder also holds
+//! ShedLock's row.
 //!
-//! The row is taken in the transaction that has the name, so the two never say different things. ShedLock expects that a row
-//! it has seen is there for good: none is ever removed.
+//! Both tables are updated in one transaction, so they never disagree. Rows are never deleted, because
+//! ShedLock assumes that a row it has seen still exists.
 
 use std::sync::Arc;
 
@@ -16,29 +17,29 @@ use crate::rows::{Loaded, early, from_micros};
 use crate::statement::{Row, Statement};
 use crate::store::Core;
 
-/// How the holder of a row of ours ends. ShedLock knows its own rows by the name of the host alone, and would give back one
-/// of ours on the same host.
+/// The suffix of `locked_by` in rows that Leasehold holds. ShedLock identifies its rows by host name alone,
+/// so without the suffix it could release a Leasehold lock on the same host.
 const OURS: &str = " (leasehold)";
-/// So much of a host's name has room before that.
+/// The maximum length of the host name before that suffix.
 const HOST: usize = 200;
 
-/// Whether a store URL says that ShedLock's table is shared: `layout=shedlock`.
+/// Returns whether a store URL has `layout=shedlock`, which shares ShedLock's table.
 ///
 /// # Errors
 ///
-/// When it names another layout.
+/// Returns an error if the URL names any other layout.
 pub fn shares_shedlock(url: &StoreUrl) -> Result<bool, UrlError> {
     match url.options.get("layout").map(String::as_str) {
         None => Ok(false),
         Some("shedlock") => Ok(true),
         Some(other) => {
             let help = "write layout=shedlock to share locks with ShedLock, or leave it out";
-            Err(UrlError::new(format!("layout={other:?} is none"), help))
+            Err(UrlError::new(format!("invalid layout={other:?}"), help))
         }
     }
 }
 
-/// The statements, worded for one table.
+/// The statements, with the table name filled in.
 #[derive(Debug)]
 pub(crate) struct Shedlock {
     take: Vec<Arc<str>>,
@@ -46,7 +47,7 @@ pub(crate) struct Shedlock {
     write: Arc<str>,
 }
 
-/// What its row says.
+/// A row of ShedLock's table.
 #[derive(Debug, Clone)]
 pub(crate) struct Beside {
     until: BootTime,
@@ -65,7 +66,7 @@ impl Shedlock {
         }
     }
 
-    /// Makes the row if there is none, and keeps it from others until the commit.
+    /// Returns the statements that insert the row if needed and lock it until commit.
     pub(crate) fn take(&self, name: &LockName) -> impl Iterator<Item = Statement> {
         self.take.iter().map(|text| Statement::new(text, vec![name.as_str().into()]))
     }
@@ -74,8 +75,8 @@ impl Shedlock {
         Statement::new(&self.look, vec![name.as_str().into()])
     }
 
-    /// Takes whoever has the row out of the line again, which is ours alone, and says what has to be written so that others
-    /// find the name taken for as long as it is.
+    /// Removes the ShedLock holder from `line`, because it is not stored in Leasehold's tables. Returns the
+    /// update, if any, that makes ShedLock's row show how long Leasehold holds the lock.
     pub(crate) fn part(
         &self,
         name: &LockName,
@@ -89,12 +90,13 @@ impl Shedlock {
             if line.members.len() < all {
                 return None;
             }
-            // Somebody has ended it by force.
+            // The ShedLock holder was released by force.
         }
         let (until, since, by) = match taken(line) {
             Some((until, by)) => {
                 let host: String = by.host.chars().take(HOST).collect();
-                // Its dates have milliseconds. One that ends early would let somebody in.
+                // The column has millisecond precision. Round up, because an early expiry would admit a
+                // second holder.
                 let until = BootTime::from_nanos(until.as_nanos().div_ceil(1_000_000) * 1_000_000);
                 let since = if row.until > at.boot && row.ours { row.since } else { at.boot };
                 (until, since, format!("{host}{OURS}"))
@@ -113,7 +115,8 @@ impl Shedlock {
     }
 }
 
-/// Until when somebody of ours keeps others out of the name, dead or alive, and who.
+/// Returns until when Leasehold blocks this lock, including any lock delay or cooldown, and the owner
+/// responsible.
 fn taken(line: &Line) -> Option<(BootTime, &Owner)> {
     let holders = line.members.iter().filter_map(|member| {
         let held = member.held.as_ref()?;
@@ -124,22 +127,22 @@ fn taken(line: &Line) -> Option<(BootTime, &Owner)> {
 }
 
 impl Beside {
-    /// Reads the answer to [`Shedlock::look`], if that was asked.
+    /// Decodes the response to [`Shedlock::look`], if that query was sent.
     pub(crate) fn read(answer: Option<Vec<Row>>, name: &LockName) -> Result<Option<Self>> {
         let Some(mut row) = answer.into_iter().flatten().next() else { return Ok(None) };
         let (stands, until, since, by) = (row.text()?, row.count()?, row.count()?, row.text()?);
-        // Where letters are the same in both cases to the database, two names of ours have one row.
+        // With a case-insensitive collation, two Leasehold locks can share one row.
         let ours = by.ends_with(OURS) && stands == name.as_str();
         Ok(Some(Self { until: from_micros(until), since: from_micros(since), by, ours }))
     }
 
-    /// Whoever has the row and is none of ours, as a holder of all that there is.
+    /// Returns the row's third-party holder, if there is one, as an exclusive queue entry.
     pub(crate) fn stranger(&self, now: BootTime) -> Option<Member> {
         let Self { until, since, by, ours } = self;
         if *ours || *until <= now {
             return None;
         }
-        // The same for as long as it is the same lock, so that it can be ended by id.
+        // Derive an id that is stable while the row is unchanged, so the lock can be released by id.
         let id = [until.as_nanos().to_be_bytes(), since.as_nanos().to_be_bytes()].concat();
         let token = Token::new(since.as_nanos() / 1000).or(Token::new(1))?;
         let owner = Owner { host: by.clone(), program: "ShedLock".to_owned(), ..Owner::default() };
@@ -165,7 +168,8 @@ impl Beside {
 }
 
 impl Loaded {
-    /// Puts whoever has ShedLock's row ahead of everybody. Says whether there is somebody: nobody tells us when he goes.
+    /// Puts the ShedLock holder at the front of the queue. Returns whether there is one, since its release
+    /// sends no notification.
     pub(crate) fn join(&self, line: &mut Line, now: BootTime) -> bool {
         let stranger = self.beside.as_ref().and_then(|row| row.stranger(now));
         let there = stranger.is_some();
@@ -175,13 +179,13 @@ impl Loaded {
 }
 
 impl<D: Database> Core<D> {
-    /// Our own tables are there by now.
+    /// Attributes a missing-table error to ShedLock's table, because Leasehold's own tables exist by now.
     pub(crate) fn explain(&self, fail: Fail) -> Fail {
         if self.shedlock.is_none() || fail.what() != What::Missing {
             return fail;
         }
         fail.to_do(What::Final)
-            .help("make the table that ShedLock's documentation shows, or leave out layout=shedlock")
+            .help("create the table described in ShedLock's documentation, or remove layout=shedlock")
     }
 }
 
@@ -203,6 +207,9 @@ mod tests {
         assert!(row("job", "db-1", 1_000_001).stranger(NOW).is_some());
         assert!(row("job", "db-1", 1_000_000).stranger(NOW).is_none());
         assert!(row("job", "db-1 (leasehold)", 2_000_000).stranger(NOW).is_none());
-        assert!(row("Job", "db-1 (leasehold)", 2_000_000).stranger(NOW).is_some(), "another name's");
+        assert!(
+            row("Job", "db-1 (leasehold)", 2_000_000).stranger(NOW).is_some(),
+            "the row belongs to another lock"
+        );
     }
 }

@@ -1,17 +1,17 @@
-//! What is said to a database and what it answers: statements with their values beside them, never inside.
+//! Parameterized statements and result rows. Values are kept separate from the SQL text.
 
 use std::sync::Arc;
 
 use crate::fail::{Fail, Result};
 
-/// A value that goes with a statement.
+/// A statement parameter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value {
-    /// A number of 64 bits, or none.
+    /// A nullable 64-bit integer.
     Int(Option<i64>),
-    /// A text, or none.
+    /// A nullable string.
     Text(Option<String>),
-    /// Bytes.
+    /// A byte string.
     Bytes(Vec<u8>),
 }
 
@@ -57,17 +57,17 @@ impl From<[u8; 16]> for Value {
     }
 }
 
-/// A statement, in whose text a `?` stands for each value.
+/// A statement with a `?` placeholder for each value.
 #[derive(Debug, Clone)]
 pub struct Statement {
-    /// The text. It has no `?` but those that stand for values.
+    /// The SQL text. Every `?` in it is a placeholder.
     pub text: Arc<str>,
-    /// The values, in their order.
+    /// The parameters, in order.
     pub values: Vec<Value>,
 }
 
 impl Statement {
-    /// A statement with these values.
+    /// Creates a statement with the given parameters.
     #[must_use]
     pub fn new(text: &Arc<str>, values: Vec<Value>) -> Self {
         Self { text: text.clone(), values }
@@ -75,31 +75,31 @@ impl Statement {
 }
 
 impl From<&str> for Statement {
-    /// A statement without values.
+    /// Creates a statement without parameters.
     fn from(text: &str) -> Self {
         Self { text: text.into(), values: Vec::new() }
     }
 }
 
-/// What stands in one column of a row.
+/// One column of a result row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cell {
-    /// Nothing.
+    /// SQL `NULL`.
     Null,
-    /// A number.
+    /// An integer.
     Int(i64),
-    /// A text.
+    /// A string.
     Text(String),
-    /// Bytes, or a text that the database takes for bytes.
+    /// Binary data, or a string that the database returns as bytes.
     Bytes(Vec<u8>),
 }
 
-/// A row, read from left to right.
+/// A result row, read from left to right.
 #[derive(Debug, Clone)]
 pub struct Row(std::vec::IntoIter<Cell>);
 
 impl Row {
-    /// A row of these cells.
+    /// Creates a row from its cells.
     #[must_use]
     pub fn new(cells: Vec<Cell>) -> Self {
         Self(cells.into_iter())
@@ -109,71 +109,71 @@ impl Row {
         self.0.next().ok_or_else(|| Fail::garbled("a column is missing"))
     }
 
-    /// The next column, a number or nothing.
+    /// Reads the next column as a nullable integer.
     ///
     /// # Errors
     ///
-    /// When it is something else.
+    /// Returns an error if the column is missing or has another type.
     pub fn maybe_int(&mut self) -> Result<Option<i64>> {
         match self.next()? {
             Cell::Null => Ok(None),
             Cell::Int(number) => Ok(Some(number)),
-            _ => Err(Fail::garbled("a column is no number")),
+            _ => Err(Fail::garbled("a column is not an integer")),
         }
     }
 
-    /// The next column, a text or nothing.
+    /// Reads the next column as a nullable string.
     ///
     /// # Errors
     ///
-    /// When it is something else.
+    /// Returns an error if the column is missing or is not UTF-8 text.
     pub fn maybe_text(&mut self) -> Result<Option<String>> {
         match self.next()? {
             Cell::Null => Ok(None),
             Cell::Text(text) => Ok(Some(text)),
             Cell::Bytes(bytes) => {
-                String::from_utf8(bytes).map(Some).map_err(|_| Fail::garbled("a column is no text"))
+                String::from_utf8(bytes).map(Some).map_err(|_| Fail::garbled("a column is not text"))
             }
-            Cell::Int(_) => Err(Fail::garbled("a column is no text")),
+            Cell::Int(_) => Err(Fail::garbled("a column is not text")),
         }
     }
 
-    /// The next column, a number.
+    /// Reads the next column as an integer.
     ///
     /// # Errors
     ///
-    /// When it is none.
+    /// Returns an error if the column is missing, is null or has another type.
     pub fn int(&mut self) -> Result<i64> {
         self.maybe_int()?.ok_or_else(|| Fail::garbled("a number is missing"))
     }
 
-    /// The next column, a number that is not negative.
+    /// Reads the next column as an integer of type `T`, usually unsigned.
     ///
     /// # Errors
     ///
-    /// When it is none, or too large.
+    /// Returns an error if the column is not an integer or is out of range for `T`.
     pub fn count<T: TryFrom<i64>>(&mut self) -> Result<T> {
-        T::try_from(self.int()?).map_err(|_| Fail::garbled("a number cannot be one of its kind"))
+        T::try_from(self.int()?).map_err(|_| Fail::garbled("a number is out of range"))
     }
 
-    /// The next column, a text.
+    /// Reads the next column as a string.
     ///
     /// # Errors
     ///
-    /// When it is none.
+    /// Returns an error if the column is missing, is null or is not UTF-8 text.
     pub fn text(&mut self) -> Result<String> {
-        self.maybe_text()?.ok_or_else(|| Fail::garbled("a text is missing"))
+        self.maybe_text()?.ok_or_else(|| Fail::garbled("a text value is missing"))
     }
 
-    /// The next column, the id of a claim.
+    /// Reads the next column as a claim id.
     ///
     /// # Errors
     ///
-    /// When it is none.
+    /// Returns an error unless the column holds exactly 16 bytes.
     pub fn id(&mut self) -> Result<[u8; 16]> {
         match self.next()? {
             Cell::Bytes(bytes) => {
-                bytes.try_into().map_err(|_| Fail::garbled("a claim has no id of 16 bytes"))
+                bytes.try_into().map_err(|_| Fail::garbled("a claim id is not 16 bytes long"))
             }
             _ => Err(Fail::garbled("a claim has no id")),
         }

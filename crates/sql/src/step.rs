@@ -1,8 +1,9 @@
-//! A step on one or several lines: one short transaction, in two round trips.
+//! Updates one or more queues in a short transaction of two round trips.
 //!
-//! The first takes the rows of the names, which keeps everybody else out of their lines, and reads them with the clock; the
-//! [law](leasehold_core::Line) rules here; the second writes what changed, says whom it concerns, and commits. Whoever
-//! falls silent between the two is thrown out by the server after a second, and nothing was done.
+//! The first round trip locks the rows of the locks, which excludes other writers, and reads the queues and
+//! the server's time. The client then applies the [queue state machine](leasehold_core::Line). The second
+//! round trip writes the changes, sends notifications and commits. If the client stalls in between, the
+//! server disconnects it after a second (three on a slow link) and rolls back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,16 +21,16 @@ use crate::statement::{Row, Statement};
 use crate::store::Core;
 use crate::writes::Writes;
 
-/// Between two tries, when others were in the way.
+/// The delay before retrying after a conflict.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// How long somebody tries who finds others in the way.
+/// The deadline for retrying after conflicts.
 pub(crate) struct Patience {
     until: BootTime,
 }
 
 impl Patience {
-    /// Returns when it is time for another try.
+    /// Sleeps before the next attempt. Returns `fail` if it is not retryable or the deadline has passed.
     pub(crate) async fn after(&mut self, fail: Fail) -> Result<()> {
         if fail.what() != What::Again || Clock::system().now() >= self.until {
             return Err(fail);
@@ -39,28 +40,28 @@ impl Patience {
     }
 }
 
-/// A name whose line is asked for, and the id whose tombstone matters.
+/// A lock to load, and the claim id whose tombstone to load with it.
 pub(crate) type Asked = (LockName, Option<ClaimId>);
 
-/// Who has a name that is asked for.
+/// What to do if another transaction has locked a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Others {
-    /// Is waited for.
+    /// Wait for it.
     WaitedFor,
-    /// Is not: the name is left out.
+    /// Skip that lock.
     LeftOut,
 }
 
-/// What became of a line that was taken.
+/// A locked queue, before and after an operation.
 pub(crate) struct Ruled<'a> {
     pub(crate) name: &'a LockName,
     pub(crate) before: Loaded,
     pub(crate) line: Line,
-    /// The last token that the name gave.
+    /// The last token issued for this lock.
     pub(crate) last: u64,
 }
 
-/// One who is to be told.
+/// A notification to send.
 struct Letter {
     ear: Arc<str>,
     called: Called,
@@ -68,8 +69,8 @@ struct Letter {
 }
 
 impl<D: Database> Core<D> {
-    /// Has `rule` rule over the lines of these names, each of which stands there once. It may run again, on what others made
-    /// of them meanwhile.
+    /// Applies `rule` to the queues of the given locks, which must be distinct. After a conflict, `rule` runs
+    /// again on freshly loaded queues.
     pub(crate) async fn step<T>(
         &self,
         haste: Haste,
@@ -88,7 +89,7 @@ impl<D: Database> Core<D> {
         }
     }
 
-    /// Makes sure of the tables, and begins to be patient with those who are in the way.
+    /// Ensures that the tables exist, and starts the retry deadline.
     pub(crate) async fn patience(&self) -> Result<Patience> {
         self.ready().await?;
         Ok(Patience { until: Clock::system().now().after(self.pool.database.timeout()) })
@@ -103,11 +104,11 @@ impl<D: Database> Core<D> {
         let mut lent = self.pool.lend(haste).await?;
         let befores = self.take(&mut lent, asked, Others::WaitedFor).await?;
         let Some(befores) = befores.into_iter().collect::<Option<Vec<_>>>() else {
-            // Somebody tidied it away while we waited for it.
-            return Err(Fail::away("the name was removed meanwhile").to_do(What::Again));
+            // A cleanup deleted the row while this transaction waited for it.
+            return Err(Fail::away("the lock's row was deleted during the request").to_do(What::Again));
         };
         let Some(at) = befores.first().map(|loaded| loaded.at) else {
-            return Err(Fail::garbled("no line was asked for"));
+            return Err(Fail::garbled("the request has no lock"));
         };
         let mut lines: Vec<Line> = befores.iter().map(Loaded::swept).collect();
         let highest = befores.iter().map(|before| before.last).max().unwrap_or(0);
@@ -121,12 +122,14 @@ impl<D: Database> Core<D> {
         Ok(answer)
     }
 
-    /// Writes what became of lines, ends the transaction, and tells whom it concerns.
+    /// Writes the changed queues, commits, and notifies the affected waiters.
     pub(crate) async fn settle(&self, mut lent: Lent<'_, D>, ruled: Vec<Ruled<'_>>) -> Result<()> {
         let (mut writes, mut beside, mut letters) = (Writes::default(), Vec::new(), Vec::new());
+        let grants = ruled.iter().any(|ruled| ruled.last != ruled.before.last);
         for Ruled { name, before, mut line, last } in ruled {
             let told = line.concerns(&before.line).filter(|_| !leasehold_core::fault!("sql_says_nothing"));
-            // Who has ShedLock's row stands in none of ours, so they do not say what a waiter knows.
+            // Do not filter with ShedLock: its holder is not in the stored queue, so that does not show what
+            // a waiter knows.
             let told = told.filter(|told| {
                 self.shedlock.is_some() || is_news(&before.line, &line, before.at.boot, *told)
             });
@@ -147,7 +150,11 @@ impl<D: Database> Core<D> {
                 vec![(&**ear).into(), word_of(*called, *word).as_str().into()],
             ));
         }
-        self.commit_and_ring(&mut lent, beside, others).await?;
+        let mut batch = self.with_commit(beside, others);
+        if grants {
+            batch = self.pool.database.with_short_lock_waits(batch);
+        }
+        run_commit(&mut lent, &batch).await?;
         for Letter { ear: _, called, word } in mine {
             self.waits.tell(called, word);
         }
@@ -155,21 +162,21 @@ impl<D: Database> Core<D> {
         Ok(())
     }
 
-    /// Begins a transaction that has the lines of these names to itself. `None` stands for what somebody else has, if that
-    /// is not waited for, and for a name that was tidied away while it was.
+    /// Begins a transaction, then locks and loads the given queues. An entry is `None` if its row was skipped
+    /// as locked, or was deleted by a cleanup during the wait.
     pub(crate) async fn take(
         &self,
         lent: &mut Lent<'_, D>,
         asked: &[Asked],
         others: Others,
     ) -> Result<Vec<Option<Loaded>>> {
-        // In one order, or two who want the same names would wait for each other.
+        // Lock rows in sorted order to avoid deadlocks.
         let mut names: Vec<&LockName> = asked.iter().map(|(name, _)| name).collect();
         names.sort_unstable();
         let texts = &self.texts;
         let each = || names.iter().map(|name| name.as_str().into());
         let ids = asked.iter().filter_map(|(_, id)| Some(id.as_ref()?.to_bytes().into()));
-        // All of them are taken before any line is read: what is seen before the wait for a name is no longer so.
+        // Lock all rows before reading any queue, because data read before waiting for a lock would be stale.
         let (make, heads) = match others {
             Others::WaitedFor => (&texts.make_names, &texts.heads),
             Others::LeftOut => (&texts.make_free_names, &texts.free_heads),
@@ -206,7 +213,7 @@ impl<D: Database> Core<D> {
         let ended = if buried { next() } else { Vec::new() };
         let names: Vec<&LockName> = asked.iter().map(|(name, _)| name).collect();
         let mut lines = rows::load_taken(&names, heads, claims, ended)?;
-        // What is left out may be there all the same.
+        // A skipped row may still exist, so keep it in the cache.
         let there = names.iter().copied().zip(lines.iter().map(Option::is_some));
         self.known.note(there.filter(|(_, there)| *there || others == Others::WaitedFor));
         if others == Others::LeftOut {
@@ -221,33 +228,29 @@ impl<D: Database> Core<D> {
         Ok(lines)
     }
 
-    /// What begins a transaction.
+    /// Returns the statements that begin a transaction.
     pub(crate) fn begin(&self) -> Vec<Statement> {
-        self.texts.begin.iter().map(|text| Statement::new(text, Vec::new())).collect()
+        let texts = if self.pool.is_slow() { &self.texts.begin_slow } else { &self.texts.begin };
+        texts.iter().map(|text| Statement::new(text, Vec::new())).collect()
     }
 
-    /// What keeps everybody else out of the line of a name.
+    /// Returns the statements that lock one queue against other writers.
     pub(crate) fn take_name(&self, name: &LockName) -> impl Iterator<Item = Statement> {
         let take = [&self.texts.make_names, &self.texts.heads];
         take.into_iter().filter_map(|text| text.of_each([name.as_str().into()]))
     }
 
-    /// Writes, and ends the transaction.
+    /// Runs `writes` and commits.
     pub(crate) async fn commit(
         &self,
         lent: &mut Lent<'_, D>,
         writes: Vec<Statement>,
     ) -> Result<Vec<Vec<Row>>> {
-        self.commit_and_ring(lent, writes, Vec::new()).await
+        run_commit(lent, &self.with_commit(writes, Vec::new())).await
     }
 
-    /// The same, and what else it takes to be heard where a word that is written is not heard by itself.
-    async fn commit_and_ring(
-        &self,
-        lent: &mut Lent<'_, D>,
-        mut writes: Vec<Statement>,
-        letters: Vec<Letter>,
-    ) -> Result<Vec<Vec<Row>>> {
+    /// Appends the commit, and the wake-ups for databases that do not deliver notifications by themselves.
+    fn with_commit(&self, mut writes: Vec<Statement>, letters: Vec<Letter>) -> Vec<Statement> {
         writes.extend(self.texts.commit.iter().map(|text| Statement::new(text, Vec::new())));
         if let Some(ring) = &self.texts.ring {
             let mut ears: Vec<_> = letters.into_iter().map(|letter| letter.ear).collect();
@@ -255,10 +258,15 @@ impl<D: Database> Core<D> {
             ears.dedup();
             writes.extend(ears.into_iter().map(|ear| Statement::new(ring, vec![(&*ear).into()])));
         }
-        lent.run(&writes).await.map_err(|fail| match fail.what() {
-            // The commit may have arrived.
-            What::Away => fail.unknown(),
-            _ => fail,
-        })
+        writes
     }
+}
+
+/// Runs a batch that contains a commit.
+async fn run_commit<D: Database>(lent: &mut Lent<'_, D>, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
+    lent.run(batch).await.map_err(|fail| match fail.what() {
+        // The commit may have reached the server.
+        What::Away => fail.unknown(),
+        _ => fail,
+    })
 }

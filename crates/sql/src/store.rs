@@ -1,4 +1,4 @@
-//! The store: the trait's verbs as steps on lines, and the waits.
+//! The `Store` implementation: runs operations as transactions and waits for changes.
 
 use std::fmt;
 use std::os::fd::OwnedFd;
@@ -8,8 +8,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::{
     BootTime, Called, Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Error, Expiry, Fencing,
-    Joint, Leave, Ledger, Line, LockName, Minting, Moment, Op, Queueing, Reach, Release, Renew, Renewal,
-    Result, Ruling, Shares, Snapshot, Standing, State, Store, StoreUrl, Together, Waits, Wake, Watch,
+    Joint, Leave, Ledger, Line, LockName, Minting, Moment, Op, Owner, Queueing, Reach, Release, Renew,
+    Renewal, Result, Ruling, Shares, Snapshot, Standing, State, Store, StoreUrl, Together, Waits, Wake,
+    Watch,
 };
 use tokio::sync::OnceCell;
 use tokio::task::JoinHandle;
@@ -28,27 +29,27 @@ use crate::shedlock::{Beside, Shedlock};
 use crate::step::Asked;
 use crate::texts::Texts;
 
-/// So many renewals share a transaction; more would keep others out of their names for too long.
+/// Maximum renewals per transaction. More would hold row locks for too long.
 const MOST_AT_ONCE: usize = 64;
-/// A page of names.
+/// The page size of `list`.
 const PAGE: i64 = 1000;
-/// What is waited for is looked at so often by those who hear.
+/// The fallback poll interval while notifications work.
 const NET: Duration = Duration::from_secs(5);
-/// And so often by whoever is first in line and hears nothing; by the next ones the more seldom.
+/// The first waiter's poll interval without notifications. Waiters further back poll less often.
 const FIRST_LOOK: Duration = Duration::from_millis(25);
 const SELDOM: Duration = Duration::from_millis(500);
 
-/// Locks in the tables of a database. Clones share its connections.
+/// A store that keeps locks in SQL tables. Clones share one connection pool.
 pub struct SqlStore<D: Database>(Arc<Shared<D>>);
 
-/// What ends with the last clone.
+/// The state that is dropped with the last clone.
 struct Shared<D: Database> {
     core: Arc<Core<D>>,
-    /// The task that hears for us, on the runtime that first waited.
+    /// The listener task. It runs on the runtime of the first wait.
     ear: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// What the store and its ear share.
+/// The state shared by the store and its listener.
 #[derive(Debug)]
 pub(crate) struct Core<D: Database> {
     pub(crate) pool: Pool<D>,
@@ -59,39 +60,39 @@ pub(crate) struct Core<D: Database> {
     pub(crate) hearing: Hearing,
     pub(crate) places: Places,
     pub(crate) lanes: Lanes,
-    /// By what others reach those who wait here.
+    /// The listener id, to which other clients address notifications.
     pub(crate) ear: Arc<str>,
-    /// Steps since somebody tidied up.
+    /// Operations since the last cleanup.
     pub(crate) steps: std::sync::atomic::AtomicU32,
-    /// When that was by us.
+    /// When this client last cleaned up.
     pub(crate) tidied: Mutex<BootTime>,
     pub(crate) known: Known,
     pub(crate) clock: Clock,
 }
 
 impl<D: Database> SqlStore<D> {
-    /// Prepares to speak to the database that a URL names. Reads the files that the URL names; connects with the first
-    /// call, not here, and makes the tables then, if they are missing.
+    /// Creates a store for the database at `url`, and reads the files that the URL names. The first operation
+    /// connects, and creates the tables if they are missing.
     ///
     /// # Errors
     ///
-    /// A URL that cannot be used, or a file in it that cannot be read.
+    /// Returns an error if the URL is invalid or a file that it names cannot be read.
     pub fn open(url: &StoreUrl) -> Result<Self> {
         Self::open_with(url, Clock::system())
     }
 
-    /// As [`open`](Self::open), by this clock. Leases are judged by the server's clock alone.
+    /// Like [`open`](Self::open), with the given clock. Lease expiry still uses only the server's clock.
     ///
     /// # Errors
     ///
     /// As [`open`](Self::open).
     pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<Self> {
         let database = D::from_url(url)?;
-        let texts = Texts::new(&D::DIALECT, database.tables());
+        let texts = Texts::new(&D::DIALECT, D::SLOW_LINK, database.tables());
         let shedlock = database.shedlock().map(|table| Shedlock::new(&D::DIALECT.shedlock, &table));
         let ear = u64::from_be_bytes(ClaimId::random()?.to_bytes()[..8].try_into().unwrap_or_default());
         let core = Core {
-            pool: Pool::new(Arc::new(database)),
+            pool: Pool::new(Arc::new(database), clock.clone()),
             texts,
             shedlock,
             prepared: OnceCell::new(),
@@ -108,12 +109,12 @@ impl<D: Database> SqlStore<D> {
         Ok(Self(Arc::new(Shared { core: Arc::new(core), ear: Mutex::default() })))
     }
 
-    /// What has to be done to the database before it keeps locks, where this is left to an administrator: the statements
-    /// that make the tables, and what the user of the URL must be granted. Connects to nothing.
+    /// Returns the SQL that an administrator runs to prepare the database: the statements that create the
+    /// tables, and the grants for the URL's user. Does not connect.
     ///
     /// # Errors
     ///
-    /// As [`open`](Self::open), and when the URL names no user.
+    /// As [`open`](Self::open), and if the URL has no user.
     pub fn setup(url: &StoreUrl) -> Result<Setup> {
         let database = D::from_url(url)?;
         Ok(setup(&database, url.user.as_deref().unwrap_or(""))?)
@@ -128,7 +129,7 @@ impl<D: Database> SqlStore<D> {
         move |fail| fail.into_error(op, name, label)
     }
 
-    /// Hears from now on, on this runtime, unless somebody does.
+    /// Starts the listener on the current runtime, unless it is already running.
     fn hear(&self) {
         let mut ear = lock(&self.0.ear);
         if ear.as_ref().is_none_or(JoinHandle::is_finished) {
@@ -136,7 +137,8 @@ impl<D: Database> SqlStore<D> {
         }
     }
 
-    /// A line as it is now, by a look that leaves no trace. Also says whether somebody is in it who goes without a word.
+    /// Reads a queue without locking or changing it. Also returns whether it has a ShedLock holder, whose
+    /// release sends no notification.
     async fn look(&self, name: &LockName) -> fail::Result<(Loaded, bool)> {
         let core = self.core();
         let mut patience = core.patience().await?;
@@ -167,14 +169,14 @@ impl<D: Database> SqlStore<D> {
                 Some(Since { listening, told, stands }) => (Some(listening), Some((told, stands))),
                 None => (Some(core.waits.begin(Called::of(id))), None),
             },
-            // Whoever looks at a name is not in its line: nobody says anything to it.
+            // An observer is not in the queue, so it gets no notifications.
             Watch::Any(_) => (None, None),
         };
         if listening.is_some() {
             self.hear();
         }
         loop {
-            // What was told since the claim was stated says all that a look would.
+            // Skip the first poll if the subscription has been active since before the claim.
             let (told, next) = match since.take().filter(|_| core.hearing.hears()) {
                 Some((told, stands)) => (Some(told), stands),
                 None => {
@@ -194,7 +196,8 @@ impl<D: Database> SqlStore<D> {
                     }
                 } => if go {
                     if let Watch::Turn(id) = watch {
-                        // Its turn has come: to look first whether it still waits would keep the name idle for a transaction.
+                        // The waiter can be granted now. Skip the refresh fast path, which would leave the
+                        // lock idle for an extra transaction.
                         core.places.forget(id);
                     }
                     return Ok(());
@@ -204,14 +207,15 @@ impl<D: Database> SqlStore<D> {
         }
     }
 
-    async fn state(&self, claim: &Claim) -> fail::Result<Result<Standing>> {
+    async fn state(&self, claim: &Claim, allowance: Duration) -> fail::Result<Result<Standing>> {
         let core = self.core();
         let since = core.hears_since(claim);
-        let done = match core.still_waits(claim).await? {
+        let done = match core.still_waits(claim, allowance).await? {
             Some(stands) => Ok(stands),
             None => {
-                let Answer::Stands(done) = core.clone().ask(Order::Claim(claim.clone())).await? else {
-                    return Err(Fail::garbled("another answer"));
+                let Answer::Stands(done) = core.clone().ask(Order::Claim(claim.clone(), allowance)).await?
+                else {
+                    return Err(Fail::garbled("wrong response type"));
                 };
                 core.tidy_seldom().await;
                 done
@@ -266,7 +270,8 @@ impl<D: Database> SqlStore<D> {
     }
 }
 
-/// For how long an answer stands if nobody says anything; `None` if it is time to ask again.
+/// Returns how long a response stays valid without a notification, or `None` if the caller should ask again
+/// now.
 fn ends(line: &Line, watch: Watch, at: Moment) -> Option<Duration> {
     let most = if matches!(watch, Watch::Turn(_)) { LOOKS_ANYWAY } else { NET };
     match line.rule(at.boot, watch) {
@@ -276,7 +281,7 @@ fn ends(line: &Line, watch: Watch, at: Moment) -> Option<Duration> {
     }
 }
 
-/// What a claim was answered, and for how long that stands.
+/// A claim's status and how long it stays valid.
 #[derive(Debug)]
 pub(crate) struct Stands {
     pub(crate) standing: Standing,
@@ -290,19 +295,20 @@ impl Stands {
     }
 }
 
-/// Where a claim stands after this step.
+/// Builds the status of a claim after an operation.
 fn standing(line: &Line, id: ClaimId, state: State, at: Moment) -> Standing {
     Standing { cursor: line.watch(id, &state).cursor(), state, server_time: Some(at.wall) }
 }
 
-/// Whoever stated a claim last is told what concerns it.
+/// Directs a claim's notifications to the client that last sent it.
 pub(crate) fn reach(line: &mut Line, id: ClaimId, ear: &Arc<str>) {
     if let Some(member) = line.members.iter_mut().find(|member| member.id == id) {
         member.life = Some(ear.clone());
     }
 }
 
-/// When to look again for those who hear nothing: who is next looks often, and those behind it need not.
+/// Returns the poll interval without notifications, with jitter. It grows with the waiter's position in the
+/// queue.
 fn by_oneself(line: &Line, watch: Watch) -> Duration {
     let ahead = match watch {
         Watch::Turn(id) => {
@@ -336,7 +342,11 @@ impl<D: Database> Store for SqlStore<D> {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<Standing> {
-        self.state(claim).await.map_err(self.failed(Op::Claim, Some(&claim.name)))?
+        self.claim_with_allowance(claim, Duration::ZERO).await
+    }
+
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+        self.state(claim, allowance).await.map_err(self.failed(Op::Claim, Some(&claim.name)))?
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
@@ -375,6 +385,14 @@ impl<D: Database> Store for SqlStore<D> {
         }
     }
 
+    async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
+        let asked = [(name.clone(), None)];
+        let ended = self.core().step(Haste::Usual, &asked, |lines, _, _| {
+            lines.first_mut().is_some_and(|line| line.end_cooldown(by))
+        });
+        ended.await.map_err(self.failed(Op::Release, Some(name)))
+    }
+
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
         let looked = self.look(name).await.map_err(self.failed(Op::Inspect, Some(name)))?;
         let (Loaded { line, at, .. }, _) = looked;
@@ -387,6 +405,10 @@ impl<D: Database> Store for SqlStore<D> {
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
         Ok(None)
+    }
+
+    fn extra_time(&self) -> Duration {
+        self.core().pool.round_trip.extra_time()
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

@@ -1,11 +1,11 @@
-//! The statements, worded once for the database that is spoken to.
+//! The SQL statements, expanded once for the database's dialect.
 
 use std::sync::Arc;
 
 use crate::database::Dialect;
 use crate::many::Many;
 
-/// All columns of a claim but its name, its place and its id, in the order of their values.
+/// The columns of a claim other than its name, position and id, in parameter order.
 const COLUMNS: &str = "ear, host, login, pid, program, tag, take, whole, wants, reshape, turn, ttl, delay, at_least, \
                        note, since, until_at, renewed, token, first_token, run, held_since, renewals, tenure";
 const SHUT: &str =
@@ -15,6 +15,8 @@ const MARK: &str = "kind, name, mark_key, made_by, body, made, until_at";
 #[derive(Debug)]
 pub(crate) struct Texts {
     pub(crate) begin: Vec<Arc<str>>,
+    /// Like `begin`, with an idle timeout that allows for a one-second round trip.
+    pub(crate) begin_slow: Vec<Arc<str>>,
     pub(crate) lightly: Vec<Arc<str>>,
     pub(crate) make_names: Many,
     pub(crate) make_free_names: Many,
@@ -52,7 +54,7 @@ pub(crate) struct Texts {
 }
 
 impl Texts {
-    pub(crate) fn new(dialect: &Dialect, tables: &str) -> Self {
+    pub(crate) fn new(dialect: &Dialect, slow_link: &[&str], tables: &str) -> Self {
         let worded = |text: &str| -> Arc<str> {
             text.replace("{now}", dialect.now).replace("{t}", tables).as_str().into()
         };
@@ -73,13 +75,14 @@ impl Texts {
         let record = "SELECT id, kind, name, made_by, body, made, {now} FROM {t}record";
         Self {
             begin: all(dialect.begin),
+            begin_slow: all(&[dialect.begin, slow_link].concat()),
             lightly: all(dialect.lightly),
             make_names: many(dialect.make),
             make_free_names: many(dialect.make_free),
             heads: many(&heads),
             free_heads: many(&format!("{heads} {}", dialect.free)),
-            // The clock is read here, after the names were taken: read before the wait for that, it would say that leases
-            // hold which have long run out.
+            // Read the clock here, after the rows are locked. A time from before that wait would make expired
+            // leases look valid.
             claims: many(&format!(
                 "SELECT {{now}}, c.name, c.place, c.id, {} FROM (SELECT 1 AS one) o
                  LEFT JOIN {{t}}claim c ON c.name IN ([[?|, ]])",
@@ -96,7 +99,7 @@ impl Texts {
             ),
             now: worded("SELECT {now}"),
             commit: all(dialect.commit),
-            // One statement, so that it is one view of all that belongs to a name.
+            // A single statement, so that it reads a consistent snapshot.
             line: worded(&format!(
                 "SELECT {{now}}, n.version, n.last_token, n.used, {shut}, c.place, c.id, {} FROM (SELECT 1 AS one) o
                  LEFT JOIN {{t}}name n ON n.name = ? LEFT JOIN {{t}}claim c ON c.name = ?",
@@ -125,7 +128,7 @@ impl Texts {
             )),
             say: worded(dialect.say),
             ring: dialect.ring.map(worded),
-            // What has run out may keep its name shut, though nobody has written that down yet.
+            // An expired lease may imply a cooldown that has not been stored yet.
             names: worded(
                 "SELECT DISTINCT name FROM (
                    SELECT name FROM {t}claim WHERE name > ? AND name >= ?
@@ -146,8 +149,8 @@ impl Texts {
                 dialect.anew
             )),
             drop_mark: worded("DELETE FROM {t}mark WHERE kind = ? AND name = ? AND mark_key = ?"),
-            // Numbers that are given out at once are seen in another order than they rise, and who reads on from the
-            // highest would miss one.
+            // Serialize record inserts. Concurrent ids can commit out of order, and a reader that resumes
+            // from the highest id would miss one.
             one_by_one: worded("SELECT version FROM {t}layout FOR UPDATE"),
             put_record: worded(
                 "INSERT INTO {t}record (kind, name, made_by, body, made) VALUES (?, ?, ?, ?, {now})",
@@ -166,8 +169,9 @@ impl Texts {
             tidy: all(&[
                 "DELETE FROM {t}ended WHERE until_at <= {now}",
                 "DELETE FROM {t}mark WHERE until_at <= {now}",
-                // A name that nobody used for a day needs no counter, if the clock is beyond it: one that stepped back may
-                // not be for a year, and tokens would fall.
+                // Drop the counter of a lock that was unused for a day, but only if the clock is past its
+                // last token. After a backward clock step that may take a year, and dropping it sooner would
+                // make tokens decrease.
                 "DELETE FROM {t}name WHERE used <= {now} - 86400000000 AND last_token <= {now} - 86400000000
                    AND shut_until IS NULL
                    AND NOT EXISTS (SELECT 1 FROM {t}claim WHERE {t}claim.name = {t}name.name)",

@@ -1,5 +1,4 @@
-//! What has to be written so that rows say what lines now are: what changed, and nothing else, in few statements for any
-//! number of lines.
+//! Computes the writes for changed queues: only the differences, batched into few statements.
 
 use leasehold_core::{Line, LockName, Member};
 
@@ -7,20 +6,20 @@ use crate::rows::{Loaded, columns, early, late, number, shut_columns};
 use crate::statement::{Statement, Value};
 use crate::texts::Texts;
 
-/// Rows of many lines, table by table.
+/// The pending row changes of several queues, grouped by statement.
 #[derive(Debug, Default)]
 pub(crate) struct Writes {
     gone: Vec<Vec<Value>>,
     new: Vec<Vec<Value>>,
     changed: Vec<Vec<Value>>,
     buried: Vec<Vec<Value>>,
-    /// Names of which only the numbers changed.
+    /// Lock rows whose counters changed but whose cooldown did not.
     moved: Vec<Vec<Value>>,
     shut: Vec<Vec<Value>>,
 }
 
 impl Writes {
-    /// Notes what makes `after` differ from `before`. `last` is the last token that the name gave.
+    /// Records the difference between `before` and `after`. `last` is the last token issued for the lock.
     pub(crate) fn note(&mut self, name: &LockName, before: &Loaded, after: &Line, last: u64) {
         let Line { members, shut, tombstones, version } = after;
         let text = Value::from(name.as_str());
@@ -45,7 +44,8 @@ impl Writes {
         {
             self.buried.push(vec![id.to_bytes().into(), text.clone(), late(until)]);
         }
-        // After a step back of the clock the date has to go back, too, or all would be set back again by the next step.
+        // After a backward clock step, reset `used` too. Otherwise the next operation would rewind the queue
+        // again.
         let ahead = before.written.is_some_and(|written| written > before.at.boot);
         let now = early(before.at.boot);
         let head = [number(*version), number(last), now.clone()];
@@ -56,7 +56,7 @@ impl Writes {
         }
     }
 
-    /// The statements. Places are left before they are taken.
+    /// Returns the statements. Deletes come before inserts, which may reuse a position.
     pub(crate) fn statements(self, texts: &Texts) -> Vec<Statement> {
         let Self { gone, new, changed, buried, moved, shut } = self;
         let change = |text| move |values| Statement::new(text, values);

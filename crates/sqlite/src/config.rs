@@ -1,22 +1,22 @@
-//! From a store URL to settings.
+//! Parses a `sqlite:` URL into settings.
 
 use std::path::{Path, PathBuf};
 
 use leasehold_core::{Scheme, StoreUrl, UrlError};
 use rustix::fs::Gid;
 
-/// Where the file is, and who may use it.
+/// The location of the database file and who may use it.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    /// The file, as an absolute path.
+    /// The absolute path of the database file.
     pub(crate) path: PathBuf,
-    /// Whether it is where the file is when nobody says, so that we make its directories.
+    /// Whether this is the default path. Parent directories are created only for the default path.
     pub(crate) by_default: bool,
-    /// The group that shares it.
+    /// The Unix group that shares the file.
     pub(crate) group: Option<Group>,
 }
 
-/// A group of users.
+/// A Unix group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Group {
     pub(crate) name: String,
@@ -25,7 +25,7 @@ pub(crate) struct Group {
 
 impl Settings {
     pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
-        // Destructured in full: a new part of a URL must not be passed over in silence.
+        // No `..` in the pattern, so a new URL field cannot be ignored by accident.
         let StoreUrl { scheme, user: _, password: _, hosts: _, path, options } = url;
         if *scheme != Scheme::Sqlite {
             return Err(UrlError::new(
@@ -38,9 +38,9 @@ impl Settings {
         let by_default = default_path().is_ok_and(|default| default == path);
         let directory = path.as_os_str().as_encoded_bytes().ends_with(b"/");
         if directory || path.file_name().is_none() {
-            return Err(UrlError::new(format!("{url} names a directory"), "sqlite:/path/to/file"));
+            return Err(UrlError::new(format!("{url} is a directory, not a file"), "sqlite:/path/to/file"));
         }
-        // The working directory may change later; the file must not.
+        // Resolve the path now, because the working directory may change later.
         let path = std::path::absolute(&path).map_err(|error| {
             UrlError::new(format!("{}: {error}", path.display()), "give an absolute path")
         })?;
@@ -48,7 +48,7 @@ impl Settings {
     }
 }
 
-/// Where the file is when nobody says.
+/// Returns the database path to use when the URL has none.
 fn default_path() -> Result<PathBuf, UrlError> {
     if rustix::process::geteuid().is_root() {
         return Ok("/var/lib/leasehold/leasehold.db".into());
@@ -58,8 +58,8 @@ fn default_path() -> Result<PathBuf, UrlError> {
     match state {
         Some(state) => Ok(state.join("leasehold/leasehold.db")),
         None => Err(UrlError::new(
-            "neither XDG_STATE_HOME nor HOME is set, so there is no place for the default file",
-            "name a file: sqlite:/path/to/file",
+            "neither XDG_STATE_HOME nor HOME is set, so the default file has no location",
+            "specify a file: sqlite:/path/to/file",
         )),
     }
 }
@@ -76,7 +76,7 @@ fn find_group(name: &str) -> Result<Group, UrlError> {
     Ok(Group { name: name.to_owned(), gid: Gid::from_raw(gid) })
 }
 
-/// The number of a group by its name, or the number itself.
+/// Looks up a group id by name in `table` (`/etc/group` format), or else parses `name` as a number.
 fn gid_in(table: &str, name: &str) -> Option<u32> {
     let by_name = table.lines().find_map(|line| {
         let mut fields = line.split(':');
@@ -86,7 +86,7 @@ fn gid_in(table: &str, name: &str) -> Option<u32> {
     by_name.or_else(|| name.parse().ok())
 }
 
-/// A path beside the file: `<file><suffix>`.
+/// Returns `<path><suffix>`.
 pub(crate) fn beside(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);

@@ -1,4 +1,4 @@
-//! The database as its thread sees it: transactions in which a line is loaded, ruled and written back.
+//! The worker thread's view of the database: transactions that load a queue, update it and write it back.
 
 use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use rusqlite::Connection;
 
 use crate::config::Settings;
 use crate::fail::{Fail, Result};
-use crate::file::{self, Identity, Opened};
+use crate::file::{self, Files, Opened};
 use crate::life::Lives;
 use crate::retry::{Gone, patiently};
 use crate::round::{Round, is_absent};
@@ -19,38 +19,40 @@ use crate::schema::{HIGH_WATER_AHEAD, Schema};
 use crate::time::{HostTime, to_sql};
 use crate::wake::{Letter, sender};
 
-/// So many lives in the way of a waiter are watched at most; a timer watches the rest.
+/// Maximum number of liveness FIFOs that one waiter watches. A timer covers the rest.
 const MOST_WATCHED: usize = 8;
 
-/// The open file, and everything that its thread knows.
+/// The open database and all state of the worker thread.
 #[derive(Debug)]
 pub(crate) struct Db {
-    settings: Settings,
+    pub(crate) settings: Settings,
     schema: Schema,
     pub(crate) time: HostTime,
     pub(crate) connection: Connection,
-    identity: Identity,
+    /// The files that the connection has open. `None` after a failed reopen.
+    pub(crate) files: Option<Files>,
     id: String,
     boot: String,
     pub(crate) lives: Lives,
     pub(crate) waits: Arc<Waits>,
     pub(crate) sender: UnixDatagram,
-    /// Messages to full mailboxes.
+    /// Notifications to retry because the receiving socket was full, each with its retry count.
     pub(crate) pending: Vec<(Letter, u32)>,
-    /// Transactions that wrote since somebody tidied up.
+    /// Write transactions since the last cleanup.
     pub(crate) writes: u32,
-    /// When we did last.
+    /// When the last cleanup ran.
     pub(crate) tidied: BootTime,
-    /// Set while dead lives are removed, which finds them dead again.
+    /// Prevents recursion while dead clients are removed, because removing them detects them again.
     pub(crate) burying: bool,
 }
 
-/// How a transaction is done.
+/// Options for a write transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct How {
-    /// On the disk before it is answered: for what must survive a power cut, which ends all leases.
+    /// Whether to sync to disk before responding. Needed for data that must survive a power cut. Plain leases
+    /// do not need it, because a power cut ends them all.
     pub(crate) durable: bool,
-    /// It gives a lock back, for which room is kept on a full disk.
+    /// Whether it releases a lock, and so may use the reserved space when the disk is full.
     pub(crate) gives: bool,
 }
 
@@ -58,48 +60,49 @@ impl How {
     pub(crate) const LEASE: Self = Self { durable: false, gives: false };
     pub(crate) const DURABLE: Self = Self { durable: true, gives: false };
 
-    /// For leases, some of which may leave a closure behind: then a power cut must not make them forgotten.
+    /// Returns the options for writing `claims`. The write is durable if any claim has a lock delay or
+    /// `at_least`, because the resulting cooldown must survive a power cut.
     pub(crate) fn claiming<'a>(claims: impl IntoIterator<Item = &'a Claim>) -> Self {
         let leaves = |claim: &Claim| claim.aftermath != Aftermath::NONE;
         Self { durable: claims.into_iter().any(leaves), gives: false }
     }
 }
 
-/// What the file says of itself, read in every transaction.
+/// The token state, which every transaction reads.
 struct Head {
     last: u64,
     high_water: u64,
 }
 
-/// What became of an attempt at a transaction.
+/// The outcome of one attempt at a transaction.
 enum Attempt<T> {
     Done(T, Vec<Letter>),
-    /// A token above the durable mark was taken; nothing was written.
+    /// A token exceeded the durable high-water mark, so the transaction was rolled back.
     Above(u64),
 }
 
-/// What a waiter sees when it looks.
+/// The result of one poll by a waiter.
 #[derive(Debug)]
 pub(crate) struct View {
     pub(crate) ruling: Ruling,
-    /// Lives whose end would be news.
+    /// The liveness ids of clients whose death could end the wait.
     pub(crate) lives: Vec<Arc<str>>,
-    /// Whether no letter reaches the claim that waits: nobody lives behind it.
+    /// Whether the claim is detached from any process, so that no notification can reach it.
     pub(crate) alone: bool,
 }
 
 impl Db {
-    /// Opens the file; says too whether that made it.
+    /// Opens the database. Also returns whether this call created the file.
     pub(crate) fn open(
         settings: Settings,
         schema: Schema,
         time: HostTime,
         waits: Arc<Waits>,
     ) -> Result<(Self, bool)> {
-        let Opened { connection, identity, id, boot, lives, created } = file::open(&settings, &time, schema)?;
+        let Opened { connection, files, id, boot, lives, created } = file::open(&settings, &time, schema)?;
         let sender = sender().map_err(|error| {
             Fail::io(
-                "cannot make a socket",
+                "cannot create a socket",
                 rustix::io::Errno::from_io_error(&error).unwrap_or(rustix::io::Errno::IO),
             )
         })?;
@@ -109,7 +112,7 @@ impl Db {
             schema,
             time,
             connection,
-            identity,
+            files: Some(files),
             id,
             boot,
             lives,
@@ -123,31 +126,35 @@ impl Db {
         Ok((db, created))
     }
 
-    /// Goes on with whatever file the path leads to now. What the new one does not know is lost.
+    /// Reopens the database if its files were replaced. Leases that are not in the new file are lost.
     fn follow_path(&mut self) -> Result<()> {
         if leasehold_core::fault!("sqlite_ignores_replaced_file")
-            || Identity::of(&self.settings.path)? == Some(self.identity)
+            || Some(Files::at(&self.settings.path)?) == self.files
         {
             return Ok(());
         }
+        // SQLite shares one `-shm` among a process's connections to a file, so close the old connection
+        // first.
+        self.connection = Connection::open_in_memory()?;
+        self.files = None;
         self.reopen()
     }
 
     fn reopen(&mut self) -> Result<()> {
         let opened = file::open(&self.settings, &self.time, self.schema)?;
-        let Opened { connection, identity, id, boot, lives, created: _ } = opened;
-        (self.connection, self.identity, self.id, self.boot) = (connection, identity, id, boot);
+        let Opened { connection, files, id, boot, lives, created: _ } = opened;
+        (self.connection, self.files, self.id, self.boot) = (connection, Some(files), id, boot);
         self.lives.move_to(lives, self.time.now());
         Ok(())
     }
 
-    /// Checks that the file is still what we opened; what it says of its tokens.
+    /// Checks the database id, boot id and schema version, and returns the token state.
     fn head(&self) -> Result<Head> {
         let mut query =
             self.connection.prepare_cached("SELECT id, boot, compatible, last, high_water FROM state")?;
         let mut rows = query.query([])?;
         let Some(row) = rows.next()? else {
-            return Err(Fail::damaged("the file no longer says what it is"));
+            return Err(Fail::damaged("the file's metadata row is missing"));
         };
         if row.get_ref(0)?.as_str().ok() != Some(&self.id) {
             return Err(
@@ -156,7 +163,7 @@ impl Db {
         }
         if row.get_ref(1)?.as_str().ok() != Some(&self.boot) {
             return Err(Fail::protocol(Code::OTHER_MACHINE, "another kernel uses the file").help(
-                "a SQLite file locks one machine only: give each machine, and each virtual machine, a file of its own",
+                "a SQLite store works on one machine only: use a separate file for each machine or virtual machine",
             ));
         }
         self.schema.check(row.get(2)?)?;
@@ -164,9 +171,10 @@ impl Db {
         Ok(Head { last: number(row.get(3)?), high_water: number(row.get(4)?) })
     }
 
-    /// Runs `work` in a transaction that excludes every other writer, and wakes whom it concerns.
+    /// Runs `work` in a write transaction, then notifies the affected waiters.
     ///
-    /// `work` may run again: after another process was in the way, and after the durable mark was raised.
+    /// `work` may run more than once: after the high-water mark was raised, the file was reopened, or disk
+    /// space was freed.
     pub(crate) fn write<T>(
         &mut self,
         how: How,
@@ -192,7 +200,7 @@ impl Db {
                     if how.gives {
                         self.lives.dir().spend_room();
                     }
-                    // Then the log is written again from its start, where it takes no more room.
+                    // After a checkpoint SQLite reuses the WAL from its start, which needs no new space.
                     let _ = self.checkpoint("PASSIVE");
                     made_room = true;
                 }
@@ -235,7 +243,7 @@ impl Db {
         })
     }
 
-    /// Between `BEGIN IMMEDIATE` and `COMMIT`, or `ROLLBACK` on an error of either kind.
+    /// Runs `work` between `BEGIN IMMEDIATE` and `COMMIT`. Rolls back on an outer or inner error.
     fn transact<T, E>(
         &self,
         gone: Gone<'_>,
@@ -255,13 +263,13 @@ impl Db {
             undone => undone,
         };
         if done.is_err() || matches!(done, Ok(Err(_))) {
-            // What cannot be undone now is undone before the next transaction.
+            // If this rollback fails, the next transaction retries it first.
             let _ = self.settle();
         }
         done
     }
 
-    /// Undoes what a failure may have left open; most failures have undone it themselves.
+    /// Rolls back any transaction that a failure left open. SQLite does this itself for most failures.
     fn settle(&self) -> Result<()> {
         if !self.connection.is_autocommit() {
             self.connection.execute_batch("ROLLBACK")?;
@@ -273,7 +281,7 @@ impl Db {
         Ok(self.connection.pragma_update(None, "synchronous", level)?)
     }
 
-    /// Makes the promise durable that no token above the new mark was given, before one above the old is.
+    /// Durably raises the high-water mark. This must happen before a token above the old mark is issued.
     fn raise(&self, last: u64, gone: Gone<'_>) -> Result<()> {
         let mark = to_sql(last.saturating_add(HIGH_WATER_AHEAD));
         self.synchronous("FULL")?;
@@ -287,7 +295,7 @@ impl Db {
         raised.map(drop)
     }
 
-    /// Runs `work` on one unchanging view of the file.
+    /// Runs `work` on a consistent snapshot of the database.
     pub(crate) fn read<T>(
         &mut self,
         gone: Gone<'_>,
@@ -308,29 +316,29 @@ impl Db {
             self.settle()?;
             self.connection.prepare_cached("BEGIN")?.execute([])?;
             let read = self.head().and_then(|_| work(self, self.time.moment()));
-            // Nothing was written, so nothing can be undone.
+            // Nothing was written, so there is nothing to roll back.
             self.connection.prepare_cached("COMMIT")?.execute([])?;
             read
         })
     }
 
-    /// The line of a name as it is now, without what is over; nothing is written.
+    /// Returns the current queue of a lock without its expired or dead entries. Writes nothing.
     pub(crate) fn line(&self, name: &LockName, at: Moment) -> Result<Line> {
         Ok(self.line_and_news(name, at)?.0)
     }
 
-    /// The same, and whether somebody's death began a closure that is not in the file yet.
+    /// Like `line`, but also returns whether a holder's death started a cooldown that is not yet stored.
     fn line_and_news(&self, name: &LockName, at: Moment) -> Result<(Line, bool)> {
         let mut line = rows::load(&self.connection, name, None)?;
         if is_absent(&line) {
-            // Any grant moves it, so that a line that came and went was not "unchanged".
+            // Every grant advances `last`, so a queue that filled and emptied again still looks changed.
             line.version = self.head()?.last;
         }
         let begins = self.lives.sweep(&mut line, at.boot);
         Ok((line, begins))
     }
 
-    /// What a wait has to know.
+    /// Polls the state that a waiter is waiting on.
     pub(crate) fn look(&mut self, name: &LockName, watch: Watch, gone: Gone<'_>) -> Result<View> {
         self.read(gone, |db, at| {
             let (line, begins) = db.line_and_news(name, at)?;
@@ -339,8 +347,8 @@ impl Db {
                 Watch::Turn(id) | Watch::Hold(id) => line.members.iter().position(|member| member.id == id),
                 Watch::Any(_) => Some(line.members.len()),
             };
-            // The holders, and whoever is right before us: with each of them watched by the next, one death
-            // is news to somebody in any case.
+            // Watch the holders and the entry directly ahead. Each waiter is watched by the one behind it, so
+            // some waiter notices every death that matters.
             let before = mine.and_then(|index| index.checked_sub(1));
             for (index, member) in line.members.iter().enumerate() {
                 let matters = Some(index) != mine && (member.held.is_some() || Some(index) == before);
@@ -354,7 +362,8 @@ impl Db {
             let alone =
                 mine.and_then(|index| line.members.get(index)).is_some_and(|member| member.life.is_none());
             let ruling = match watch {
-                // Whoever asks again writes it down. Until then it would begin anew with each look.
+                // Make the waiter claim again, which stores the cooldown. Otherwise every poll would restart
+                // it.
                 Watch::Turn(_) if begins => Ruling::Ready,
                 watch => line.rule(at.boot, watch),
             };
@@ -362,7 +371,7 @@ impl Db {
         })
     }
 
-    /// Ends our life, keeps it as long as it holds something, and closes the file.
+    /// Closes the database. The liveness FIFO stays locked if this client still holds a lease.
     pub(crate) fn close(mut self) -> Result<()> {
         let now = self.time.now();
         if let Some(life) = self.lives.id() {
@@ -373,7 +382,7 @@ impl Db {
                     [&*life],
                     |row| row.get(0),
                 )
-                // If it cannot be asked, it may hold something.
+                // If the query fails, assume that a lease is still held.
                 .unwrap_or(Some(i64::MAX));
             self.lives.end(until.map(crate::time::from_sql).filter(|until| *until > now), now);
         }
@@ -382,13 +391,14 @@ impl Db {
     }
 }
 
-/// A name as it was kept.
+/// Parses a stored lock name.
 pub(crate) fn parse_name(text: &str) -> Result<LockName> {
     LockName::parse(text).map_err(|error| Fail::damaged(error.to_string()))
 }
 
 fn failed_commit(error: rusqlite::Error) -> Fail {
     let fail = Fail::from(error);
-    // A log that could not be extended holds no commit. After any other failure it may.
+    // If the WAL could not grow or was busy, nothing was committed. After any other failure the commit may
+    // have happened.
     if fail.is(StoreErrorKind::Full) || fail.busy { fail } else { fail.unknown() }
 }

@@ -1,11 +1,11 @@
-//! What a file tells of itself: where it is, and whether there is room to grow.
+//! `doctor` checks for SQLite: the file's location and the free disk space.
 
 use async_trait::async_trait;
 use leasehold_core::{Check, Code, Doctor, LockName, Op, Result, ServerTime};
 
 use crate::store::SqliteStore;
 
-/// A file of locks needs little; what is below is about to be nothing.
+/// Warn below this much free space. The database needs little, but the disk is nearly full.
 const LITTLE: u64 = 64 << 20;
 
 #[async_trait]
@@ -15,7 +15,7 @@ impl Doctor for SqliteStore {
         Ok(format!("SQLite {}, file {}", rusqlite::version(), self.path().display()))
     }
 
-    /// All processes of a host have one clock, so there is no other.
+    /// Returns no server time, because all processes on a host share one clock.
     async fn ping(&self) -> Result<Option<ServerTime>> {
         self.ask(Op::Check, None, |db, gone| db.read(gone, |_, _| Ok(()))).await?;
         Ok(None)
@@ -36,14 +36,14 @@ fn check_room(path: &std::path::Path) -> Check {
     match rustix::fs::statvfs(folder) {
         Ok(told) => {
             let free = told.f_bavail.saturating_mul(told.f_frsize);
-            let says = format!("{} MB free where the file lies", free >> 20);
+            let says = format!("{} MB free on the database's file system", free >> 20);
             if free >= LITTLE {
                 return Check::ok(NAME, says);
             }
-            Check::warning(NAME, Code::FULL, says, "make room: a full disk refuses new locks")
+            Check::warning(NAME, Code::FULL, says, "free some space: new locks fail when the disk is full")
         }
         Err(error) => {
-            Check::unknown(NAME, format!("not told: {error}"), format!("look: df {}", folder.display()))
+            Check::unknown(NAME, format!("cannot check: {error}"), format!("run: df {}", folder.display()))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Leases that a reboot or a copied file ended: nobody gave them back, so what they leave behind is left behind.
+//! Ends leases after a reboot or a file copy. They were never released, so their cooldowns apply.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,8 +13,8 @@ use crate::round::is_absent;
 use crate::rows::{self, unsigned};
 use crate::time::{HostTime, to_sql};
 
-/// A reboot ended every process, so every lease and place. Marks and closures go on by the wall clock, but never
-/// for longer than they were made for: a machine without a battery clock may boot in 1970.
+/// Removes all leases and waiters after a reboot. Markers and cooldowns continue by the wall clock, capped at
+/// their original duration because a machine without a battery-backed clock may boot in 1970.
 pub(crate) fn after_reboot(connection: &Connection, time: &HostTime) -> Result<()> {
     let left = left_by_reboot(connection, time)?;
     let (now, wall) = (to_sql(time.now().as_nanos()), to_sql(time.wall_micros()));
@@ -38,7 +38,7 @@ pub(crate) fn after_reboot(connection: &Connection, time: &HostTime) -> Result<(
     Ok(())
 }
 
-/// The closures that are left behind by leases of the boot before, by the clocks of this one.
+/// Returns the cooldowns that leases from the previous boot leave, in this boot's clock.
 fn left_by_reboot(connection: &Connection, time: &HostTime) -> Result<BTreeMap<LockName, Shut>> {
     let mut left: BTreeMap<LockName, Shut> = BTreeMap::new();
     let mut query = connection.prepare(
@@ -61,12 +61,12 @@ fn left_by_reboot(connection: &Connection, time: &HostTime) -> Result<BTreeMap<L
     Ok(left)
 }
 
-/// For how long from now the name stays shut after a lease of an earlier boot, which was last renewed when the wall
-/// clock said `renewed`; its own moments are of a clock that is no more.
+/// Returns the remaining cooldown for a lease from an earlier boot. `renewed` is the wall-clock time of its
+/// last renewal, needed because its boot-clock timestamps mean nothing in this boot.
 fn lasting(member: &Member, renewed: u64, now: u64) -> Duration {
     let Some(held) = &member.held else { return Duration::ZERO };
     let (delay, at_least) = (member.aftermath.delay, member.aftermath.at_least);
-    // Nobody knows when in its time it ended, so the latest counts.
+    // The lease ended at an unknown time, so assume the latest possible one.
     let end = renewed.saturating_add(micros(member.until.since(member.renewed))).min(now);
     let granted = renewed.saturating_sub(micros(member.renewed.since(held.since)));
     let left = |from: u64, lasting: Duration| {
@@ -80,8 +80,8 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// The file was copied or restored while this kernel ran: leases in it whose holders live are theirs, the others
-/// are from the past. Elsewhere a missing life is no proof of death, since somebody may have tidied up.
+/// Cleans up a file that was copied or restored during this boot: keeps the entries of live clients and ends
+/// the rest. Only here does a missing liveness FIFO count as death. Elsewhere it may just have been deleted.
 pub(crate) fn after_copy(connection: &Connection, lives: &RunDir, time: &HostTime) -> Result<()> {
     let now = time.now();
     let mut query = connection.prepare("SELECT DISTINCT name, life FROM member")?;

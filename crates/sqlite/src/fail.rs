@@ -1,4 +1,4 @@
-//! What went wrong on the database thread, before it is known for whom.
+//! Errors raised on the worker thread, before the caller's context is added.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use leasehold_core::{Code, Effect, Error, LockName, Op, StoreError, StoreErrorKind};
 use rusqlite::ffi;
 
-/// A failure without its operation, its lock and its store, which only the caller knows.
+/// An error without its operation, lock name and store, which the caller adds.
 #[derive(Debug, Clone)]
 pub(crate) struct Fail {
     kind: StoreErrorKind,
@@ -15,7 +15,7 @@ pub(crate) struct Fail {
     message: String,
     help: Option<String>,
     effect: Effect,
-    /// Whether another process was in the way for the moment.
+    /// Whether another process had the database locked (`SQLITE_BUSY` or `SQLITE_LOCKED`).
     pub(crate) busy: bool,
     source: Option<Arc<dyn StdError + Send + Sync>>,
 }
@@ -28,21 +28,21 @@ impl Fail {
         Self { kind, code: None, message, help: None, effect, busy: false, source: None }
     }
 
-    /// What another version, another program or a bad disk left in the file.
+    /// Creates an error for unexpected contents, left by another version, another program or a bad disk.
     pub(crate) fn protocol(code: Code, message: impl Into<String>) -> Self {
         Self::new(StoreErrorKind::Protocol, message).code(code)
     }
 
-    /// What is not ours is left alone.
+    /// Creates an error for a file that is not a Leasehold database. Such a file is never modified.
     pub(crate) fn foreign(message: impl Into<String>) -> Self {
-        Self::protocol(Code::FOREIGN, message).help("it was left as it is: name another path")
+        Self::protocol(Code::FOREIGN, message).help("it was left unchanged: use another path")
     }
 
-    /// What was ours, and was damaged by somebody or something.
+    /// Creates an error for a corrupt Leasehold database.
     pub(crate) fn damaged(message: impl Into<String>) -> Self {
         Self::protocol(Code::CORRUPT, message).help(
-            "nothing was changed; if a copy was restored over it, its old -wal and -shm must go; else restore or \
-             remove it while nobody uses it",
+            "nothing was changed; if a backup was restored over the file, delete the old -wal and -shm files; \
+             otherwise restore or remove it while no process is using it",
         )
     }
 
@@ -50,6 +50,8 @@ impl Fail {
         use rustix::io::Errno;
         let kind = match error {
             Errno::ACCESS | Errno::PERM | Errno::ROFS => StoreErrorKind::Denied,
+            // The path itself is wrong, so no retry helps.
+            Errno::NOTDIR | Errno::LOOP | Errno::NAMETOOLONG => StoreErrorKind::Denied,
             Errno::NOSPC | Errno::DQUOT | Errno::MFILE | Errno::NFILE => StoreErrorKind::Full,
             _ => StoreErrorKind::Unavailable,
         };
@@ -71,7 +73,7 @@ impl Fail {
         self
     }
 
-    /// A commit that failed half-way may be found committed by whoever recovers the log.
+    /// Marks the outcome as unknown. WAL recovery may find that a failed commit did take effect.
     pub(crate) fn unknown(mut self) -> Self {
         self.effect = Effect::Unknown;
         self
@@ -101,7 +103,7 @@ impl Fail {
     }
 }
 
-/// Whether somebody else was in the way for the moment.
+/// Returns whether another connection had the database locked.
 pub(crate) fn is_busy(error: &rusqlite::Error) -> bool {
     use rusqlite::ErrorCode::{DatabaseBusy, DatabaseLocked};
     matches!(error.sqlite_error_code(), Some(DatabaseBusy | DatabaseLocked))
@@ -114,20 +116,20 @@ impl From<rusqlite::Error> for Fail {
         let fail = match error.sqlite_error_code() {
             _ if busy => Self::new(StoreErrorKind::Unavailable, "another process keeps writing to the file")
                 .help(
-                    "see who has it open (`fuser FILE`): a transaction in an sqlite3 shell blocks everybody",
+                    "find the process with `fuser FILE`: an open transaction in an sqlite3 shell blocks all other writers",
                 ),
             Some(ErrorCode::DiskFull) => Self::new(StoreErrorKind::Full, "no space is left for the file")
                 .help("free some space on its file system, or use a file on another one"),
             Some(ErrorCode::ReadOnly) => {
                 Self::new(StoreErrorKind::Denied, "the file, its directory or its file system is read-only")
-                    .help("the file, its -wal and -shm and their directory must be writable to us")
+                    .help("the file, its -wal and -shm and their directory must be writable by this user")
             }
             Some(ErrorCode::PermissionDenied | ErrorCode::AuthorizationForStatementDenied) => {
-                Self::new(StoreErrorKind::Denied, "the file may not be used by us")
+                Self::new(StoreErrorKind::Denied, "this user has no permission to use the file")
             }
             Some(ErrorCode::CannotOpen) => {
-                Self::new(StoreErrorKind::Denied, "the file, its -wal or its -shm cannot be opened")
-                    .help("the file, its -wal and -shm and their directory must be writable to us")
+                Self::new(StoreErrorKind::Denied, "cannot open the file, its -wal or its -shm")
+                    .help("the file, its -wal and -shm and their directory must be writable by this user")
             }
             Some(ErrorCode::DatabaseCorrupt) => Self::damaged("the file is damaged"),
             Some(ErrorCode::NotADatabase) => Self::foreign("this is not a SQLite file"),
@@ -143,7 +145,7 @@ impl From<rusqlite::Error> for Fail {
     }
 }
 
-/// Growing the shared memory file on a full disk is reported as a failure of input and output.
+/// Detects a full disk that SQLite reports as an I/O error while growing the `-shm` file.
 fn is_no_space(error: &rusqlite::Error) -> bool {
     let code = error.sqlite_error().map(|error| error.extended_code);
     matches!(code, Some(ffi::SQLITE_IOERR_SHMSIZE | ffi::SQLITE_IOERR_SHMMAP))

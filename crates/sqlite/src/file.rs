@@ -1,4 +1,4 @@
-//! Opening the file: where it may be, whose it must be, and how it comes into being.
+//! Opens and creates the database file, and checks its location, permissions and contents.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -18,11 +18,11 @@ use crate::retry;
 use crate::schema::{APPLICATION_ID, Schema, State, random_id};
 use crate::time::{HostTime, boot_id};
 
-/// Below this size a file is checked whenever it is opened, which takes a millisecond or two; above it only after
-/// a reboot.
+/// Files below this size get an integrity check on every open, which takes 1 to 2 ms. Larger files are
+/// checked only after a reboot, a copy or a schema upgrade.
 const SMALL: i64 = 512 << 10;
 
-/// Which file a path leads to.
+/// The device and inode of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) device: i64,
@@ -30,39 +30,53 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// The file that the path leads to now; `None` if there is none.
+    /// Returns the identity of the file at `path`, or `None` if there is none.
     pub(crate) fn of(path: &Path) -> Result<Option<Self>> {
         Ok(look(path)?.as_ref().map(Self::from))
     }
 }
 
+/// The identities of the database, its `-wal` and its `-shm`. Mutual exclusion holds only among clients that
+/// share all three.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Files([Option<Identity>; 3]);
+
+impl Files {
+    /// Returns the identities of the files currently at `path`.
+    pub(crate) fn at(path: &Path) -> Result<Self> {
+        let companion = |suffix| Identity::of(&beside(path, suffix));
+        Ok(Self([Identity::of(path)?, companion("-wal")?, companion("-shm")?]))
+    }
+}
+
 impl From<&Stat> for Identity {
     fn from(stat: &Stat) -> Self {
-        // The bits are kept as they are: they are only compared. The types differ between systems.
+        // The types differ between platforms. The values are only compared, so a bit cast is enough.
         Self { device: stat.st_dev as i64, inode: stat.st_ino as i64 }
     }
 }
 
-/// So many pages are in the log before they are copied into the file. Tombstones lie in no order, so each copy writes most of
-/// their pages and waits for them: at 1000 pages, as SQLite does it, a busy client did little else.
+/// The WAL size, in pages, that triggers a checkpoint. Tombstones are in random order, so each checkpoint
+/// rewrites and syncs most of their pages. At SQLite's default of 1000, a busy client spends most of its time
+/// on that.
 const LONGEST_LOG: i64 = 4000;
 
-/// A file that may be used.
+/// An open, validated database.
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) connection: Connection,
-    pub(crate) identity: Identity,
+    pub(crate) files: Files,
     pub(crate) id: String,
     pub(crate) boot: String,
     pub(crate) lives: Arc<RunDir>,
     pub(crate) created: bool,
 }
 
-/// Opens the file, and makes it if there is none.
+/// Opens the database, creating it if it does not exist.
 pub(crate) fn open(settings: &Settings, time: &HostTime, schema: Schema) -> Result<Opened> {
     let path = resolve(settings)?;
     let mut created = false;
-    // Somebody may replace or remove it between our looks; one who does that for ever is not helped.
+    // The file may be replaced or removed between steps. Retry a bounded number of times.
     for _ in 0..16 {
         let Some(stat) = look(&path)? else {
             created |= create(&path, settings, time, schema)?;
@@ -78,27 +92,29 @@ pub(crate) fn open(settings: &Settings, time: &HostTime, schema: Schema) -> Resu
             prepare(&connection, schema, time, identity, &boot, &lives, stat.st_size)
         })?;
         share_companions(&path, sharing)?;
-        if Identity::of(&path)? == Some(identity) {
-            return Ok(Opened { connection, identity, id, boot, lives, created });
+        let files = Files::at(&path)?;
+        if files.0[0] == Some(identity) {
+            return Ok(Opened { connection, files, id, boot, lives, created });
         }
     }
-    Err(Fail::new(StoreErrorKind::Unavailable, "the file changes while it is being opened")
+    Err(Fail::new(StoreErrorKind::Unavailable, "the file keeps being replaced while it is being opened")
         .code(Code::REPLACED))
 }
 
-/// The path without symbolic links but, if there is one, the last: that one is refused.
+/// Resolves symbolic links in the parent directories. A link as the last component is kept, and rejected
+/// later.
 fn resolve(settings: &Settings) -> Result<PathBuf> {
     let Settings { path, by_default, group: _ } = settings;
     let parent = path.parent().unwrap_or(Path::new("/"));
     if *by_default {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(parent);
-        made.map_err(|error| io(format!("cannot make {}", parent.display()), &error))?;
+        made.map_err(|error| io(format!("cannot create {}", parent.display()), &error))?;
     }
     let resolved = std::fs::canonicalize(parent).map_err(|error| {
         let fail = io(format!("cannot use the directory {}", parent.display()), &error);
         match error.kind() {
             std::io::ErrorKind::NotFound => {
-                fail.help(format!("make it first: mkdir -p {}", parent.display()))
+                fail.help(format!("create it first: mkdir -p {}", parent.display()))
             }
             _ => fail,
         }
@@ -111,24 +127,27 @@ fn io(doing: String, error: &std::io::Error) -> Fail {
     Fail::io(doing, Errno::from_io_error(error).unwrap_or(Errno::IO))
 }
 
-/// Looks without opening: closing a descriptor of the file would drop the locks that SQLite holds on it for
-/// this process.
+/// Stats a file without opening it. Closing any descriptor for the file would drop the POSIX locks that
+/// SQLite holds on it in this process.
 fn look(path: &Path) -> Result<Option<Stat>> {
     match rustix::fs::lstat(path) {
         Ok(stat) => Ok(Some(stat)),
         Err(Errno::NOENT) => Ok(None),
-        Err(error) => Err(Fail::io(format_args!("cannot look at {}", path.display()), error)),
+        Err(error) => Err(Fail::io(format_args!("cannot stat {}", path.display()), error)),
     }
 }
 
 #[cfg(target_os = "linux")]
 fn check_file_system(directory: &Path) -> Result<()> {
     let found = rustix::fs::statfs(directory)
-        .map_err(|error| Fail::io(format_args!("cannot look at {}", directory.display()), error))?;
+        .map_err(|error| Fail::io(format_args!("cannot stat {}", directory.display()), error))?;
     let magic = found.f_type as u64 & 0xffff_ffff;
     let Some(name) = not_of_this_host(magic) else { return Ok(()) };
-    Err(Fail::protocol(Code::NETWORK_FILE, format!("it is on {name}; file locks are not reliable there"))
-        .help("use a file on a local disk, or a store that is made for several hosts, such as redis:"))
+    Err(Fail::protocol(
+        Code::NETWORK_FILE,
+        format!("the file is on {name}; file locks are not reliable there"),
+    )
+    .help("use a file on a local disk, or a store designed for multiple hosts, such as redis:"))
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -136,15 +155,16 @@ fn check_file_system(_directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The name of a file system that other kernels may share, or that does not keep shared memory or locks.
-#[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "the numbers are those of Linux"))]
+/// Returns the name of the file system if other kernels may share it, or if its shared memory or file locks
+/// are unreliable.
+#[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "the magic numbers are Linux-specific"))]
 fn not_of_this_host(magic: u64) -> Option<&'static str> {
     Some(match magic {
         0x6969 => "NFS",
         0x517b => "SMB",
         0xff53_4d42 | 0xfe53_4d42 => "CIFS",
         0x0102_1997 => "9p",
-        // virtiofs says this too.
+        // virtiofs also reports this value.
         0x6573_5546 => "FUSE",
         0x5346_414f | 0x6b41_4653 => "AFS",
         0x7375_7245 => "Coda",
@@ -164,20 +184,21 @@ fn not_of_this_host(magic: u64) -> Option<&'static str> {
     })
 }
 
-/// Whether we may trust the file, and with whom it is shared.
+/// Checks that the file's type and permissions are safe, and returns the group that shares it.
 fn check_rights(path: &Path, settings: &Settings, stat: &Stat) -> Result<Sharing> {
     let denied = |text: String| Fail::new(StoreErrorKind::Denied, text);
     match FileType::from_raw_mode(stat.st_mode) {
         FileType::RegularFile => {}
         FileType::Symlink => {
-            return Err(denied("the file is a symbolic link".to_owned())
-                .help("name the file itself: a link could be turned to another file while locks are held"));
+            return Err(denied("the file is a symbolic link".to_owned()).help(
+                "use the file's real path: a link could be redirected to another file while locks are held",
+            ));
         }
-        _ => return Err(Fail::foreign("this is not a file")),
+        _ => return Err(Fail::foreign("this is not a regular file")),
     }
     let mode = Mode::from_raw_mode(stat.st_mode);
     if mode.contains(Mode::WOTH) {
-        return Err(denied("everybody may write to the file, so anybody could take locks away".to_owned())
+        return Err(denied("the file is world-writable, so any user could remove locks".to_owned())
             .help(format!("chmod o-w {}", path.display())));
     }
     let shared = mode.contains(Mode::RGRP | Mode::WGRP);
@@ -185,7 +206,7 @@ fn check_rights(path: &Path, settings: &Settings, stat: &Stat) -> Result<Sharing
     match &settings.group {
         Some(wanted) if !shared || wanted.gid != group => {
             Err(denied(format!("the file is not shared with the group {}", wanted.name)).help(format!(
-                "chgrp {0} {1}* && chmod g+rw {1}*, while nobody uses it",
+                "chgrp {0} {1}* && chmod g+rw {1}*, while no process is using the file",
                 wanted.name,
                 path.display()
             )))
@@ -194,10 +215,10 @@ fn check_rights(path: &Path, settings: &Settings, stat: &Stat) -> Result<Sharing
     }
 }
 
-/// Whether it is ours, read without leaving a trace in a file that is not.
+/// Checks that the file is a Leasehold database. Opens it as immutable, so a foreign file is not touched.
 fn check_contents(path: &Path, size: i64) -> Result<()> {
     if size == 0 {
-        return Err(Fail::foreign("the file is empty, so it was not made by Leasehold"));
+        return Err(Fail::foreign("the file is empty, so it was not created by Leasehold"));
     }
     let uri = format!("file:{}?immutable=1", escaped(path));
     let flags =
@@ -207,14 +228,14 @@ fn check_contents(path: &Path, size: i64) -> Result<()> {
     match found {
         Ok(APPLICATION_ID) => Ok(()),
         Ok(_) => Err(Fail::foreign("the file is a database of another program")),
-        // A look that ignores the log sees a file half way through a checkpoint as damaged, and one whose
-        // checkpoint was killed stays so until the next. The real connection, with the log, will tell.
+        // An immutable read ignores the WAL, so the file looks corrupt during a checkpoint, and after an
+        // interrupted one until the next. The real connection reads the WAL and checks again.
         Err(error) if error.sqlite_error_code() == Some(rusqlite::ErrorCode::DatabaseCorrupt) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
 
-/// The path as SQLite's URIs want it.
+/// Percent-encodes a path for a SQLite URI.
 fn escaped(path: &Path) -> String {
     let bytes = path.as_os_str().as_encoded_bytes().iter();
     bytes.fold(String::new(), |text, byte| match byte {
@@ -234,16 +255,16 @@ fn connect(path: &Path) -> Result<Connection> {
     connection.busy_timeout(std::time::Duration::ZERO)?;
     connection.set_prepared_statement_cache_capacity(64);
     connection.pragma_update(None, "wal_autocheckpoint", LONGEST_LOG)?;
-    // A short `run` must not pay for two fsyncs when it ends.
+    // Skip the checkpoint on close, which would cost every short `run` two fsyncs.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
-    // Otherwise a prepared statement may be planned anew for each value that is bound to it.
+    // Without this, SQLite may re-plan a prepared statement for each bound value.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
     Ok(connection)
 }
 
-/// Checks an opened file and brings it up to this boot; gives the id of the database. Runs again when another
-/// process was in the way.
+/// Validates an open database, updates it for this boot and returns its id. The caller retries if the
+/// database is busy.
 fn prepare(
     connection: &Connection,
     schema: Schema,
@@ -256,14 +277,14 @@ fn prepare(
     let state = State::read(connection)?;
     if connection.is_readonly("main")? {
         return Err(Fail::new(StoreErrorKind::Denied, "the file or its file system is read-only")
-            .help("the file, its -wal and -shm and their directory must be writable to us"));
+            .help("the file, its -wal and -shm and their directory must be writable by this user"));
     }
-    // Only now, since it writes.
+    // This writes to the file, so it comes after the checks.
     let mode: String = connection.query_row("PRAGMA journal_mode = WAL", [], |row| row.get(0))?;
     if mode != "wal" {
         return Err(Fail::new(
             StoreErrorKind::Unavailable,
-            format!("the file keeps the journal mode {mode}"),
+            format!("cannot enable WAL: the journal mode is still {mode}"),
         ));
     }
     connection.pragma_update(None, "synchronous", "NORMAL")?;
@@ -293,7 +314,8 @@ fn check_damage(connection: &Connection) -> Result<()> {
     Err(Fail::damaged(format!("the file is damaged ({found})")))
 }
 
-/// Makes the file, all at once: whoever sees it sees it whole. Says whether it was us.
+/// Creates the database atomically, so no process sees a partial file. Returns `false` if another process
+/// created it first.
 fn create(path: &Path, settings: &Settings, time: &HostTime, schema: Schema) -> Result<bool> {
     let sharing = settings.group.as_ref().map(|group| group.gid);
     let lives = RunDir::open(path, sharing)?;
@@ -301,14 +323,14 @@ fn create(path: &Path, settings: &Settings, time: &HostTime, schema: Schema) -> 
     if look(path)?.is_some() {
         return Ok(false);
     }
-    // A log that outlived its database would be replayed into the new one.
+    // A stale WAL from a deleted database would be replayed into the new one.
     for suffix in ["-wal", "-shm"] {
         remove(&beside(path, suffix))?;
     }
     let hidden = beside(path, &format!("-{}.new", random_id()?));
     let made = fill(&hidden, sharing, time, schema).and_then(|()| {
-        let fail = |error| Fail::io(format_args!("cannot make {}", path.display()), error);
-        // Made beforehand, they have the right group from their first moment on.
+        let fail = |error| Fail::io(format_args!("cannot create {}", path.display()), error);
+        // Create these first, so they never exist with the wrong group.
         make(&beside(path, "-wal"), sharing)?;
         make(&beside(path, "-shm"), sharing)?;
         lives.save_room();
@@ -329,7 +351,7 @@ fn create(path: &Path, settings: &Settings, time: &HostTime, schema: Schema) -> 
 fn fill(hidden: &Path, sharing: Sharing, time: &HostTime, schema: Schema) -> Result<()> {
     make(hidden, sharing)?;
     let Some(identity) = Identity::of(hidden)? else {
-        return Err(Fail::io(format_args!("cannot make {}", hidden.display()), Errno::NOENT));
+        return Err(Fail::io(format_args!("cannot create {}", hidden.display()), Errno::NOENT));
     };
     let connection = connect(hidden)?;
     connection.pragma_update(None, "synchronous", "FULL")?;
@@ -337,16 +359,16 @@ fn fill(hidden: &Path, sharing: Sharing, time: &HostTime, schema: Schema) -> Res
         rusqlite::Transaction::new_unchecked(&connection, rusqlite::TransactionBehavior::Exclusive)?;
     schema.fill(&connection, time, identity)?;
     transaction.commit()?;
-    // Last, so that the file holds everything itself when it gets its name.
+    // Switch to WAL last, so the main file is complete when it is renamed into place.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, false)?;
     connection.query_row("PRAGMA journal_mode = WAL", [], |_| Ok(()))?;
     connection.close().map_err(|(_, error)| error)?;
     Ok(())
 }
 
-/// Makes an empty file with the rights that all our files have.
+/// Creates an empty file with mode 0600, or 0660 if a group shares it.
 fn make(path: &Path, sharing: Sharing) -> Result<()> {
-    let fail = |error| Fail::io(format_args!("cannot make {}", path.display()), error);
+    let fail = |error| Fail::io(format_args!("cannot create {}", path.display()), error);
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let fd = rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR).map_err(fail)?;
     if let Some(group) = sharing {
@@ -363,8 +385,8 @@ fn remove(path: &Path) -> Result<()> {
     }
 }
 
-/// SQLite gives its companion files the group of the process that makes them; the others of our group could not
-/// use the file then.
+/// Sets the group of the `-wal` and `-shm` files. SQLite creates them with the group of the current process,
+/// which would lock out other members of the sharing group.
 fn share_companions(path: &Path, sharing: Sharing) -> Result<()> {
     let Some(group) = sharing else { return Ok(()) };
     for suffix in ["-wal", "-shm"] {
@@ -372,8 +394,9 @@ fn share_companions(path: &Path, sharing: Sharing) -> Result<()> {
         let Some(stat) = look(&companion)? else { continue };
         let ours = stat.st_uid == rustix::process::geteuid().as_raw();
         if ours && stat.st_gid != group.as_raw() {
-            rustix::fs::chownat(CWD, &companion, None, Some(group), AtFlags::SYMLINK_NOFOLLOW)
-                .map_err(|error| Fail::io(format_args!("cannot share {}", companion.display()), error))?;
+            rustix::fs::chownat(CWD, &companion, None, Some(group), AtFlags::SYMLINK_NOFOLLOW).map_err(
+                |error| Fail::io(format_args!("cannot set the group of {}", companion.display()), error),
+            )?;
         }
     }
     Ok(())

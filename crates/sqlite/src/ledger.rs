@@ -1,4 +1,4 @@
-//! Marks and records: what the store keeps beside claims.
+//! The ledger: markers and records, stored alongside claims.
 
 use async_trait::async_trait;
 use leasehold_core::{
@@ -173,7 +173,7 @@ fn mark_of(row: &Row<'_>, kind: MarkKind, name: &LockName, now: i64) -> rusqlite
     })
 }
 
-/// A record as it is read back; `None` for a kind that only a later version knows.
+/// Converts a row to a record. Returns `None` for a record kind from a later version.
 fn record_of(row: &Row<'_>, now: i64) -> fail::Result<Option<(RecordId, Record)>> {
     let id: i64 = row.get(0)?;
     let word: String = row.get(1)?;

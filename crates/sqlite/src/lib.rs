@@ -1,4 +1,4 @@
-//! Locks in a SQLite file, for the processes of one host: the store of Leasehold that needs no server.
+//! Leasehold's SQLite store: locks for the processes of one host, with no server.
 //!
 //! ```no_run
 //! use leasehold_sqlite::SqliteStore;
@@ -7,43 +7,48 @@
 //! # Ok::<(), leasehold_core::Error>(())
 //! ```
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! - **Exclusion** among all processes of one kernel, whatever container or time namespace they run in, as long
-//!   as they use the same file. Leases are judged by the boot clock; no step of the wall clock matters.
-//! - **The lease of a dead holder is free at once.** Each client keeps a FIFO beside the file open and locked;
-//!   the kernel tells those who wait when it is gone. A holder that is merely frozen costs its ttl.
-//! - **Tokens always rise**, also over a power cut with a clock that went back: no token is given above a mark
-//!   that is on the disk.
-//! - **Marks and closures** are on the disk before the call returns, and survive a reboot. Leases end with it.
-//! - **Waiting costs nothing**: waiters are woken through a socket, not by asking again.
-//! - **Two versions on one file** either understand each other or refuse the file; there are never two layouts
-//!   side by side.
+//! - **Mutual exclusion** holds among all processes on one kernel that use the same file, in any container or
+//!   time namespace. Expiry uses the boot clock, so wall-clock steps do not affect it.
+//! - **A dead holder's lease is freed immediately.** Each client keeps a FIFO next to the file open and
+//!   locked, and the kernel notifies waiters when it closes. A frozen holder keeps its lease until the TTL
+//!   expires.
+//! - **Tokens always increase**, even across a power cut after which the clock went back. No token is issued
+//!   above a high-water mark that has been synced to disk.
+//! - **Markers and cooldowns** are synced to disk before the call returns, and survive a reboot. Leases do
+//!   not.
+//! - **Waiters are notified** through a socket rather than by polling.
+//! - **Two versions that use one file** are either compatible, or the older one refuses the file. Two schemas
+//!   never coexist.
 //!
-//! # What it does not do
+//! # Limitations
 //!
-//! - It does not lock across hosts. Network and shared file systems are refused where they can be told by their
-//!   type; a disk that two kernels mount some other way is noticed by the boot id, too late for the first lease.
-//! - It cannot protect the file from its owner. When the file is removed or replaced while locks are held, each
-//!   process notices at its next call, and until then two can hold one lock; the fencing token tells them apart.
-//! - A process that is frozen in the midst of a write, which takes well below a millisecond, keeps the file from all
-//!   others until it goes on or dies; they hear that another process keeps writing, and ask again.
-//! - To restore a copy, stop all users, remove the `-wal` and `-shm`, and put the file in place. A log that
-//!   belongs to another copy damages the file; it is then refused, not repaired.
-//! - A process that a holder forked inherits its life if it keeps the descriptor open, and then the lease ends
-//!   with the ttl or with the last of them.
-//! - A name with very many waiters is slow: each claim reads its whole line.
+//! - It does not lock across hosts. Network and shared file systems are refused if their type identifies
+//!   them. A disk that two kernels share in some other way is detected by the boot id, but too late for the
+//!   first lease.
+//! - It cannot protect the file from its owner. If the file, its `-wal` or its `-shm` is removed or replaced
+//!   while locks are held, each holder notices within a second. Until then a lock can have two holders, which
+//!   the fencing token tells apart.
+//! - A process that is frozen in the middle of a write (normally well under a millisecond) blocks all other
+//!   writers until it resumes or dies. They get an error saying that another process keeps writing, and
+//!   retry.
+//! - To restore a backup, stop all clients, remove the `-wal` and `-shm`, and put the file in place. A WAL
+//!   from another copy corrupts the file, which is then refused, not repaired.
+//! - A forked child that keeps the liveness descriptor open keeps the holder alive. The lease then ends when
+//!   the TTL expires or the last of these processes exits.
+//! - A lock with very many waiters is slow, because each claim reads the whole queue.
 //!
-//! # Files and rights
+//! # Files and permissions
 //!
-//! | file | what | mode |
+//! | file | contents | mode |
 //! |---|---|---|
 //! | `FILE` | the database | 0600, with `?group=` 0660 |
-//! | `FILE-wal`, `FILE-shm` | SQLite's log, and memory that its users share | the same |
-//! | `FILE-run/` | the lives of the clients, a FIFO and a socket each; room for a full disk | 0700, with `?group=` 0770 |
+//! | `FILE-wal`, `FILE-shm` | SQLite's write-ahead log and shared memory | the same |
+//! | `FILE-run/` | a liveness FIFO and a socket per client; space reserved for a full disk | 0700, with `?group=` 0770 |
 //!
-//! Least rights: write access to the directory of the file and to these files. Whoever may write to them may
-//! take any lock away. A file that everybody may write to, and one behind a symbolic link, is refused.
+//! A client needs write access to these files and to the directory that contains them. Any user with that
+//! access can break any lock. A database file that is world-writable or is a symbolic link is refused.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 
@@ -58,6 +63,7 @@ mod life;
 mod names;
 mod notice;
 mod post;
+mod replaced;
 mod retry;
 mod round;
 mod rows;

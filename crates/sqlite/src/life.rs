@@ -1,8 +1,9 @@
-//! The kernel's word on who lives: for each client a FIFO that it keeps open and locked while it lives.
+//! Client liveness: each client keeps a FIFO open and locked for as long as it runs.
 //!
-//! The lock (`flock`) is the truth: it belongs to the open file description, so it stands as long as the client
-//! or any process that inherited the descriptor lives, and the kernel drops it however they die. The FIFO adds
-//! what a plain file cannot: when its last writer closes, everybody who has it open for reading gets a hang-up.
+//! The `flock` decides whether a client is alive. It belongs to the open file description, so it lasts as
+//! long as the client or any process that inherited the descriptor, and the kernel drops it however they
+//! exit. A FIFO is used instead of a plain file because all of its readers get a hang-up when the last writer
+//! closes.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
@@ -21,21 +22,23 @@ use crate::config::beside;
 use crate::fail::{Fail, Result};
 use crate::schema::random_id;
 
-/// For how long an anchored lease that has run out is prolonged at each look while its life lasts.
+/// How far each sweep extends an expired anchored lease whose client is still alive.
 pub(crate) const HOLDS_ON: Duration = Duration::from_secs(2);
-/// Copies of a life are for other programs to inherit, out of the way of the low numbers that they use.
+/// The lowest number for an inheritable liveness descriptor, clear of the low numbers that child programs
+/// use.
 const LOWEST_COPY: i32 = 60;
-/// So many foreign lives are kept open for asking again; asking one that is not costs three calls more.
+/// Maximum number of other clients' FIFOs to keep open. Checking an uncached one costs three more system
+/// calls.
 const MOST_OPEN: usize = 64;
 
-/// Room on the disk that is kept for giving locks back.
+/// A file that reserves disk space, so that locks can be released on a full disk.
 const RESERVE: &str = "reserve";
 const RESERVED: u64 = 256 << 10;
 
-/// With whom files are shared: nobody, or a group.
+/// The group that shares the files, if any.
 pub(crate) type Sharing = Option<Gid>;
 
-/// The directory of lives: `<file>-run`.
+/// The `<file>-run` directory, which holds the liveness FIFOs and notification sockets.
 #[derive(Debug)]
 pub(crate) struct RunDir {
     fd: OwnedFd,
@@ -44,7 +47,7 @@ pub(crate) struct RunDir {
 }
 
 impl RunDir {
-    /// Opens the directory beside the file, and makes it if there is none.
+    /// Opens the run directory of `file`, creating it if needed.
     pub(crate) fn open(file: &Path, sharing: Sharing) -> Result<Self> {
         let path = beside(file, "-run");
         let fail = |error| Fail::io(format_args!("cannot use {}", path.display()), error);
@@ -66,7 +69,8 @@ impl RunDir {
         &self.fd
     }
 
-    /// The path of a socket in it. Socket addresses end at 108 bytes, so a long path goes by our descriptor.
+    /// Returns the path of a socket in this directory. Socket addresses are limited to 108 bytes, so a long
+    /// path goes through `/proc/self/fd`.
     fn socket_path(&self, file: &str) -> PathBuf {
         let path = self.path.join(file);
         if cfg!(target_os = "linux") && path.as_os_str().len() >= 100 {
@@ -75,12 +79,12 @@ impl RunDir {
         path
     }
 
-    /// Begins a life: nobody sees it before it is locked.
+    /// Creates this client's FIFO and socket. The FIFO is locked before it gets its final name.
     fn begin(&self) -> Result<Life> {
         let id = random_id()?;
         let fail = |error| Fail::io(format_args!("cannot use {}", self.path.display()), error);
         let (hidden, fifo) = (format!("{id}.new"), format!("{id}.life"));
-        // macOS opens FIFOs for both ends too, though POSIX leaves it open.
+        // POSIX leaves opening a FIFO read-write undefined, but both Linux and macOS allow it.
         #[cfg(target_os = "linux")]
         rustix::fs::mknodat(&self.fd, &*hidden, rustix::fs::FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)
             .map_err(fail)?;
@@ -113,10 +117,10 @@ impl RunDir {
         Ok(socket)
     }
 
-    /// Gives a new file in it to those who share.
+    /// Sets the group and mode of a new file in this directory.
     fn share(&self, file: &str) -> rustix::io::Result<()> {
         let Some(group) = self.sharing else {
-            // What the umask left may be too much for a socket.
+            // The umask may have left a socket too permissive.
             return rustix::fs::chmodat(&self.fd, file, Mode::RUSR | Mode::WUSR, AtFlags::empty());
         };
         rustix::fs::chownat(&self.fd, file, None, Some(group), AtFlags::SYMLINK_NOFOLLOW)?;
@@ -124,46 +128,47 @@ impl RunDir {
         rustix::fs::chmodat(&self.fd, file, mode, AtFlags::empty())
     }
 
-    /// Keeps some room on the disk, so that a lock can be given back when there is no more.
+    /// Reserves disk space so that locks can be released when the disk is full.
     pub(crate) fn save_room(&self) {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let Ok(fd) = rustix::fs::openat(&self.fd, RESERVE, flags, Mode::RUSR | Mode::WUSR) else { return };
-        // Where there is no room now, there may be some when somebody tidies up again.
+        // If there is no space now, the next cleanup tries again.
         if self.share(RESERVE).and_then(|()| allocate(&fd)).is_err() {
             self.spend_room();
         }
     }
 
-    /// Gives the room back; says whether there was any.
+    /// Frees the reserved space. Returns whether there was any.
     pub(crate) fn spend_room(&self) -> bool {
         rustix::fs::unlinkat(&self.fd, RESERVE, AtFlags::empty()).is_ok()
     }
 
-    /// Opens a life to look at it.
+    /// Opens a client's liveness FIFO for reading.
     pub(crate) fn watch(&self, life: &str) -> rustix::io::Result<OwnedFd> {
         let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         rustix::fs::openat(&self.fd, format!("{life}.life"), flags, Mode::empty())
     }
 
-    /// Whether somebody surely lives it.
+    /// Returns whether the client is known to be alive.
     pub(crate) fn is_alive(&self, life: &str) -> bool {
         self.watch(life).is_ok_and(|fd| !is_over(&fd))
     }
 
-    /// Sends a few bytes to the socket of a life.
+    /// Sends a datagram to a client's socket.
     pub(crate) fn send(&self, from: &UnixDatagram, life: &str, bytes: &[u8]) -> std::io::Result<()> {
         from.send_to(bytes, self.socket_path(&format!("{life}.sock"))).map(drop)
     }
 
-    /// Removes the files of a life that is over.
+    /// Removes the FIFO and socket of a dead client.
     pub(crate) fn bury(&self, life: &str) {
         for suffix in ["life", "sock"] {
-            // Somebody else may have been faster, or may come after us: nothing depends on it.
+            // Best effort: another client may have removed it already, or may do so later.
             let _ = rustix::fs::unlinkat(&self.fd, format!("{life}.{suffix}"), AtFlags::empty());
         }
     }
 
-    /// Lives that are over. Nobody may come upon one that was killed before it claimed anything.
+    /// Scans the directory for dead clients. This is the only way to find one that died before it claimed
+    /// anything.
     fn over(&self) -> Vec<Arc<str>> {
         let Ok(listing) = rustix::fs::Dir::read_from(&self.fd) else { return Vec::new() };
         let lives = listing.flatten().filter_map(|entry| {
@@ -174,7 +179,7 @@ impl RunDir {
         lives.collect()
     }
 
-    /// Takes the lock under which the database file is made, and gives it back when the answer is dropped.
+    /// Takes the lock that serializes creation of the database. Dropping the descriptor releases it.
     pub(crate) fn lock(&self) -> Result<OwnedFd> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let fail = |error| Fail::io(format_args!("cannot use {}", self.path.display()), error);
@@ -198,7 +203,7 @@ fn allocate(fd: &OwnedFd) -> rustix::io::Result<()> {
     rustix::io::write(fd, &[0; RESERVED as usize]).map(drop)
 }
 
-/// Whether the life behind this descriptor is over: nobody holds its lock any more.
+/// Returns whether the owner of this FIFO is dead, that is, whether its `flock` is free.
 pub(crate) fn is_over(fd: &impl AsFd) -> bool {
     if leasehold_core::fault!("sqlite_ignores_life") {
         return false;
@@ -208,12 +213,12 @@ pub(crate) fn is_over(fd: &impl AsFd) -> bool {
             let _ = rustix::fs::flock(fd, FlockOperation::Unlock);
             true
         }
-        // Anything but a free lock is no proof of death.
+        // Only a free lock proves death.
         Err(_) => false,
     }
 }
 
-/// What can be said of a life.
+/// A client's liveness status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Pulse {
     Lives,
@@ -221,7 +226,7 @@ enum Pulse {
     Unknown,
 }
 
-/// Our own life.
+/// This client's liveness FIFO and notification socket.
 #[derive(Debug)]
 struct Life {
     id: Arc<str>,
@@ -229,7 +234,7 @@ struct Life {
     socket: Arc<UnixDatagram>,
 }
 
-/// Our own life, and what is known of others.
+/// This client's liveness handle, and cached state about other clients.
 #[derive(Debug)]
 pub(crate) struct Lives {
     dir: Arc<RunDir>,
@@ -247,7 +252,7 @@ impl Lives {
         &self.dir
     }
 
-    /// Our own life, begun when it is first needed: whoever only looks needs none.
+    /// Returns this client's liveness id, creating the FIFO on first use. Read-only clients need none.
     pub(crate) fn mine(&mut self) -> Result<Arc<str>> {
         let life = match self.mine.take() {
             Some(life) => life,
@@ -256,23 +261,25 @@ impl Lives {
         Ok(self.mine.insert(life).id.clone())
     }
 
-    /// Our own life, if it was begun.
+    /// Returns this client's liveness id, if it has one.
     pub(crate) fn id(&self) -> Option<Arc<str>> {
         self.mine.as_ref().map(|life| life.id.clone())
     }
 
-    /// Goes on beside another file, where our life is known only if it is the same directory.
+    /// Switches to the run directory of a replacement database. Keeps the current FIFO only if that directory
+    /// has it.
     pub(crate) fn move_to(&mut self, dir: Arc<RunDir>, now: BootTime) {
         self.forget();
         let same = self.mine.as_ref().is_none_or(|mine| dir.is_alive(&mine.id));
         if !same {
-            // Whoever still uses the old file must not think that we died: nothing there was given back.
+            // Keep the old FIFO locked. Nothing was released, so users of the old file must not consider us
+            // dead.
             self.end(Some(BootTime::from_nanos(u64::MAX)), now);
         }
         self.dir = dir;
     }
 
-    /// Our socket, once we have a life.
+    /// Returns this client's notification socket, if it has one.
     pub(crate) fn socket(&self) -> Option<Arc<UnixDatagram>> {
         self.mine.as_ref().map(|life| life.socket.clone())
     }
@@ -281,13 +288,13 @@ impl Lives {
         self.mine.as_ref().is_some_and(|mine| &*mine.id == life)
     }
 
-    /// Whether a life is surely over.
+    /// Returns whether the client is known to be dead.
     pub(crate) fn is_over(&self, life: &Arc<str>) -> bool {
         self.pulse(life) == Pulse::Over
     }
 
-    /// What can be said of a life. One whose file is missing is not over: somebody may have tidied up what he did
-    /// not know, and the ttl ends its leases all the same.
+    /// Checks a client's liveness. A missing FIFO does not mean dead, because it may have been deleted by
+    /// mistake. The TTL still ends that client's leases.
     fn pulse(&self, life: &Arc<str>) -> Pulse {
         if self.is_mine(life) {
             return Pulse::Lives;
@@ -315,14 +322,14 @@ impl Lives {
         Pulse::Over
     }
 
-    /// Drops from a line what has run out, and whose process has died; an anchored lease that has run out holds on
-    /// while its life surely lasts.
+    /// Removes expired entries and those of dead clients from a queue. An expired anchored lease is extended
+    /// while its client is known to be alive.
     ///
-    /// Only those are looked at whose death lets somebody in: who holds, and the waiters up to the first that
-    /// lives. The others' places lapse by themselves, and looking at a crowd would cost each step two system calls
-    /// for every one of them.
+    /// Checks only the entries whose death could unblock a waiter: the holders, and the waiters up to the
+    /// first live one. The rest expire on their own. Checking them all would cost two system calls per waiter
+    /// on every operation.
     ///
-    /// Says whether the death of somebody began a closure: it ends so long after it was written down.
+    /// Returns whether a death started a cooldown. Such a cooldown counts from when it is stored.
     pub(crate) fn sweep(&self, line: &mut Line, now: BootTime) -> bool {
         let mut head_lives = false;
         let mut dead = Vec::new();
@@ -334,9 +341,9 @@ impl Lives {
             }
             match member.life.as_ref().map_or(Pulse::Unknown, |life| self.pulse(life)) {
                 Pulse::Over => dead.push(member.id),
-                // The next look comes when it ends, or then.
+                // Check again when the client dies or this extension ends.
                 Pulse::Lives if out => member.until = now.after(HOLDS_ON),
-                // Its anchor may have held until now, for all that is known.
+                // The anchor may have been alive until now, so treat the lease as ending now.
                 Pulse::Unknown if out => dead.push(member.id),
                 Pulse::Lives | Pulse::Unknown => head_lives |= !holds,
             }
@@ -350,7 +357,7 @@ impl Lives {
         begins
     }
 
-    /// A duplicate of the descriptor that is our life, begun if need be.
+    /// Returns a duplicate of the liveness descriptor, creating the FIFO if needed.
     pub(crate) fn anchor(&mut self) -> Result<OwnedFd> {
         let life = match self.mine.take() {
             Some(life) => life,
@@ -358,26 +365,27 @@ impl Lives {
         };
         let copy = rustix::io::fcntl_dupfd_cloexec(&life.lock, LOWEST_COPY);
         self.mine = Some(life);
-        copy.map_err(|error| Fail::io("cannot share the lock of this process", error))
+        copy.map_err(|error| Fail::io("cannot duplicate this process's liveness descriptor", error))
     }
 
-    /// Lives that were found over since this was asked last.
+    /// Drains the clients found dead since the last call.
     pub(crate) fn take_over(&self) -> Vec<Arc<str>> {
         self.over.borrow_mut().drain().collect()
     }
 
-    /// Finds all that are over, also those that nobody has come upon.
+    /// Scans for all dead clients, including those that no queue refers to.
     pub(crate) fn find_over(&self) {
         self.over.borrow_mut().extend(self.dir.over());
     }
 
-    /// Forgets descriptors of lives, so that none is kept open for long.
+    /// Closes the cached descriptors of other clients' FIFOs.
     pub(crate) fn forget(&self) {
         self.open.borrow_mut().clear();
     }
 
-    /// Ends our own life. While it still `holds` something until a moment it goes on as long as the process:
-    /// closing a store gives nothing back, and the work may still be running.
+    /// Ends this client's liveness. If `holds` gives the expiry of a lease that is still held, the FIFO stays
+    /// locked until at least then, or until the process exits. Closing a store releases nothing, and the
+    /// protected work may still be running.
     pub(crate) fn end(&mut self, holds: Option<BootTime>, now: BootTime) {
         let Some(Life { id, lock, socket }) = self.mine.take() else { return };
         drop(socket);
@@ -394,5 +402,5 @@ impl Lives {
     }
 }
 
-/// Lives of closed stores that still hold leases.
+/// The liveness descriptors of closed stores that still hold leases.
 static LEFT: Mutex<Vec<(OwnedFd, BootTime)>> = Mutex::new(Vec::new());

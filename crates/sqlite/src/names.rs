@@ -1,4 +1,4 @@
-//! Which names there are: those that somebody holds or waits for, or that are kept shut.
+//! Lists the locks that are held, waited for or in cooldown.
 
 use leasehold_core::{LockName, Moment};
 
@@ -7,7 +7,7 @@ use crate::fail::Result;
 use crate::time::to_sql;
 
 impl Db {
-    /// Names that start with `prefix` and are not free, in byte order, after `after`.
+    /// Returns up to `most` names in use that start with `prefix` and sort after `after`, in byte order.
     pub(crate) fn names(
         &self,
         prefix: &str,
@@ -15,7 +15,7 @@ impl Db {
         at: Moment,
         most: usize,
     ) -> Result<Vec<LockName>> {
-        // What has run out may keep its name shut, though nobody has written that down yet.
+        // An expired lease may imply a cooldown that has not been stored yet.
         let mut query = self.connection.prepare_cached(
             "SELECT name, life, until > ?1 OR (anchored AND token IS NOT NULL), delay > 0 OR at_least > 0
              FROM member

@@ -1,4 +1,5 @@
-//! What a wait watches besides its mailbox: the lives in its way, and for onlookers the log of the database.
+//! Wake-up sources other than notifications: the death of a blocking client and, for observers, writes to the
+//! WAL.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -17,21 +18,22 @@ use tokio::net::unix::pipe::Receiver;
 use crate::config::beside;
 use crate::life::{RunDir, is_over};
 
-/// When an onlooker looks again after something was written to the log. What is written becomes visible a little
-/// later, through shared memory, of which the system tells nobody: a look in between sees nothing new, and no second
-/// event follows. The writer may even have been stopped right there, so the last pause goes on for ever.
+/// The delays between an observer's polls after a WAL write. A commit becomes visible slightly later through
+/// shared memory, with no second event, so the first poll may miss it. The writer may even be stopped at that
+/// point, so the last delay repeats forever.
 const LOOK_AGAIN: [Duration; 4] =
     [Duration::from_millis(1), Duration::from_millis(20), Duration::from_millis(200), Duration::from_secs(1)];
-/// How often an onlooker looks where the system does not tell of changes to files.
+/// An observer's poll interval when file change events are unavailable.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// The lives that a wait watches: each open for reading, so that the kernel tells when its owner is gone.
+/// The liveness FIFOs that a waiter watches. Each is open for reading, so the kernel reports when its owner
+/// exits.
 #[derive(Debug, Default)]
 pub(crate) struct Ends(HashMap<Arc<str>, Receiver>);
 
 impl Ends {
-    /// Watches these lives and no others. Says whether one of them is over already: it may have ended between
-    /// the look that named it and now.
+    /// Replaces the watched set with `lives`. Returns whether a newly watched client is already dead, which
+    /// can happen if it exited after the poll that listed it.
     pub(crate) fn watch(&mut self, dir: &RunDir, lives: &[Arc<str>]) -> bool {
         self.0.retain(|life, _| lives.contains(life));
         if leasehold_core::fault!("sqlite_ignores_life") {
@@ -42,7 +44,7 @@ impl Ends {
             if self.0.contains_key(life) {
                 continue;
             }
-            // Without a watch the timer of the wait has to do: the lease runs out at the latest.
+            // Fall back on the waiter's timer, which fires when the lease expires.
             let Ok(fd) = dir.watch(life) else { continue };
             over |= is_over(&fd);
             if let Ok(end) = Receiver::from_owned_fd(fd) {
@@ -52,7 +54,7 @@ impl Ends {
         over
     }
 
-    /// Returns when one of them has ended.
+    /// Waits until a watched client dies.
     pub(crate) async fn any(&mut self) {
         poll_fn(|context| self.poll(context)).await;
     }
@@ -61,7 +63,7 @@ impl Ends {
         let mut bytes = [0; 64];
         for end in self.0.values_mut() {
             let mut read = ReadBuf::new(&mut bytes);
-            // Nobody writes: what can be read is the end, once the last descriptor for writing is closed.
+            // Nothing writes to the FIFO, so it becomes readable only at EOF, when the last writer closes.
             while let Poll::Ready(done) = Pin::new(&mut *end).poll_read(context, &mut read) {
                 if done.is_err() || read.filled().is_empty() {
                     return Poll::Ready(());
@@ -73,12 +75,12 @@ impl Ends {
     }
 }
 
-/// Tells an onlooker, who stands in no line, that something was committed.
+/// Reports commits to an observer, which gets no notifications because it is not in a queue.
 #[derive(Debug)]
 pub(crate) struct Commits {
     #[cfg(target_os = "linux")]
     log: Option<AsyncFd<OwnedFd>>,
-    /// How often was looked again since the last event.
+    /// The number of polls since the last event.
     again: AtomicUsize,
 }
 
@@ -86,14 +88,14 @@ impl Commits {
     #[cfg(target_os = "linux")]
     #[expect(
         deprecated,
-        reason = "what took its place is unsafe, against types that lie about their descriptor: `OwnedFd` does not"
+        reason = "the replacement is unsafe only because a type may misreport its descriptor; `OwnedFd` does not"
     )]
     pub(crate) fn watch(file: &Path) -> Self {
         use rustix::fs::inotify::{CreateFlags, WatchFlags, add_watch, init};
         let watch = || {
             let fd = init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC)?;
             add_watch(&fd, beside(file, "-wal"), WatchFlags::MODIFY | WatchFlags::DELETE_SELF)?;
-            // A file that was replaced has another log.
+            // Also watch for replacement of the database, because the new one has a different WAL.
             add_watch(&fd, file, WatchFlags::ATTRIB | WatchFlags::MOVE_SELF)?;
             AsyncFd::with_interest(fd, Interest::READABLE)
         };
@@ -106,7 +108,7 @@ impl Commits {
         Self { again: AtomicUsize::new(0) }
     }
 
-    /// Returns after a commit, or after a while.
+    /// Waits for a commit or for the next poll time.
     pub(crate) async fn next(&self) {
         #[cfg(target_os = "linux")]
         if let Some(log) = &self.log {

@@ -1,4 +1,4 @@
-//! After a commit: telling whom it concerns, and burying those who turn out to be dead.
+//! Post-commit work: notifies waiters and removes dead clients.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use crate::db::{Db, How, parse_name};
 use crate::fail::Result;
 use crate::wake::Letter;
 
-/// How often a waiter that does not empty its full mailbox is tried again.
+/// Maximum number of retries for a notification to a full socket.
 const MOST_TRIES: u32 = 250;
-/// How long after.
+/// The delay between those retries.
 const TRY_AGAIN: Duration = Duration::from_millis(2);
 
 impl Db {
-    /// Tells them, each by the way that leads to it.
+    /// Delivers notifications: in memory to local waiters, and by socket to other clients.
     pub(crate) fn deliver(&mut self, letters: Vec<Letter>) {
         let mut dead = Vec::new();
         for letter in letters {
@@ -28,23 +28,23 @@ impl Db {
                     self.pending.push((letter, 0))
                 }
                 Err(_) if self.lives.is_over(&letter.to) => dead.push(letter.name),
-                // It cannot be told; it asks again by itself when it refreshes its place.
+                // The waiter is unreachable. It finds out when it next refreshes its queue entry.
                 Err(_) => {}
             }
         }
-        // Whose turn had come is dead: the next one must not wait for its place to lapse.
+        // The notified waiter is dead. Remove it now, so the next one need not wait for its entry to expire.
         for name in dead {
             let _ = self.sweep(&name);
         }
     }
 
-    /// Drops from a line what is over, and wakes who comes next.
+    /// Removes expired and dead entries from a queue and notifies the next waiters.
     pub(crate) fn sweep(&mut self, name: &LockName) -> Result<()> {
         self.write(How::LEASE, &|| false, |round| round.step(name, None, |_, _, _| ()))
     }
 
-    /// Removes lives that were found over: their rows on every name first, since a life whose file is missing
-    /// counts as living. Whoever waits for those names is woken.
+    /// Removes the clients that were found dead, and notifies the waiters that they blocked. Deletes a
+    /// client's rows before its FIFO, because a client with a missing FIFO is not treated as dead.
     pub(crate) fn bury(&mut self) {
         if std::mem::replace(&mut self.burying, true) {
             return;
@@ -54,7 +54,7 @@ impl Db {
                 self.lives.dir().bury(&life);
             }
         }
-        // Found again while their rows went.
+        // Discard the clients that the sweeps above detected again.
         self.lives.take_over();
         self.burying = false;
     }
@@ -69,7 +69,7 @@ impl Db {
         names.iter().try_for_each(|name| self.sweep(&parse_name(name)?))
     }
 
-    /// Tries full mailboxes again. Says when to come back.
+    /// Retries notifications to full sockets. Returns the delay until the next retry, if any remain.
     pub(crate) fn retry_letters(&mut self) -> Option<Duration> {
         let dir = self.lives.dir().clone();
         self.pending.retain_mut(|(letter, tries)| {

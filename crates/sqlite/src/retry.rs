@@ -1,29 +1,29 @@
-//! Waiting for another process that writes: briefly at first, with a jitter of our own, and not for ever.
+//! Retries on a busy database, with bounded exponential backoff and jitter.
 //!
-//! SQLite's own busy handler sleeps in the same steps in every process, so that one of them can lose every
+//! SQLite's own busy handler uses the same sleep schedule in every process, so one process can lose every
 //! race for seconds.
 
 use std::time::Duration;
 
 use crate::fail::Result;
 
-/// For how long a call tries.
+/// The total time to spend in backoff.
 const LONGEST: Duration = Duration::from_secs(5);
-/// The first pause, about as long as a transaction takes.
+/// The first delay, about the duration of one transaction.
 const FIRST: Duration = Duration::from_micros(100);
-/// No pause is longer.
+/// The maximum delay, before jitter.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Says whether nobody waits for the answer any more.
+/// Returns whether the caller has stopped waiting for the result.
 pub(crate) type Gone<'a> = &'a dyn Fn() -> bool;
 
-/// Tries a step until nobody else is in its way, and nobody waits for it any more, and no longer than 5 s.
+/// Retries `step` while the database is busy. Gives up after 5 s, or when the caller stops waiting.
 pub(crate) fn patiently<T>(gone: Gone<'_>, mut step: impl FnMut() -> Result<T>) -> Result<T> {
     let (mut slept, mut next) = (Duration::ZERO, FIRST);
     loop {
         match step() {
             Err(fail) if fail.busy && slept < LONGEST && !gone() => {
-                // The sum of the pauses, and not a clock, since a test may have stopped the clock.
+                // Sum the delays instead of reading a clock, because a test may have paused the clock.
                 let pause = next.mul_f64(0.5 + fastrand::f64());
                 std::thread::sleep(pause);
                 slept += pause;

@@ -1,4 +1,4 @@
-//! One transaction that writes: steps on lines, and whom they concern.
+//! A write transaction: updates queues and collects the notifications to send.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::rows;
 use crate::time::HostTime;
 use crate::wake::Letter;
 
-/// One transaction that writes.
+/// The state of one write transaction.
 pub(crate) struct Round<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) time: &'a HostTime,
@@ -22,13 +22,13 @@ pub(crate) struct Round<'a> {
 }
 
 impl Round<'_> {
-    /// Our own life, which was begun before.
+    /// Returns this client's liveness id, which must already exist.
     pub(crate) fn life(&self) -> Result<Arc<str>> {
-        let none = || Fail::new(leasehold_core::StoreErrorKind::Unexpected, "we have no life");
+        let none = || Fail::new(leasehold_core::StoreErrorKind::Unexpected, "this client has no liveness id");
         self.lives.id().ok_or_else(none)
     }
 
-    /// One step on the line of a name: swept before, its waiters woken after the commit.
+    /// Sweeps a lock's queue, applies `rule` and saves the result. Waiters are notified after the commit.
     pub(crate) fn step<T>(
         &mut self,
         name: &LockName,
@@ -43,7 +43,7 @@ impl Round<'_> {
         Ok(answer)
     }
 
-    /// One step on the lines of several names.
+    /// Like `step`, for the queues of several locks.
     pub(crate) fn step_all<T>(
         &mut self,
         claims: &[Claim],
@@ -88,7 +88,7 @@ impl Round<'_> {
     }
 }
 
-/// Whether no row says which version the line has.
+/// Returns whether the queue has no rows, and so no stored version.
 pub(crate) fn is_absent(line: &Line) -> bool {
     line.members.is_empty() && line.shut.is_none()
 }

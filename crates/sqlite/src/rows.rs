@@ -1,4 +1,4 @@
-//! A line of claims, from rows and back: what changed is written, and nothing else.
+//! Loads a queue from its rows, and writes back only what changed.
 
 use leasehold_core::{
     Aftermath, BootTime, ClaimId, Held, Line, LockName, Member, Note, Owner, Share, Shut, Token, Turn,
@@ -8,8 +8,7 @@ use rusqlite::{Connection, Row, params};
 use crate::fail::{Fail, Result};
 use crate::time::{HostTime, duration, from_sql, nanos, to_sql};
 
-/// Loads the line of a name, with those of its tombstones that may matter: the one of this id. There may be a
-/// hundred thousand others.
+/// Loads a lock's queue. Of its tombstones, which may number 100,000, loads only the one for `id`.
 pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>) -> Result<Line> {
     let mut line = Line::default();
     let mut query = connection.prepare_cached(
@@ -58,7 +57,7 @@ fn member(row: &Row<'_>) -> Result<Member> {
     };
     let life: Option<String> = row.get(3)?;
     let limits = row.get(10)?;
-    let share = |take| Share::from_parts(take, limits).map_err(|_| damaged("share"));
+    let share = |take| Share::from_parts(take, limits).map_err(|_| damaged("lock mode"));
     let turn: i64 = row.get(11)?;
     Ok(Member {
         id: ClaimId::from_bytes(row.get(2)?),
@@ -94,7 +93,7 @@ fn token_of(number: i64) -> Result<Token> {
     u64::try_from(number).ok().and_then(Token::new).ok_or_else(|| damaged("token"))
 }
 
-/// The numbers of turns in the file; never to be given to another turn.
+/// Returns the stored code of a queue policy. These codes must never be reassigned.
 const fn turn_number(turn: Turn) -> i64 {
     match turn {
         Turn::Now => 0,
@@ -105,18 +104,18 @@ const fn turn_number(turn: Turn) -> i64 {
 
 fn turn_of(number: i64) -> Result<Turn> {
     let turns = [Turn::Now, Turn::Any, Turn::Fifo];
-    turns.into_iter().find(|turn| turn_number(*turn) == number).ok_or_else(|| damaged("turn"))
+    turns.into_iter().find(|turn| turn_number(*turn) == number).ok_or_else(|| damaged("queue policy"))
 }
 
 fn damaged(what: &str) -> Fail {
-    Fail::damaged(format!("a {what} in the file cannot be one"))
+    Fail::damaged(format!("the file contains an invalid {what}"))
 }
 
 pub(crate) fn unsigned(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
 }
 
-/// Writes what makes `after` differ from `before`.
+/// Writes the difference between `before` and `after`.
 pub(crate) fn save(
     connection: &Connection,
     name: &LockName,
@@ -126,9 +125,9 @@ pub(crate) fn save(
 ) -> Result<()> {
     let Line { members, shut, tombstones, version } = after;
     let version = to_sql(*version);
-    // One row has to carry the line's version.
+    // At least one row must store the queue's new version.
     let mut carried = after.version == before.version;
-    // Both are in order of their places, and lines may be long.
+    // Queues may be long and are sorted by position, so use binary search.
     let same = |line: &[Member], one: &Member| -> Option<usize> {
         let found = line.binary_search_by_key(&one.place, |member| member.place).ok()?;
         is_same(&line[found], one).then_some(found)
@@ -168,12 +167,13 @@ pub(crate) fn save(
             let mut carry = connection.prepare_cached("UPDATE closure SET version = ? WHERE name = ?")?;
             carry.execute(params![version, name.as_str()])?;
         }
-        // An empty line has no version: whoever looked at it before sees that it is another one.
+        // An empty queue stores no version. Readers substitute a value that differs from earlier ones.
     }
     Ok(())
 }
 
-/// Whether it is the same row: a claim whose place lapsed and that came back is another one under the same id.
+/// Returns whether both entries belong to the same row. A claim that expired and rejoined the queue keeps its
+/// id but gets a new row.
 fn is_same(old: &Member, new: &Member) -> bool {
     let Member {
         id,
@@ -273,7 +273,7 @@ fn update(
     member: &Member,
     time: &HostTime,
 ) -> Result<()> {
-    // What a member is born with never changes: its id, owner, turn, ttl, aftermath, place and birth.
+    // The id, owner, queue policy, TTL, lock delay, position and creation time of an entry never change.
     let Member {
         id: _,
         owner: _,
@@ -320,7 +320,7 @@ fn update(
     Ok(())
 }
 
-/// What a member holds, as columns: all of them empty for a waiter.
+/// The columns that describe a held lease. All are null for a waiter.
 #[derive(Default)]
 struct Columns {
     token: Option<i64>,
@@ -379,13 +379,13 @@ fn close(connection: &Connection, name: &LockName, version: i64, shut: &Shut, ti
     Ok(())
 }
 
-/// The wall clock after a time, in microseconds, for what must survive a reboot.
+/// Returns the wall-clock time `lasting` from now, in microseconds, for data that must survive a reboot.
 pub(crate) fn wall_after(time: &HostTime, lasting: std::time::Duration) -> i64 {
     let micros = u64::try_from(lasting.as_micros()).unwrap_or(u64::MAX);
     to_sql(time.wall_micros().saturating_add(micros))
 }
 
-/// The wall clock at a moment that has been, in microseconds.
+/// Converts a past boot-clock time to wall-clock microseconds.
 fn wall_at(time: &HostTime, at: BootTime) -> i64 {
     let ago = u64::try_from(time.now().since(at).as_micros()).unwrap_or(u64::MAX);
     to_sql(time.wall_micros().saturating_sub(ago))

@@ -1,4 +1,4 @@
-//! The layout of the file: what it is, how it grows, and which programs may use it.
+//! The database schema, its migrations and version compatibility.
 
 use leasehold_core::Code;
 use rusqlite::{Connection, OptionalExtension, params};
@@ -9,45 +9,47 @@ use crate::file::Identity;
 use crate::life::RunDir;
 use crate::time::{HostTime, boot_id, machine_id, to_sql};
 
-/// Marks the file as ours: `LHLD`.
+/// The SQLite application id: `LHLD` in ASCII.
 pub(crate) const APPLICATION_ID: i32 = 0x4c48_4c44;
-/// So far ahead of the last token, in microseconds, the durable mark is set: one commit that waits for the disk
-/// for each minute and a half of use.
+/// How far the high-water mark is set ahead of the last token, in microseconds. This costs one synced commit
+/// per 90 s of use.
 pub(crate) const HIGH_WATER_AHEAD: u64 = 90_000_000;
 
-/// One step of the layout.
+/// One schema migration.
 #[derive(Debug)]
 pub(crate) struct Step {
-    /// What leads to it from the step before.
+    /// The SQL that migrates from the previous version.
     pub(crate) sql: &'static str,
-    /// The lowest schema whose programs may go on using the file.
+    /// The oldest schema version whose clients can still use the migrated file.
     pub(crate) compatible: i64,
 }
 
-/// A layout: its steps so far. Its number is how many there are.
+/// A schema, as a list of migrations. Its version is the length of the list.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Schema(pub(crate) &'static [Step]);
 
 impl Schema {
-    /// The layout of this version of the program.
+    /// The schema of this release.
     pub(crate) const PRESENT: Self = Self(&[Step { sql: include_str!("schema.sql"), compatible: 1 }]);
 
     pub(crate) fn number(self) -> i64 {
         i64::try_from(self.0.len()).unwrap_or(i64::MAX)
     }
 
-    /// Refuses a file whose layout this program would misread.
+    /// Rejects a file whose schema this release would misread.
     pub(crate) fn check(self, compatible: i64) -> Result<()> {
         if compatible <= self.number() {
             return Ok(());
         }
-        let message =
-            format!("the file has the layout of schema {compatible}, this program knows {}", self.number());
+        let message = format!(
+            "the file requires schema version {compatible}, but this program supports only {}",
+            self.number()
+        );
         Err(Fail::protocol(Code::NEWER_SCHEMA, message)
             .help("a newer Leasehold uses this file: update this program too"))
     }
 
-    /// Applies the steps that a file lacks. The caller holds the write lock.
+    /// Applies pending migrations. The caller must hold the write lock.
     fn climb(self, connection: &Connection) -> Result<()> {
         let from: i64 = connection.query_row("PRAGMA user_version", [], |row| row.get(0))?;
         let from = usize::try_from(from).unwrap_or(usize::MAX);
@@ -63,7 +65,7 @@ impl Schema {
         Ok(())
     }
 
-    /// Fills an empty database that nobody else knows of yet.
+    /// Initializes an empty database that no other process can see yet.
     pub(crate) fn fill(self, connection: &Connection, time: &HostTime, identity: Identity) -> Result<()> {
         connection.pragma_update(None, "application_id", APPLICATION_ID)?;
         self.climb(connection)?;
@@ -79,7 +81,7 @@ impl Schema {
     }
 }
 
-/// What an opened file says of itself.
+/// The metadata stored in the database.
 #[derive(Debug)]
 pub(crate) struct State {
     pub(crate) id: String,
@@ -104,7 +106,7 @@ impl State {
         );
         match read.optional() {
             Ok(Some(state)) => Ok(state),
-            Ok(None) => Err(Fail::damaged("the file does not say what it is")),
+            Ok(None) => Err(Fail::damaged("the file's metadata row is missing")),
             Err(error) if is_missing_table(&error) => {
                 Err(Fail::foreign("the tables in the file are not Leasehold's").because(error))
             }
@@ -112,14 +114,14 @@ impl State {
         }
     }
 
-    /// Whether nothing has to be done before the file is used.
+    /// Returns whether the file is usable without migration or recovery.
     pub(crate) fn is_current(&self, schema: Schema, boot: &str, identity: Identity) -> Result<bool> {
         schema.check(self.compatible)?;
         Ok(self.schema >= schema.number() && self.boot == boot && self.identity == identity)
     }
 
-    /// Brings a file of an older layout, of an earlier boot or from another place up to the present one. The
-    /// caller holds the write lock and commits durably.
+    /// Migrates an older schema, and recovers from a reboot or a file copy. The caller must hold the write
+    /// lock and commit durably.
     pub(crate) fn bring_up(
         self,
         connection: &Connection,
@@ -132,9 +134,9 @@ impl State {
         let (boot, machine) = (boot_id()?, machine_id());
         let told_apart = !machine.is_empty() && !self.machine.is_empty() && self.machine != machine;
         if self.boot != boot && told_apart {
-            return Err(Fail::protocol(Code::OTHER_MACHINE, "the file is another machine's").help(
-                "a SQLite file locks one machine only: use a file of this machine's own; if this one was moved \
-                 here for good, remove it (its marks and history go with it)",
+            return Err(Fail::protocol(Code::OTHER_MACHINE, "the file belongs to another machine").help(
+                "a SQLite store works on one machine only: use a separate file for this machine; if the file was \
+                 moved here permanently, remove it (this deletes its markers and history)",
             ));
         }
         if self.schema < schema.number() {
@@ -155,12 +157,13 @@ impl State {
 }
 
 fn is_missing_table(error: &rusqlite::Error) -> bool {
-    // "no such table" and "no such column" have no code of their own.
+    // "no such table" and "no such column" have no dedicated error code.
     error.sqlite_error().is_some_and(|error| error.extended_code == rusqlite::ffi::SQLITE_ERROR)
 }
 
-/// With NORMAL a power cut may have taken the last commits, and the clock may be behind: only what was committed
-/// durably is sure to be at least the last token.
+/// Advances the token counter to the high-water mark after a reboot. With `synchronous = NORMAL` a power cut
+/// can lose the last commits, and the clock may be behind. Only the mark is sure to be at least the last
+/// token.
 fn raise_tokens(connection: &Connection, time: &HostTime) -> Result<()> {
     if !leasehold_core::fault!("sqlite_forgets_high_water") {
         connection.execute("UPDATE state SET last = max(last, high_water)", [])?;
@@ -170,11 +173,14 @@ fn raise_tokens(connection: &Connection, time: &HostTime) -> Result<()> {
     Ok(())
 }
 
-/// Sixteen random characters.
+/// Returns 16 random hex digits.
 pub(crate) fn random_id() -> Result<String> {
     let mut bytes = [0; 8];
     getrandom::fill(&mut bytes).map_err(|error| {
-        Fail::new(leasehold_core::StoreErrorKind::Unexpected, format!("no random bytes: {error}"))
+        Fail::new(
+            leasehold_core::StoreErrorKind::Unexpected,
+            format!("cannot generate random bytes: {error}"),
+        )
     })?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
@@ -192,12 +198,12 @@ mod tests {
     use crate::SqliteStore;
 
     const FIRST: Step = Step { sql: include_str!("schema.sql"), compatible: 1 };
-    /// What a later version may do: a column more, which those before do not know of.
+    /// A compatible migration: it adds a column that older clients ignore.
     const ADDITIVE: Schema = Schema(&[
         FIRST,
         Step { sql: "ALTER TABLE member ADD COLUMN colour TEXT NOT NULL DEFAULT 'red'", compatible: 1 },
     ]);
-    /// What those before would misread.
+    /// A migration that older clients would misread.
     const BREAKING: Schema =
         Schema(&[FIRST, Step { sql: "ALTER TABLE member RENAME COLUMN until TO till", compatible: 2 }]);
 
@@ -237,7 +243,7 @@ mod tests {
     async fn two_versions_that_understand_each_other_exclude_each_other() {
         let home = tempfile::tempdir().unwrap();
         let url = url(&home);
-        // In the middle of a rolling upgrade: the old one is running, and holds something.
+        // Simulate a rolling upgrade: the old version is running and holds a lock.
         let old = open(&url, Schema::PRESENT).unwrap();
         let mine = claim();
         assert!(holds(&old, &mine).await);
@@ -249,7 +255,7 @@ mod tests {
         old.release(&mine.name, mine.id, Leave::Open).await.unwrap();
         assert!(holds(&new, &theirs).await);
         assert!(!holds(&old, &claim()).await, "the new one holds it");
-        // One that starts now, of the old version, too.
+        // An old-version client that starts after the migration is excluded too.
         let late = open(&url, Schema::PRESENT).unwrap();
         assert!(!holds(&late, &claim()).await);
         new.release(&theirs.name, theirs.id, Leave::Open).await.unwrap();
@@ -262,7 +268,7 @@ mod tests {
         let url = url(&home);
         let old = open(&url, Schema::PRESENT).unwrap();
         assert!(holds(&old, &claim()).await);
-        // The upgrade itself; what the later version does with it is its own business.
+        // Run only the migration. The new version's behaviour is not under test.
         drop(open(&url, BREAKING).unwrap());
         let error = old.claim(&claim()).await.unwrap_err();
         assert_eq!(error.code(), Code::NEWER_SCHEMA, "{error}");

@@ -1,4 +1,5 @@
-//! Steps that are asked for at the same time share a transaction: most of what a small one costs is its beginning and its end.
+//! Group commit: concurrent operations share a transaction, because `BEGIN` and `COMMIT` dominate the cost of
+//! a small one.
 
 use leasehold_core::LockName;
 use tokio::sync::oneshot;
@@ -7,20 +8,20 @@ use crate::db::{Db, How};
 use crate::fail::{Fail, Result};
 use crate::round::Round;
 
-/// What is done to the line of a name. It may be done again, after what it did was undone.
+/// The body of an operation. It may run again after a rollback.
 type Work<T> = Box<dyn FnMut(&mut Round<'_>) -> Result<T> + Send>;
 
-/// A step on the line of a name.
+/// An operation on one lock's queue.
 pub(crate) struct Step<T> {
     pub(crate) name: LockName,
     pub(crate) how: How,
-    /// Whether it begins our life, if we have none yet.
+    /// Whether the operation needs this client's liveness FIFO, which is then created if missing.
     pub(crate) lives: bool,
     pub(crate) work: Work<T>,
 }
 
 impl<T: Send + 'static> Step<T> {
-    /// The same with whoever waits for what comes of it.
+    /// Pairs the operation with the channel for its result.
     pub(crate) fn answering(self, answer: oneshot::Sender<Result<T>>) -> impl Part {
         Asked { step: self, made: None, answer }
     }
@@ -32,15 +33,15 @@ struct Asked<T> {
     answer: oneshot::Sender<Result<T>>,
 }
 
-/// A step, whatever comes of it.
+/// An operation with its result type erased.
 pub(crate) trait Part: Send {
     fn name(&self) -> &LockName;
     fn how(&self) -> How;
     fn lives(&self) -> bool;
-    /// Whether nobody waits for it any more, and it gives nothing back either.
+    /// Returns whether the operation can be abandoned: its caller is gone and it is not a release.
     fn is_gone(&self) -> bool;
     fn work(&mut self, round: &mut Round<'_>) -> Result<()>;
-    /// Tells what came of it.
+    /// Sends the result to the caller.
     fn tell(self: Box<Self>, done: Result<()>);
 }
 
@@ -68,14 +69,15 @@ impl<T: Send + 'static> Part for Asked<T> {
 
     fn tell(self: Box<Self>, done: Result<()>) {
         let Self { step: _, made, answer } = *self;
-        let nothing = || Fail::new(leasehold_core::StoreErrorKind::Unexpected, "a step was not done");
-        // Nobody listens any more: the outcome is unknown to him.
+        let nothing =
+            || Fail::new(leasehold_core::StoreErrorKind::Unexpected, "a batched request was not executed");
+        // If the caller is gone, it treats the outcome as unknown.
         let _ = answer.send(done.and_then(|()| made.ok_or_else(nothing)));
     }
 }
 
 impl Db {
-    /// Does them all in one transaction; one by one, if one of them keeps the others from it.
+    /// Runs all operations in one transaction. If one of them makes it fail, runs each separately.
     pub(crate) fn share(&mut self, mut parts: Vec<Box<dyn Part>>) {
         let done = self.try_share(&mut parts);
         let own = |fail: &Fail| !fail.busy && !fail.is_unknown();

@@ -1,4 +1,4 @@
-//! The store: the trait's verbs as jobs for the database thread, and the waits.
+//! The `Store` implementation: sends jobs to the worker thread and waits for changes.
 
 use std::fmt;
 use std::os::fd::OwnedFd;
@@ -8,17 +8,19 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Called, Capabilities, Claim, ClaimId, Clock, Code, Cursor, Doctor, Error, Expiry, Fencing, Joint, Leave,
-    Ledger, Line, Listening, LockName, Minting, Moment, Op, Overruled, Queueing, Reach, Release, Renew,
-    Renewal, Result, Ruling, Shares, Snapshot, Standing, State, Store, StoreErrorKind, StoreUrl, Together,
-    Waits, Wake, Watch,
+    Called, Capabilities, Claim, ClaimId, Clock, Code, Cursor, Doctor, Doubt, Error, Expiry, Fencing, Joint,
+    Leave, Ledger, Line, Listening, LockName, Minting, Moment, Op, Overruled, Owner, Queueing, Reach,
+    Release, Renew, Renewal, Result, Ruling, Shares, Snapshot, Standing, State, Store, StoreErrorKind,
+    StoreUrl, Together, Waits, Wake, Watch,
 };
 use tokio::task::JoinHandle;
 
 use crate::config::Settings;
 use crate::db::{Db, How, View};
 use crate::fail::{self, Fail};
+use crate::file::Identity;
 use crate::notice::{Commits, Ends};
+use crate::replaced::FileWatch;
 use crate::retry::Gone;
 use crate::round::Round;
 use crate::schema::Schema;
@@ -27,23 +29,23 @@ use crate::thread::Worker;
 use crate::time::HostTime;
 use crate::wake::receive;
 
-/// So many renewals share a transaction; more would keep other processes out for too long.
+/// Maximum renewals per transaction. More would block other processes for too long.
 const MOST_AT_ONCE: usize = 128;
-/// A page of names.
+/// The page size of `list`.
 const PAGE: usize = 1000;
 
-/// Locks in a SQLite file, for the processes of one host. Clones share one connection.
+/// A store that keeps locks in a SQLite file, for the processes of one host. Clones share one connection.
 ///
-/// See the [crate] for what it promises and what it cannot.
+/// See the [crate] documentation for guarantees and limitations.
 #[derive(Clone)]
 pub struct SqliteStore(Arc<Shared>, Ties);
 
-/// What ends the leases of a client, besides their ttl.
+/// Whether a client's leases end with its process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Ties {
-    /// The end of its process.
+    /// Leases end when the process exits or the TTL expires.
     Life,
-    /// Nothing.
+    /// Leases outlive the process.
     None,
 }
 
@@ -51,32 +53,35 @@ struct Shared {
     worker: Worker,
     time: HostTime,
     waits: Arc<Waits>,
-    /// The task that reads our socket, on the runtime that first waited.
+    /// The task that reads the notification socket. It runs on the runtime of the first wait.
     receiver: Mutex<Option<JoinHandle<()>>>,
     settings: Settings,
+    files: FileWatch,
     label: String,
     created: bool,
-    /// The process that opened it: a fork must not touch the connection.
+    /// The process that opened the store. A forked child must not use the connection.
     pid: u32,
 }
 
 impl SqliteStore {
-    /// Opens the file of a `sqlite:` URL on the machine's clock, and makes it if there is none.
+    /// Opens the database at a `sqlite:` URL with the system clock, creating the file if needed.
     ///
-    /// Blocks for a few file operations; up to some milliseconds where the file is made, and up to 5 s while
-    /// another process keeps writing to it.
+    /// Blocks for a few file operations: some milliseconds if the file is created, and up to 5 s if another
+    /// process keeps writing to it.
     ///
     /// # Errors
     ///
-    /// A path that cannot be used, a group that does not exist, a file of another program, of another machine,
-    /// of a newer version, on a network file system, or damaged. None of these is ever altered.
+    /// Returns an error if the path is unusable or the group does not exist, or if the file belongs to
+    /// another program or machine, has an incompatible newer schema, is on a network file system or is
+    /// corrupt. Such a file is never modified.
     pub fn open(url: &StoreUrl) -> Result<Self> {
         Self::open_with(url, Clock::system())
     }
 
-    /// Opens the file as [`open`](Self::open), on this clock.
+    /// Like [`open`](Self::open), with the given clock.
     ///
-    /// All processes that use a file must agree on its time: another clock than the machine's is for tests.
+    /// All processes that use a file must agree on the time, so use a clock other than the system's only in
+    /// tests.
     ///
     /// # Errors
     ///
@@ -91,34 +96,36 @@ impl SqliteStore {
         let waits = Arc::new(Waits::default());
         let opened = HostTime::new(clock).and_then(|time| {
             let (db, created) = Db::open(settings.clone(), schema, time.clone(), waits.clone())?;
-            Ok((Worker::start(db)?, time, created))
+            let files = FileWatch::new(db.files);
+            Ok((Worker::start(db)?, time, files, created))
         });
-        let (worker, time, created) = opened.map_err(|fail| fail.into_error(Op::Open, None, &label))?;
+        let (worker, time, files, created) =
+            opened.map_err(|fail| fail.into_error(Op::Open, None, &label))?;
         let (receiver, pid) = (Mutex::default(), std::process::id());
-        let shared = Shared { worker, time, waits, receiver, settings, label, created, pid };
+        let shared = Shared { worker, time, waits, receiver, settings, files, label, created, pid };
         Ok(Self(Arc::new(shared), Ties::Life))
     }
 
-    /// Whether the file did not exist and was made when this store was opened.
+    /// Returns whether opening this store created the file.
     #[must_use]
     pub fn created(&self) -> bool {
         self.0.created
     }
 
-    /// The file, as an absolute path.
+    /// Returns the absolute path of the database file.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.0.settings.path
     }
 
-    /// The same store, for leases that outlive this process: what is granted through it ends by its ttl, or when
-    /// somebody releases it by its id, and not with the process that asked.
+    /// Returns a handle to the same store whose leases outlive this process. They end only when their TTL
+    /// expires or they are released by id.
     #[must_use]
     pub fn detached(&self) -> Self {
         Self(self.0.clone(), Ties::None)
     }
 
-    /// Has a job done by the database thread.
+    /// Runs a job on the worker thread.
     pub(crate) async fn ask<T: Send + 'static>(
         &self,
         op: Op,
@@ -132,7 +139,7 @@ impl SqliteStore {
         done.map_err(|fail| fail.into_error(op, name, &self.0.label))
     }
 
-    /// Has a step done in a transaction with others.
+    /// Runs an operation in a transaction shared with concurrent operations.
     async fn share<T: Send + 'static>(&self, op: Op, step: Step<T>) -> Result<T> {
         let name = step.name.clone();
         let done = match self.owned() {
@@ -142,7 +149,7 @@ impl SqliteStore {
         done.map_err(|fail| fail.into_error(op, Some(&name), &self.0.label))
     }
 
-    /// Whether the thread is one of this process.
+    /// Fails in a forked child, which has no worker thread.
     fn owned(&self) -> fail::Result<()> {
         if std::process::id() == self.0.pid {
             return Ok(());
@@ -153,7 +160,7 @@ impl SqliteStore {
             .help("open the store after the fork"))
     }
 
-    /// Reads our socket from now on, on this runtime, unless somebody does.
+    /// Starts the notification listener on the current runtime, unless it is already running.
     async fn listen(&self, op: Op, name: &LockName) -> Result<()> {
         if self.hears() {
             return Ok(());
@@ -162,11 +169,17 @@ impl SqliteStore {
             .ask(op, Some(name), |db, _| {
                 db.lives.mine()?;
                 let socket = db.lives.socket().map(|socket| socket.try_clone()).transpose();
-                socket.map_err(|error| Fail::new(StoreErrorKind::Full, format!("no socket: {error}")))
+                socket.map_err(|error| {
+                    Fail::new(
+                        StoreErrorKind::Full,
+                        format!("cannot duplicate the notification socket: {error}"),
+                    )
+                })
             })
             .await?;
         let socket = socket.map(tokio::net::UnixDatagram::from_std).transpose().map_err(|error| {
-            let fail = Fail::new(StoreErrorKind::Unexpected, format!("cannot listen: {error}"));
+            let fail =
+                Fail::new(StoreErrorKind::Unexpected, format!("cannot listen for notifications: {error}"));
             fail.into_error(op, Some(name), &self.0.label)
         })?;
         let Some(socket) = socket else { return Ok(()) };
@@ -177,7 +190,7 @@ impl SqliteStore {
         Ok(())
     }
 
-    /// Whether somebody reads our socket.
+    /// Returns whether the notification listener is running.
     fn hears(&self) -> bool {
         let receiver = self.0.receiver.lock().unwrap_or_else(PoisonError::into_inner);
         receiver.as_ref().is_some_and(|task| !task.is_finished())
@@ -277,7 +290,7 @@ impl Store for SqliteStore {
             let View { ruling, lives, alone } = view;
             if alone && commits.is_none() {
                 commits = Some(Commits::watch(&self.0.settings.path));
-                // What was committed before that is seen by another look.
+                // Poll again to catch commits made before the watch started.
                 continue;
             }
             let until = match ruling {
@@ -322,7 +335,8 @@ impl Store for SqliteStore {
                     let how = How::claiming(owned.iter().map(|renew| &*renew.claim));
                     db.write(how, gone, |round| {
                         let renew = |Renew { claim, tenure, .. }: &Renew| {
-                            // Whoever renews need not be who lives behind it: `renew` in a script ends at once.
+                            // Keep the liveness id. The renewing process may be short-lived, like `renew` in
+                            // a script.
                             round.step(&claim.name, Some(claim.id), |line, at, _| {
                                 line.renew(at, claim.id, tenure)
                             })
@@ -333,6 +347,10 @@ impl Store for SqliteStore {
                 .await;
             match done {
                 Ok(done) => answers.extend(done.into_iter().map(Ok)),
+                // The file is gone, perhaps with its directory, and cannot be recreated. Its leases are lost.
+                Err(_) if matches!(Identity::of(self.path()), Ok(None)) => {
+                    answers.extend(part.iter().map(|_| Ok(Renewal::Lost)));
+                }
                 Err(error) => answers.extend(part.iter().map(|renew| Err(about(&error, &renew.claim.name)))),
             }
         }
@@ -341,12 +359,22 @@ impl Store for SqliteStore {
 
     async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
         let asked = name.clone();
-        // A closure outlives a power cut, a free name need not.
+        // A cooldown must survive a power cut. A plain release need not.
         let how = How { durable: matches!(leave, Leave::Closed { .. }), gives: true };
         let work = move |round: &mut Round<'_>| {
             round.step(&asked, Some(id), |line, at, _| line.release(at.boot, id, leave.clone()))
         };
         self.share(Op::Release, Step { name: name.clone(), how, lives: false, work: Box::new(work) }).await
+    }
+
+    async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
+        let (asked, by) = (name.clone(), by.clone());
+        self.ask(Op::Release, Some(name), move |db, gone| {
+            db.write(How::DURABLE, gone, |round| {
+                round.step(&asked, None, |line, _, _| line.end_cooldown(&by))
+            })
+        })
+        .await
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
@@ -373,6 +401,12 @@ impl Store for SqliteStore {
         Some(self)
     }
 
+    async fn doubt(&self) -> Doubt {
+        self.0.files.changed(&self.0.worker, &self.0.time).await;
+        // The renewal that follows gives a definite answer at once, so holders need no warning before it.
+        Doubt::Cut
+    }
+
     fn doctor(&self) -> Option<&dyn Doctor> {
         Some(self)
     }
@@ -389,12 +423,13 @@ impl Store for SqliteStore {
     }
 }
 
-/// Where a claim stands after this step.
+/// Builds the status of a claim after an operation.
 fn standing(line: &Line, id: ClaimId, state: State, at: Moment) -> Standing {
     Standing { cursor: line.watch(id, &state).cursor(), state, server_time: Some(at.wall) }
 }
 
-/// Whoever stated a claim last lives behind it. A waiter needs a life in any case: by it he is woken.
+/// Ties a claim to the liveness of the client that last sent it. A detached claim is tied only while it
+/// waits, because notifications are addressed by liveness id.
 fn tie(line: &mut Line, id: ClaimId, life: &Arc<str>, ties: Ties) {
     if let Some(member) = line.members.iter_mut().find(|member| member.id == id) {
         let life = (ties == Ties::Life || member.held.is_none()).then_some(life);
@@ -404,7 +439,7 @@ fn tie(line: &mut Line, id: ClaimId, life: &Arc<str>, ties: Ties) {
     }
 }
 
-/// The failure of a batch, for one of those in it.
+/// Copies a batch's error for one lock in the batch.
 fn about(error: &Error, name: &LockName) -> Error {
     match error {
         Error::Store(error) => Error::Store(Box::new((**error).clone().about(name))),

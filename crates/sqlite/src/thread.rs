@@ -1,4 +1,4 @@
-//! The one thread that has the connection, and how others ask it.
+//! The worker thread that owns the connection, and the channel to it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,18 +6,20 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use leasehold_core::Clock;
 use tokio::sync::oneshot;
 
 use crate::db::Db;
 use crate::fail::{Fail, Result};
+use crate::file::Files;
 use crate::retry::Gone;
 use crate::shared::{Part, Step};
 
-/// After so long without a job the thread tidies up, if there is anything to tidy.
+/// The idle time after which the thread runs a cleanup.
 const IDLE: Duration = Duration::from_secs(1);
-/// So many steps share a transaction at most; more would keep other processes out for too long.
+/// Maximum operations per transaction. More would block other processes for too long.
 const MOST_AT_ONCE: usize = 64;
-/// Less than this was written is not worth a wake-up.
+/// The minimum number of writes that justifies waking up for an idle cleanup.
 const WORTH_IT: u32 = 64;
 
 type Job = Box<dyn FnOnce(&mut Db) + Send>;
@@ -25,16 +27,18 @@ type Job = Box<dyn FnOnce(&mut Db) + Send>;
 enum Order {
     Run(Job),
     Share(Box<dyn Part>),
+    /// Requests the identities of the files at the database's path. Does not count as activity.
+    Files(oneshot::Sender<Result<Option<Files>>>),
     Close(oneshot::Sender<Result<()>>),
 }
 
-/// The thread. It ends when this is dropped or closed.
+/// A handle to the worker thread. The thread exits when this is dropped or closed.
 #[derive(Debug)]
 pub(crate) struct Worker {
     orders: mpsc::Sender<Order>,
-    /// Whether it was closed: what still lay before it then, or comes later, is never begun.
+    /// Whether the worker was closed. Jobs that are still queued then, or sent later, never start.
     closed: Arc<AtomicBool>,
-    /// Only kept: whoever closes is told by message.
+    /// Never joined: `close` waits for a message instead.
     _thread: Arc<JoinHandle<()>>,
 }
 
@@ -51,8 +55,8 @@ impl Worker {
         Ok(Self { orders, closed, _thread: Arc::new(thread) })
     }
 
-    /// Has a job done on the database. When the caller goes away before it began, it is done all the same; it
-    /// is only not waited for that others get out of its way.
+    /// Runs a job on the worker thread. The job still runs if the caller goes away, but then does not retry
+    /// on a busy database.
     pub(crate) async fn ask<T: Send + 'static>(
         &self,
         job: impl FnOnce(&mut Db, Gone<'_>) -> Result<T> + Send + 'static,
@@ -60,17 +64,24 @@ impl Worker {
         let (answer, answered) = oneshot::channel();
         let job = move |db: &mut Db| {
             let done = job(db, &|| answer.is_closed());
-            // Nobody listens any more: the outcome is unknown to him.
+            // If the caller is gone, it treats the outcome as unknown.
             let _ = answer.send(done);
         };
         self.orders.send(Order::Run(Box::new(job))).map_err(|_| closed())?;
         self.answer(answered).await
     }
 
-    /// Has a step done on the line of a name, in a transaction with those that others ask for at the same time.
+    /// Runs an operation on one queue, in a transaction shared with concurrent operations.
     pub(crate) async fn share<T: Send + 'static>(&self, step: Step<T>) -> Result<T> {
         let (answer, answered) = oneshot::channel();
         self.orders.send(Order::Share(Box::new(step.answering(answer)))).map_err(|_| closed())?;
+        self.answer(answered).await
+    }
+
+    /// Returns the identities of the files at the database's path, or `None` if they cannot be determined.
+    pub(crate) async fn files(&self) -> Result<Option<Files>> {
+        let (answer, answered) = oneshot::channel();
+        self.orders.send(Order::Files(answer)).map_err(|_| closed())?;
         self.answer(answered).await
     }
 
@@ -79,17 +90,18 @@ impl Worker {
             if self.closed.load(Ordering::Acquire) {
                 return closed();
             }
-            Fail::new(leasehold_core::StoreErrorKind::Unexpected, "the thread of the store ended").unknown()
+            Fail::new(leasehold_core::StoreErrorKind::Unexpected, "the store's worker thread has stopped")
+                .unknown()
         })?
     }
 
-    /// Closes the file and ends the thread.
+    /// Closes the database and stops the thread.
     pub(crate) async fn close(&self) -> Result<()> {
         let (answer, answered) = oneshot::channel();
         if self.orders.send(Order::Close(answer)).is_err() {
             return Ok(());
         }
-        // Closed by somebody else meanwhile, if it does not answer.
+        // No response means that another caller closed it first.
         answered.await.unwrap_or(Ok(()))
     }
 }
@@ -100,20 +112,27 @@ fn closed() -> Fail {
 
 fn work(mut db: Db, inbox: &mpsc::Receiver<Order>, closed: &AtomicBool) {
     let (mut retry, mut next) = (None, None);
+    let clock = Clock::system();
+    let mut active = clock.now();
     loop {
-        let busy = retry.or((db.writes >= WORTH_IT).then_some(IDLE));
+        let idle_in = || active.after(IDLE).since(clock.now());
+        let busy = retry.or((db.writes >= WORTH_IT).then(idle_in));
         let order = match (next.take(), busy) {
             (Some(next), _) => Ok(next),
             (None, Some(limit)) => inbox.recv_timeout(limit),
             (None, None) => inbox.recv().map_err(|_| RecvTimeoutError::Disconnected),
         };
+        if !matches!(order, Ok(Order::Files(_))) {
+            active = clock.now();
+        }
         match order {
+            Ok(Order::Files(answer)) => drop(answer.send(Ok(Files::at(&db.settings.path).ok()))),
             Ok(Order::Run(job)) => job(&mut db),
             Ok(Order::Share(first)) => {
                 let mut parts = vec![first];
                 while parts.len() < MOST_AT_ONCE && next.is_none() {
                     match inbox.try_recv() {
-                        // Two steps on one name are two transactions: whoever looks sees each.
+                        // Two operations on one lock get separate transactions, so observers can see each.
                         Ok(Order::Share(part)) if parts.iter().all(|other| other.name() != part.name()) => {
                             parts.push(part);
                         }
@@ -131,7 +150,7 @@ fn work(mut db: Db, inbox: &mpsc::Receiver<Order>, closed: &AtomicBool) {
             Err(RecvTimeoutError::Timeout) if retry.is_none() => db.tidy(true),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => {
-                // Dropped without being closed: nobody is there to be told.
+                // Dropped without `close`, so there is no caller to report an error to.
                 let _ = db.close();
                 return;
             }

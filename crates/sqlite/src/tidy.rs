@@ -1,4 +1,4 @@
-//! Tidying up: what ran out on names that nobody asks for again must not pile up in the file.
+//! Periodic cleanup, so that expired rows of locks that are never used again do not accumulate.
 
 use std::time::Duration;
 
@@ -8,27 +8,27 @@ use crate::db::{Db, How, parse_name};
 use crate::fail::Result;
 use crate::time::to_sql;
 
-/// So often a busy client tidies up, in jobs that write.
+/// A busy client cleans up after this many writes.
 const EVERY: u32 = 1024;
-/// No client does it more often than that: it reads all tombstones, and writes most of their pages again.
+/// The minimum interval between those cleanups. Each reads all tombstones and rewrites most of their pages.
 const PAUSE: Duration = Duration::from_secs(5);
-/// One job in so many does it at random, since most clients of cron live for two.
+/// A short-lived client cleans up on one write in this many, at random. A typical cron job writes only twice.
 const ONE_IN: u32 = 256;
-/// A client that wrote more than this is no such client.
+/// A client counts as short-lived until it has made this many writes.
 const FEW: u32 = 32;
-/// So many names are swept at once.
+/// Maximum locks swept per cleanup.
 const MOST_NAMES: u32 = 200;
-/// So many records of all names are kept, and the rest if it is younger than a day.
+/// How many records to keep across all locks. Records beyond this are kept until they are a day old.
 const MOST_RECORDS: i64 = 100_000;
-/// A log of more pages is cut to nothing when the thread is idle.
+/// An idle worker truncates a WAL of more pages than this.
 const LONG_LOG: i64 = 4000;
-/// .. and when a client closes, of more than this many: the next one that is alone with the file reads all of the log
-/// before anything else, which takes longer than its lock. To copy it costs two waits for the disk, once in fifty runs.
+/// A closing client truncates a WAL of more pages than this. The next sole client reads the whole WAL on
+/// open, which takes longer than acquiring its lock. Truncating costs two fsyncs, about once in fifty runs.
 const LOG_LEFT_BEHIND: i64 = 200;
 const DAY_NANOS: i64 = 24 * 60 * 60 * 1_000_000_000;
 
 impl Db {
-    /// Tidies up once in a while.
+    /// Runs a cleanup if one is due.
     pub(crate) fn tidy_seldom(&mut self) {
         let rarely = self.writes < FEW && fastrand::u32(..ONE_IN) == 0;
         let pause = || self.time.now().since(self.tidied) < PAUSE;
@@ -37,7 +37,7 @@ impl Db {
         }
     }
 
-    /// Tidies up. A failure is left to whoever comes next.
+    /// Runs a cleanup. Errors are ignored, because a later cleanup retries.
     pub(crate) fn tidy(&mut self, idle: bool) {
         let _ = self.try_tidy(idle);
         (self.writes, self.tidied) = (0, self.time.now());
@@ -75,22 +75,22 @@ impl Db {
         Ok(())
     }
 
-    /// Copies what is in the log into the file.
+    /// Checkpoints the WAL in the given mode.
     pub(crate) fn checkpoint(&self, how: &str) -> Result<()> {
         let sql = format!("PRAGMA wal_checkpoint({how})");
-        // Others may be reading or writing: what cannot be copied now is copied later.
+        // If the database is busy, a later checkpoint copies the rest.
         match self.connection.query_row(&sql, [], |_| Ok(())) {
             Err(error) if crate::fail::is_busy(&error) => Ok(()),
             done => Ok(done?),
         }
     }
 
-    /// Leaves a short log to whoever opens the file next. A failure is left to them, too.
+    /// Truncates a long WAL so that the next client opens quickly. Ignores errors.
     pub(crate) fn shorten_log(&self) {
         let _ = self.cut_log("NOOP", LOG_LEFT_BEHIND);
     }
 
-    /// Asks by such a checkpoint how long the log is, and cuts one of more pages than these to nothing.
+    /// Gets the WAL size from a checkpoint in mode `how`, and truncates the WAL if it exceeds `most` pages.
     fn cut_log(&self, how: &str, most: i64) -> Result<()> {
         let sql = format!("PRAGMA wal_checkpoint({how})");
         let pages: i64 = self.connection.query_row(&sql, [], |row| row.get(1))?;

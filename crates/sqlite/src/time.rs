@@ -1,4 +1,4 @@
-//! Which moment it is for all processes of this kernel, and which boot and machine this is.
+//! The host-wide clock, the boot id and the machine id.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use rustix::io::Errno;
 
 use crate::fail::{Fail, Result};
 
-/// The boot clock as every process of this kernel reads it, whatever time namespace it lives in.
+/// The boot clock with the time namespace offset removed, so that all processes on this kernel agree.
 #[derive(Debug, Clone)]
 pub(crate) struct HostTime {
     clock: Clock,
-    /// How far the clock of this time namespace is ahead of the kernel's own, in nanoseconds.
+    /// How far this time namespace's clock is ahead of the kernel's, in nanoseconds.
     offset: i64,
 }
 
@@ -25,7 +25,7 @@ impl HostTime {
         BootTime::from_nanos(nanos.saturating_add_signed(self.offset.saturating_neg()))
     }
 
-    /// Judges what has run out, and dates tokens and answers.
+    /// Returns the boot time, used for expiry, and the wall time, used for tokens and responses.
     pub(crate) fn moment(&self) -> Moment {
         Moment { boot: self.now(), wall: ServerTime::from_micros(self.wall_micros()) }
     }
@@ -34,34 +34,34 @@ impl HostTime {
         self.clock.wall_micros()
     }
 
-    /// Returns once `until` has come.
+    /// Sleeps until the host-wide time `until`.
     pub(crate) async fn sleep_until(&self, until: BootTime) {
         let here = until.as_nanos().saturating_add_signed(self.offset);
         self.clock.sleep_until(BootTime::from_nanos(here)).await;
     }
 }
 
-/// SQLite's integers are signed; the moments of 292 years are enough for everybody.
+/// Converts to SQLite's signed integer, saturating. That covers 292 years of nanoseconds.
 pub(crate) fn to_sql(nanos: u64) -> i64 {
     i64::try_from(nanos).unwrap_or(i64::MAX)
 }
 
-/// A moment as it was kept.
+/// Decodes a stored timestamp.
 pub(crate) fn from_sql(nanos: i64) -> BootTime {
     BootTime::from_nanos(u64::try_from(nanos).unwrap_or(0))
 }
 
-/// A duration as it is kept.
+/// Encodes a duration for storage.
 pub(crate) fn nanos(duration: Duration) -> i64 {
     i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// A duration as it was kept.
+/// Decodes a stored duration.
 pub(crate) fn duration(nanos: i64) -> Duration {
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(0))
 }
 
-/// Reads a small file of the kernel or of the system; `None` where there is none.
+/// Reads and trims a small system file. Returns `None` if it does not exist.
 fn read(path: &str) -> Result<Option<String>> {
     match std::fs::read_to_string(path) {
         Ok(text) => Ok(Some(text.trim().to_owned())),
@@ -73,12 +73,12 @@ fn read(path: &str) -> Result<Option<String>> {
     }
 }
 
-/// A container may run in a time namespace whose boot clock is hours ahead of its neighbour's, and both may
-/// use one file.
+/// Returns the boot-clock offset of this time namespace. Two containers that share a database may have boot
+/// clocks hours apart.
 #[cfg(target_os = "linux")]
 fn namespace_offset() -> Result<i64> {
-    // The kernel tells the offsets that a child would get; they are ours only outside the one moment between
-    // `unshare` and the `fork` or `exec` that follows it.
+    // The kernel reports the offsets that a child would get. They are also this process's offsets, except
+    // between `unshare` and the following `fork` or `exec`.
     let link = |name: &str| std::fs::read_link(format!("/proc/self/ns/{name}")).ok();
     if link("time") != link("time_for_children") {
         return Err(Fail::protocol(Code::FOREIGN, "this process is between two time namespaces")
@@ -102,7 +102,7 @@ fn parse_offset(text: &str) -> Option<i64> {
     seconds.checked_mul(1_000_000_000)?.checked_add(nanos)
 }
 
-/// What names the present run of this kernel.
+/// Returns the id of the current boot.
 #[cfg(target_os = "linux")]
 pub(crate) fn boot_id() -> Result<String> {
     let path = "/proc/sys/kernel/random/boot_id";
@@ -115,14 +115,14 @@ pub(crate) fn boot_id() -> Result<String> {
     let id = asked.ok().and_then(|output| String::from_utf8(output.stdout).ok()).unwrap_or_default();
     let id = id.trim();
     if id.is_empty() {
-        return Err(Fail::io("cannot learn which boot this is", Errno::NOENT));
+        return Err(Fail::io("cannot read the boot id", Errno::NOENT));
     }
     Ok(id.to_owned())
 }
 
-/// What names this machine; empty where nothing does.
+/// Returns the machine id, or an empty string if there is none.
 pub(crate) fn machine_id() -> String {
-    // A machine without one, or one that hides it from us, is told by its boot id alone.
+    // Without a readable machine id, only the boot id identifies the machine.
     read("/etc/machine-id").ok().flatten().unwrap_or_default()
 }
 

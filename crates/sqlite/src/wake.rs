@@ -1,22 +1,22 @@
-//! Waking waiters: those of this process through memory, those of others through the sockets of their lives.
+//! Notifications for waiters: in memory within a client, and over Unix datagram sockets between clients.
 
 use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
 
 use leasehold_core::{Called, LockName, Waits, Word};
 
-/// A message to a waiter.
+/// A notification for a waiter.
 #[derive(Debug, Clone)]
 pub(crate) struct Letter {
-    /// The life it goes to.
+    /// The liveness id of the receiving client.
     pub(crate) to: Arc<str>,
     pub(crate) called: Called,
     pub(crate) word: Word,
-    /// The line it is about, to be swept again if its reader turns out to be dead.
+    /// The lock concerned. Its queue is swept again if the receiver turns out to be dead.
     pub(crate) name: LockName,
 }
 
-/// The length of a message: a word and a hash.
+/// The message length: one byte for the kind and eight for the waiter tag.
 const BYTES: usize = 9;
 
 impl Letter {
@@ -31,7 +31,7 @@ impl Letter {
     }
 }
 
-/// What a message says; `None` for what no version of ours sent.
+/// Parses a notification. Returns `None` if it is malformed.
 fn parse(bytes: &[u8]) -> Option<(Called, Word)> {
     let (word, called) = bytes.split_first()?;
     let word = match word {
@@ -42,7 +42,7 @@ fn parse(bytes: &[u8]) -> Option<(Called, Word)> {
     Some((Called(u64::from_be_bytes(called.try_into().ok()?)), word))
 }
 
-/// Reads messages from the socket of our life until its runtime ends.
+/// Forwards notifications from this client's socket to local waiters until the runtime shuts down.
 pub(crate) async fn receive(waits: Arc<Waits>, socket: tokio::net::UnixDatagram) {
     let mut bytes = [0; BYTES + 1];
     loop {
@@ -52,14 +52,14 @@ pub(crate) async fn receive(waits: Arc<Waits>, socket: tokio::net::UnixDatagram)
                     waits.tell(called, word);
                 }
             }
-            // Nothing can fail for good on a socket that only we hold; if it does, places in line are
-            // refreshed all the same.
+            // Errors on a socket that only this client holds are transient. Even if one persists, waiters
+            // still poll when they refresh their queue entries.
             Err(_) => tokio::task::yield_now().await,
         }
     }
 }
 
-/// A socket to send from.
+/// Creates an unbound, non-blocking socket for sending notifications.
 pub(crate) fn sender() -> std::io::Result<UnixDatagram> {
     let socket = UnixDatagram::unbound()?;
     socket.set_nonblocking(true)?;

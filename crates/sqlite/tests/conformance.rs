@@ -1,4 +1,4 @@
-//! The store, held to the contract: two clients on one file, as two processes would be.
+//! Runs the conformance suite with two clients on one file, like two processes.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! One of many processes that fight for one lock, and write down what happens to them.
+//! A contender process: one of many that compete for a lock and record what happens.
 
 use std::ffi::OsString;
 use std::io;
@@ -8,57 +8,57 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use leasehold::{BootTime, Clock, Error, Event, Lease, Leasehold, Lock, LockName, Observer, Share, Token};
-use leasehold_conformance::{Happened, HistoryWriter, Record};
 use leasehold_core::Turn;
+use leasehold_history::{Happened, HistoryWriter, Record};
 
 use crate::Trouble;
 
-/// How long one waits before it tries again what the store has failed.
+/// The delay before retrying after a store error.
 const AFTER_FAILURE: Duration = Duration::from_millis(20);
 
-/// What a contender is told, as flags.
+/// The command-line arguments of a contender.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Part {
-    /// What to fight for.
+    /// The lock name.
     #[arg(long)]
     pub name: String,
-    /// Where to write down what happens.
+    /// The history file to write.
     #[arg(long)]
     pub history: PathBuf,
-    /// The number of this process in the history.
+    /// This process's number in the history.
     #[arg(long)]
     pub process: u32,
-    /// The ttl in milliseconds.
+    /// The TTL in milliseconds.
     #[arg(long)]
     pub ttl_ms: u64,
-    /// Until when, by the boot clock, in nanoseconds.
+    /// When to stop, in nanoseconds of the boot clock.
     #[arg(long)]
     pub until_ns: u64,
-    /// How long a lease is held at the most, in microseconds.
+    /// The maximum time of a normal hold, in microseconds.
     #[arg(long)]
     pub hold_us: u64,
-    /// How long it rests between two at the most, in microseconds.
+    /// The maximum pause between leases, in microseconds.
     #[arg(long, default_value_t = 0)]
     pub rest_us: u64,
-    /// Keep strict order.
+    /// Use strict FIFO order.
     #[arg(long)]
     pub fair: bool,
-    /// Go on when the store fails.
+    /// Continue after store errors.
     #[arg(long)]
     pub patient: bool,
-    /// From what the choices are made.
+    /// The random seed.
     #[arg(long)]
     pub seed: u64,
 }
 
-/// What one contender writes down, in a file and at once: who is killed has told all until then.
+/// A contender's history recorder. It writes each record immediately, so a kill loses none.
 #[derive(Debug)]
 pub struct Diary {
     writer: Mutex<HistoryWriter>,
     clock: Clock,
     process: u32,
     claim: AtomicU64,
-    /// What is held and until when, from the record of its grant to that of its end.
+    /// The current lease's token and deadline, from its grant record until its end record.
     held: Mutex<Option<(Token, BootTime)>>,
 }
 
@@ -82,8 +82,8 @@ impl Diary {
         let claim = self.claim.load(Ordering::SeqCst);
         let record = Record { at, process: self.process, claim, what };
         if let Err(error) = writer.write(&record) {
-            // A history with holes would be judged as if nothing had happened in them.
-            panic!("the history cannot be written: {error}");
+            // The checker would treat a gap in the history as if nothing had happened.
+            panic!("cannot write the history: {error}");
         }
     }
 }
@@ -93,10 +93,10 @@ impl Observer for Diary {
         match event {
             Event::Renewed { token, left, remaining, .. } => {
                 let (now, mut held) = (self.clock.now(), self.held());
-                // In a starved process the client's thread may renew what its holder has begun to give back: that is no
-                // lease that came back to life.
+                // In a starved process, the engine may renew a lease that its holder has begun to release. Do
+                // not record that, or it would look like a revived lease.
                 let Some((_, until)) = held.as_mut().filter(|(held, _)| held == token) else { return };
-                // Nor is one that came in time, and was told of late.
+                // Likewise, backdate a renewal that succeeded in time but was reported late.
                 let at = if left.is_zero() { self.clock.now() } else { self.clock.now().min(*until) };
                 *until = now.after(*remaining);
                 self.write_at(at, Happened::Renewed { valid_until: *until });
@@ -108,7 +108,7 @@ impl Observer for Diary {
 }
 
 impl Part {
-    /// The same as flags again.
+    /// Converts back to command-line arguments.
     #[must_use]
     pub fn words(&self) -> Vec<OsString> {
         let Self { name, history, process, ttl_ms, until_ns, hold_us, rest_us, fair, patient, seed } = self;
@@ -127,15 +127,16 @@ impl Part {
         words
     }
 
-    /// Fights until its time is up. `open` connects a client that this diary observes.
+    /// Contends for the lock until the deadline. `open` must connect a client that has the given recorder as
+    /// its observer.
     ///
     /// # Errors
     ///
-    /// What the store fails with, unless it is to be patient with that, and when the diary cannot be written.
+    /// Returns store errors, unless `patient` is set, and an error if the history file cannot be opened.
     ///
     /// # Panics
     ///
-    /// When the diary cannot be written any more.
+    /// Panics if a write to the history file fails.
     pub async fn fight(
         &self,
         open: impl AsyncFn(Arc<Diary>) -> Result<Leasehold, Trouble>,
@@ -185,7 +186,7 @@ impl Part {
         })
     }
 
-    /// Takes it once, and gives it back.
+    /// Acquires the lock once, holds it and releases it.
     async fn tenure(&self, lock: &Lock, diary: &Diary, clock: &Clock, until: BootTime) -> Result<(), Error> {
         diary.claim.fetch_add(1, Ordering::SeqCst);
         let (name, share) = (LockName::parse(&self.name)?, Share::EXCLUSIVE);
@@ -200,7 +201,8 @@ impl Part {
             return asked.map(drop);
         };
         diary.granted(&lease);
-        // Now and then so long that it must be renewed, by who is killed or frozen like everybody.
+        // Occasionally hold long enough to need a renewal, so that renewing holders are killed and frozen
+        // too.
         let long = fastrand::u32(..200) == 0;
         let most = if long { self.ttl_ms * 600 } else { self.hold_us };
         let hold = Duration::from_micros(if long { most } else { fastrand::u64(0..=most) });
@@ -249,7 +251,7 @@ mod tests {
         diary.on(&renewed);
         give_back(lease, &diary).await.unwrap();
         diary.on(&renewed);
-        let history = leasehold_conformance::read_history(&path).unwrap();
+        let history = leasehold_history::read_history(&path).unwrap();
         std::fs::remove_file(path).unwrap();
         let renewals = history.iter().map(|record| matches!(record.what, Happened::Renewed { .. }));
         assert_eq!(renewals.collect::<Vec<_>>(), [false, true, false, false]);

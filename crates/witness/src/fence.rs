@@ -1,49 +1,49 @@
-//! What is worked on under the locks: one resource that checks tokens, and one that trusts whoever comes.
+//! A simulated resource that the locks protect, in two copies: one checks fencing tokens and one does not.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use leasehold::Token;
 
-/// A set for each name, twice. Whoever works on it reads it, and later writes back what he read with one more in it:
-/// the write of whoever came between is lost by that.
+/// A fenced and an unfenced set for each lock. A holder reads a set and later writes it back with one more
+/// element, which overwrites any write made in between.
 #[derive(Debug)]
 pub struct Fence(Mutex<Vec<Sets>>);
 
 #[derive(Debug, Clone, Default)]
 struct Sets {
-    /// The highest token that was shown, by whoever read or wrote.
+    /// The highest token seen on a read or a write.
     highest: Option<Token>,
     fenced: Vec<u64>,
     open: Vec<u64>,
-    /// What was written to each, as the writers were told.
+    /// The writes that the fenced set acknowledged. `written` has those of the unfenced set.
     accepted: Vec<(Token, u64)>,
     written: Vec<u64>,
     refused: u64,
 }
 
-/// What was read: it goes back with the write.
+/// The result of a read, to be passed to the following write.
 #[derive(Debug)]
 pub struct Read {
-    /// `None` for whoever came with a token that is too low.
+    /// `None` if the reader's token was stale.
     fenced: Option<Vec<u64>>,
     open: Vec<u64>,
 }
 
-/// What the books say in the end.
+/// The totals of accepted, rejected and lost writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Books {
-    /// Writes that the resource accepted which checks tokens.
+    /// Writes that the fenced resource accepted.
     pub accepted: u64,
-    /// .. and refused, reads included.
+    /// Reads and writes that the fenced resource rejected.
     pub refused: u64,
-    /// Accepted writes that are not there in the end, or were accepted after one with a higher token.
+    /// Accepted writes that are missing at the end, or were accepted after one with a higher token.
     pub lost: u64,
-    /// Writes to the resource that trusts whoever comes, which are not there in the end.
+    /// Writes to the unfenced resource that are missing at the end.
     pub lost_open: u64,
 }
 
 impl Fence {
-    /// For so many names.
+    /// Creates a resource for the given number of locks.
     #[must_use]
     pub fn new(names: usize) -> Self {
         Self(Mutex::new(vec![Sets::default(); names]))
@@ -53,19 +53,19 @@ impl Fence {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads. The token counts from here on: a read that did not show it could be followed by a write of the holder
-    /// before, which nobody would refuse.
+    /// Reads both sets and registers the token. If reads did not register it, the previous holder could still
+    /// write after this read without being rejected.
     ///
     /// # Panics
     ///
-    /// If there is no such name, as [`write`](Self::write) does.
+    /// Panics if `name` is out of range, as [`write`](Self::write) does.
     pub fn read(&self, name: usize, token: Token) -> Read {
         let sets = &mut self.sets()[name];
         let fenced = sets.shows(token).then(|| sets.fenced.clone());
         Read { fenced, open: sets.open.clone() }
     }
 
-    /// Writes back what was read, with one more.
+    /// Writes back what was read, with `new` added.
     pub fn write(&self, name: usize, token: Token, read: Read, new: u64) {
         let sets = &mut self.sets()[name];
         let Read { fenced, mut open } = read;
@@ -79,7 +79,7 @@ impl Fence {
         }
     }
 
-    /// What the books say now.
+    /// Returns the current totals.
     #[must_use]
     pub fn books(&self) -> Books {
         let mut books = Books::default();

@@ -1,5 +1,5 @@
-//! Many processes fight for one lock while their holders and waiters are killed and frozen; then the history of all
-//! of them is checked.
+//! A multi-process contention test. Processes compete for one lock while holders and waiters are killed and
+//! frozen, and their combined history is then checked.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use leasehold::{BootTime, Clock, Leasehold, Snapshot};
-use leasehold_conformance::{FaultKind, Happened, HistoryWriter, Least, Record, Report, read_history};
+use leasehold_history::{FaultKind, Happened, HistoryWriter, Least, Record, Report, read_history};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
@@ -15,88 +15,103 @@ use crate::Trouble;
 use crate::contender::Part;
 use crate::handover::after_deaths;
 
-/// A store that answers at all has answered by then.
+/// How long to retry a request before concluding that the store is down.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// So often a holder is stopped to see whether it is one still.
+/// Maximum attempts to stop a process while it holds the lock.
 const TRIES: u32 = 50;
-/// What a place in line whose owner is dead may cost the others besides, whatever the ttl.
+/// The extra delay that a dead waiter's queue entry can cause, whatever the TTL.
 const LAPSED: Duration = Duration::from_secs(2);
 
-/// How a fight goes.
+/// The parameters of a contention test.
 #[derive(Debug, Clone)]
 pub struct Fight {
-    /// What is fought for.
+    /// The lock name.
     pub name: String,
-    /// How many fight at once.
+    /// The number of concurrent contenders.
     pub processes: u32,
-    /// For how long.
+    /// The duration of the test.
     pub lasting: Duration,
-    /// The ttl of each lease.
+    /// The TTL of each lease.
     pub ttl: Duration,
-    /// How long a lease is held at the most.
+    /// The maximum time of a normal hold.
     pub hold: Duration,
-    /// How long each rests between two at the most: where all stand in line for ever, nobody comes while somebody is inside.
+    /// The maximum pause between a contender's leases. Without pauses all contenders are always queued, and
+    /// none arrives while the lock is held.
     pub rest: Duration,
-    /// Whether they keep strict order.
+    /// Whether contenders use strict FIFO order.
     pub fair: bool,
-    /// Whether holders and waiters are killed and frozen meanwhile.
+    /// Whether holders and waiters are killed and frozen.
     pub disturbed: bool,
-    /// Whether they go on when the store fails.
+    /// Whether contenders continue after store errors.
     pub patient: bool,
-    /// The longest pause between two of them: whoever dies holds up the others for a ttl.
+    /// The maximum interval between injected faults. Each killed holder blocks the others for a TTL.
     pub calm: Duration,
-    /// From what the choices are made.
+    /// The random seed.
     pub seed: u64,
 }
 
-/// What came of a fight.
+/// The result of a contention test.
 #[derive(Debug)]
 pub struct Fought {
-    /// All records, of all processes.
+    /// The records of all processes.
     pub history: Vec<Record>,
-    /// How many holders and waiters were killed.
+    /// The number of holders and waiters killed.
     pub kills: u32,
-    /// How many were frozen beyond their ttl.
+    /// The number of processes frozen for longer than the TTL.
     pub freezes: u32,
-    /// The longest time for which who watches did not run.
+    /// The longest scheduling delay of the supervising process.
     pub starved: Duration,
-    /// Holders and waiters that are left in the store, long after everybody has ended.
+    /// The holders and waiters still in the store long after all contenders exited.
     pub orphans: usize,
 }
 
 impl Fought {
-    /// Whether it went as promised, and enough happened in its time to say so.
+    /// Checks that the guarantees held, and that there was enough activity to tell.
     ///
     /// # Errors
     ///
-    /// Overlaps, falling tokens, orphans; and a fight in which too little happened: what was not contended could
-    /// not overlap.
+    /// Returns an error for overlapping leases, decreasing tokens, orphans or a late recovery. Also fails a
+    /// run with too little activity, because uncontended leases cannot overlap.
     pub fn judge(&self, report: &Report, fight: &Fight) -> Result<(), Trouble> {
+        self.check_recovery(fight)?;
+        report.judge(&fight.least()).map_err(|failure| failure.to_string().into())
+    }
+
+    /// Checks that nothing was left in the store, and that every killed holder was succeeded in time.
+    ///
+    /// # Errors
+    ///
+    /// Describes the first check that failed.
+    pub fn check_recovery(&self, fight: &Fight) -> Result<(), Trouble> {
         if self.orphans > 0 {
             return Err(format!("{} holders or waiters were left behind", self.orphans).into());
         }
         let late = after_deaths(&self.history).pop().unwrap_or_default();
         if late > fight.most_after_death() {
-            return Err(format!("nobody followed a holder who was killed for {late:.2?}").into());
+            return Err(format!("takeover from a killed holder was too slow: {late:.2?}").into());
         }
-        // Half as often as on the average.
-        let seconds = fight.lasting.as_secs();
-        let faults = (fight.lasting.as_millis() / (2 * fight.calm).as_millis().max(1)) as u64;
-        let least = Least { grants: 5 * seconds, contended: seconds, faults };
-        report.judge(&least).map_err(|failure| failure.to_string().into())
+        Ok(())
     }
 }
 
 impl Fight {
-    /// So long after the death of a holder somebody else has the lease at the latest, where nobody else dies: some stores
-    /// notice it only after twice the ttl.
+    /// Returns the counts that a run must reach to be conclusive: half of what is usual.
+    #[must_use]
+    pub fn least(&self) -> Least {
+        let seconds = self.lasting.as_secs();
+        let faults = (self.lasting.as_millis() / (2 * self.calm).as_millis().max(1)) as u64;
+        Least { grants: 5 * seconds, contended: seconds, faults }
+    }
+
+    /// Returns the maximum time from a holder's death to the next grant, if no other process dies. Some
+    /// stores notice a death only after twice the TTL.
     #[must_use]
     pub fn most_after_death(&self) -> Duration {
         self.ttl * 2 + LAPSED
     }
 }
 
-/// A contender that runs.
+/// A running contender process.
 #[derive(Debug)]
 struct Contender {
     child: Child,
@@ -104,7 +119,7 @@ struct Contender {
     number: u32,
 }
 
-/// A fight under way.
+/// The state of a running contention test.
 struct Ring<'a> {
     fight: &'a Fight,
     folder: &'a Path,
@@ -116,23 +131,23 @@ struct Ring<'a> {
     pen: HistoryWriter,
     random: fastrand::Rng,
     frozen: Option<(u32, BootTime)>,
-    /// Whether somebody has followed a killed holder while nobody else was disturbed.
+    /// Whether a takeover from a killed holder has been observed with no other fault in between.
     followed: bool,
     kills: u32,
     freezes: u32,
     starved: Duration,
 }
 
-/// Fights, and gathers what happened. `client` looks at the same store meanwhile; the histories are left in `folder`;
-/// `command` starts a process that plays its [part](Part::fight).
+/// Runs a contention test and collects its history. `client` inspects the same store meanwhile, the history
+/// files stay in `folder`, and `command` builds a process that runs [`Part::fight`].
 ///
 /// # Cancel safety
 ///
-/// All processes are killed. What they held ends by itself.
+/// All contenders are killed. Their leases expire on their own.
 ///
 /// # Errors
 ///
-/// When a process cannot be started, or ends otherwise than it should.
+/// Returns an error if a contender cannot be started or does not exit successfully.
 pub async fn fight(
     fight: &Fight,
     client: &Leasehold,
@@ -173,7 +188,7 @@ pub async fn fight(
     Ok(Fought { history: histories(folder)?, kills, freezes, starved, orphans })
 }
 
-/// What all have written down so far.
+/// Reads the records that all processes have written so far.
 fn histories(folder: &Path) -> Result<Vec<Record>, Trouble> {
     let mut history = Vec::new();
     for entry in std::fs::read_dir(folder)? {
@@ -214,14 +229,15 @@ impl Ring<'_> {
         Ok(self.pen.write(&Record { at, process, claim: 0, what: Happened::Fault(kind) })?)
     }
 
-    /// Waits a little, then kills or freezes somebody.
+    /// Waits for a random time, then kills or freezes a contender.
     async fn disturb(&mut self, client: &Leasehold) -> Result<(), Trouble> {
         let pause = self.fight.calm.mul_f64(0.04 + 0.96 * self.random.f64());
         let wanted = self.clock.now().after(pause);
         self.clock.sleep_until(wanted).await;
         self.starved = self.starved.max(self.clock.now().since(wanted));
         self.thaw(false)?;
-        // Not always holders, although it is their end that must be noticed: the lease of each is nobody's for a ttl.
+        // Holder deaths matter most, but each leaves the lock idle for a TTL, so target the holder only
+        // sometimes.
         let holder =
             if !self.followed || self.random.u8(..) < 80 { self.holder(client).await? } else { None };
         let others: Vec<u32> = self.contenders.keys().copied().filter(|pid| !self.is_frozen(*pid)).collect();
@@ -241,11 +257,11 @@ impl Ring<'_> {
         self.frozen.is_some_and(|(frozen, _)| frozen == pid)
     }
 
-    /// The process id of who holds it, if it is one of ours that runs.
+    /// Returns the holder's process id, if it is a contender that is alive and not frozen.
     async fn running_holder(&self, client: &Leasehold) -> Result<Option<u32>, Trouble> {
         let snapshot = match look(client, &self.fight.name).await {
             Ok(snapshot) => snapshot,
-            // Somebody has stopped the store, and everybody else goes on.
+            // The store was stopped on purpose, and the test continues.
             Err(_) if self.fight.patient => return Ok(None),
             Err(error) => return Err(error),
         };
@@ -253,7 +269,8 @@ impl Ring<'_> {
         Ok(pid.filter(|pid| self.contenders.contains_key(pid) && !self.is_frozen(*pid)))
     }
 
-    /// A holder, stopped: it would have given the lease back before it could be killed, as leases are held for moments.
+    /// Stops the current holder and returns its process id. Leases are held so briefly that a running holder
+    /// would release before it could be killed.
     async fn holder(&self, client: &Leasehold) -> Result<Option<u32>, Trouble> {
         for _ in 0..TRIES {
             let Some(pid) = self.running_holder(client).await? else { return Ok(None) };
@@ -269,16 +286,16 @@ impl Ring<'_> {
         Ok(None)
     }
 
-    /// Disturbs nobody until somebody else has it: how long that takes would not be known if others died as well.
+    /// Injects no faults until another process holds the lock, so that the takeover time can be measured.
     async fn follow(&mut self, client: &Leasehold) -> Result<(), Trouble> {
         let end = self.clock.now().after(self.fight.most_after_death()).min(self.until);
         while !self.followed && self.clock.now() < end {
-            // Whoever was killed is none of ours any more.
+            // The killed process is no longer a contender, so any match is a new holder.
             self.followed = self.running_holder(client).await?.is_some();
             self.clock.sleep_until(self.clock.now().after(Duration::from_millis(20))).await;
         }
-        // Whom the store showed as the holder may not have heard of it yet, or was giving it back: then no death was seen, and
-        // another one is needed. The file of who is just starting may not be readable.
+        // The killed process may not have seen its grant yet, or may have been releasing. Then the history
+        // shows no holder death, and another is needed. A starting process's file may be unreadable.
         self.followed &= histories(self.folder).is_ok_and(|history| !after_deaths(&history).is_empty());
         Ok(())
     }
@@ -316,14 +333,14 @@ impl Ring<'_> {
         self.note(before, number, FaultKind::Continued)
     }
 
-    /// Waits until all have ended by themselves.
+    /// Waits for all contenders to exit on their own.
     async fn wait(&mut self) -> Result<(), Trouble> {
         let most = self.fight.ttl * 20 + Duration::from_secs(30);
         for (pid, mut contender) in self.contenders.drain() {
             let ended = tokio::time::timeout(most, contender.child.wait()).await;
-            let status = ended.map_err(|_| format!("process {pid} never ended"))??;
+            let status = ended.map_err(|_| format!("process {pid} did not exit"))??;
             if !status.success() {
-                return Err(format!("process {pid} ended with {status}").into());
+                return Err(format!("process {pid} failed: {status}").into());
             }
         }
         Ok(())
@@ -334,7 +351,7 @@ fn in_u64(number: u128) -> u64 {
     u64::try_from(number).unwrap_or(u64::MAX)
 }
 
-/// Who holds it and who waits. A machine with much else to do may leave a question or two without an answer in time.
+/// Inspects the lock, with retries because requests can time out on a busy machine.
 async fn look(client: &Leasehold, name: &str) -> Result<Snapshot, Trouble> {
     let clock = client.clock();
     let end = clock.now().after(PATIENCE);
@@ -347,7 +364,7 @@ async fn look(client: &Leasehold, name: &str) -> Result<Snapshot, Trouble> {
     }
 }
 
-/// How many holders and waiters are left once the leases of the dead have run out.
+/// Returns how many holders and waiters remain after the leases of dead processes should have expired.
 async fn orphans(client: &Leasehold, fight: &Fight) -> Result<usize, Trouble> {
     let clock = client.clock();
     let end = clock.now().after(fight.ttl * 2 + LAPSED);

@@ -1,32 +1,35 @@
-//! One client that fights: it takes a name, works under it, and gives it back, whatever befalls the store.
+//! An in-process contender. It repeatedly acquires a lock, works under it and releases it, despite store
+//! faults.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use leasehold::{Error, Lease, Leasehold, LockName};
-use leasehold_conformance::Check;
+use leasehold_history::Check;
 use tokio::sync::watch;
 
 use crate::{Fence, Pen};
 
-/// What is fought for, and for how long.
+/// The state that all contenders share.
 #[derive(Debug)]
 pub struct Ground {
-    /// The names of the locks.
+    /// The lock names.
     pub names: Vec<&'static str>,
-    /// So many of the clients take one name each and hold it long, so that whatever befalls the store finds somebody who
-    /// must be told.
+    /// The number of clients that each hold one lock for long periods, so that every fault hits a holder that
+    /// must be notified.
     pub keepers: usize,
-    /// The ttl of every lease.
+    /// The TTL of every lease.
     pub ttl: Duration,
-    /// What is worked on.
+    /// The resource that the locks protect.
     pub fence: Fence,
-    /// Whether everybody is to stop.
+    /// The signal for all contenders to stop.
     pub stop: watch::Sender<bool>,
 }
 
 impl Ground {
-    /// Where so many keepers hold one of these names each, and everybody else fights for the rest.
+    /// Creates the shared state. The first `keepers` clients each hold one of `names`, and the others mostly
+    /// compete for the rest.
     #[must_use]
     pub fn new(names: &[&'static str], keepers: usize, ttl: Duration) -> Arc<Self> {
         let fence = Fence::new(names.len());
@@ -37,35 +40,43 @@ impl Ground {
         !*self.stop.borrow()
     }
 
-    /// Returns once everybody is to stop.
+    /// Waits for the stop signal.
     async fn stopped(&self) {
-        // The sender lives here.
+        // This cannot fail, because `self` owns the sender.
         drop(self.stop.subscribe().wait_for(|stop| *stop).await);
     }
 }
 
-/// One client.
+/// One contending client.
 #[derive(Debug)]
 pub struct Fighter {
     number: usize,
     ground: Arc<Ground>,
     seed: u64,
-    /// What it saw. It must observe the client that is brought to the [fight](Self::fight).
+    brief: AtomicBool,
+    /// Its history recorder, which must observe the client passed to [`fight`](Self::fight).
     pub pen: Arc<Pen>,
 }
 
 impl Fighter {
-    /// The one of this number, counted from 0.
+    /// Creates the contender with the given zero-based number.
     #[must_use]
     pub fn new(number: usize, ground: Arc<Ground>, seed: u64, pen: Pen) -> Arc<Self> {
-        Arc::new(Self { number, ground, seed, pen: Arc::new(pen) })
+        Arc::new(Self { number, ground, seed, brief: AtomicBool::new(false), pen: Arc::new(pen) })
+    }
+
+    /// Keeps every later hold short. Behind long holds, a client that times out and queues again can be unlucky for
+    /// many TTLs, which would look like a store that has not recovered.
+    pub fn hold_briefly(&self) {
+        self.brief.store(true, Ordering::Relaxed);
     }
 
     async fn tenure(&self, name: usize, lease: Lease, dice: &mut fastrand::Rng, new: u64) -> Check {
         self.pen.got(&lease);
         let read = self.ground.fence.read(name, lease.token());
-        // Now and then so long that somebody else could be in the middle of it, or that it must be renewed.
+        // Occasionally hold long enough for another holder to overlap, or to need a renewal.
         let hold = match dice.u8(..20) {
+            _ if self.brief.load(Ordering::Relaxed) => self.ground.ttl / 100,
             _ if self.number < self.ground.keepers => self.ground.ttl.mul_f64(1.0 + 1.5 * dice.f64()),
             0 => self.ground.ttl.mul_f64(0.5 + 1.5 * dice.f64()),
             1 | 2 => self.ground.ttl.mul_f64(0.1 + 0.3 * dice.f64()),
@@ -86,25 +97,25 @@ impl Fighter {
         }
         match lease.release().await {
             Ok(()) => self.pen.given_back(),
-            // It ended while it was given back, or the janitor goes on with it.
+            // The lease ended during the release, or the janitor will retry the release.
             Err(Error::Lost(_) | Error::Store(_)) => {}
             Err(error) => return Err(error.into()),
         }
         Ok(())
     }
 
-    /// Fights until everybody is to stop.
+    /// Contends for the locks until the stop signal.
     ///
     /// # Errors
     ///
-    /// What no store that is in trouble explains.
+    /// Returns any error that a store fault does not explain.
     pub async fn fight(&self, client: &Leasehold) -> Check {
-        let Self { number, ground, seed, pen } = self;
+        let Self { number, ground, seed, pen, .. } = self;
         let Ground { names, keepers, ttl, .. } = &**ground;
         let mut dice = fastrand::Rng::with_seed(*seed);
         let mut written = 0_u64;
         while ground.goes_on() {
-            // Mostly what no keeper has, or all would wait for those.
+            // Mostly pick a lock that has no long-term holder, or all clients would be waiting for those.
             let name = match dice.u8(..6) {
                 _ if number < keepers => *number,
                 0 if *keepers > 0 => dice.usize(..keepers),
@@ -125,7 +136,7 @@ impl Fighter {
                     let new = written * 1000 + *number as u64;
                     self.tenure(name, lease, &mut dice, new).await?;
                 }
-                // What a program does that tries again: not at once.
+                // Back off before retrying, as a real program would.
                 Err(Error::TimedOut { .. } | Error::Busy(_) | Error::Store(_) | Error::Lost(_)) => {
                     pen.gives_up();
                     tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,12 +1,12 @@
-//! How long it takes from a release or a death to the next process, read out of a history.
+//! Extracts handoff latencies from a history: the time from a release or a death to the next grant.
 
 use std::time::Duration;
 
-use leasehold_conformance::{FaultKind, Happened, Record};
 use leasehold_core::BootTime;
+use leasehold_history::{FaultKind, Happened, Record};
 
-/// The times from the moment before a release is asked for to the moment after the next process has the lease,
-/// shortest first. Tenures that follow each other in one process say nothing about waking another.
+/// Returns the sorted times from just before a release to just after the next process is granted the lease.
+/// Consecutive leases in one process are skipped, because they do not measure a cross-process wake-up.
 #[must_use]
 pub fn handovers(history: &[Record]) -> Vec<Duration> {
     let mut history: Vec<&Record> = history.iter().collect();
@@ -28,8 +28,8 @@ pub fn handovers(history: &[Record]) -> Vec<Duration> {
     times
 }
 
-/// How long nobody had the lease of one who was killed while holding it, shortest first. Where others were killed or
-/// frozen before somebody had it, nothing is said: that costs time of its own.
+/// Returns the sorted times from the kill of a holder to the next grant. Skips a kill if another fault came
+/// before that grant, because the fault adds its own delay.
 #[must_use]
 pub fn after_deaths(history: &[Record]) -> Vec<Duration> {
     let mut history: Vec<&Record> = history.iter().collect();
@@ -54,11 +54,11 @@ pub fn after_deaths(history: &[Record]) -> Vec<Duration> {
     times
 }
 
-/// The value below which this share of all lies; zero where there is none.
+/// Returns the quantile `share` of a sorted slice, or zero if it is empty.
 #[must_use]
 pub fn quantile(sorted: &[Duration], share: f64) -> Duration {
     let last = sorted.len().saturating_sub(1);
-    // An index: no sign and no fraction is lost that matters.
+    // The result is a small non-negative index, so the casts lose nothing that matters.
     let index = (last as f64 * share).round() as usize;
     sorted.get(index).copied().unwrap_or_default()
 }

@@ -1,7 +1,7 @@
-//! Who fights for locks, and what they saw and wrote: the witnesses against the store under them.
+//! Contention workloads that record their histories, for testing a store's guarantees.
 //!
-//! [`Fighter`]s are clients of one process, for campaigns and simulations. In a [`fight`](fight::fight) each is a process
-//! of its own, and is killed or frozen like any.
+//! [`Fighter`]s are clients within one process, for chaos tests and simulations. In a
+//! [`fight`](fight::fight), each contender is a separate process that can be killed or frozen.
 #![forbid(unsafe_code)]
 
 pub mod contender;
@@ -15,5 +15,5 @@ pub use fence::{Books, Fence, Read};
 pub use fighter::{Fighter, Ground};
 pub use pen::Pen;
 
-/// What went wrong, in one sentence.
+/// A boxed error.
 pub type Trouble = Box<dyn std::error::Error + Send + Sync>;

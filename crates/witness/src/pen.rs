@@ -1,13 +1,13 @@
-//! What one client saw, written down as it happens: by its task, and by its engine's own thread.
+//! An in-memory history recorder for one client, written by both its task and its engine thread.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use leasehold::{Clock, Event, Lease, LockName, Observer, Share, Token};
-use leasehold_conformance::{Happened, Record};
 use leasehold_core::{BootTime, Turn};
+use leasehold_history::{Happened, Record};
 
-/// The records of one client, whose task asks for one lock at a time.
+/// The history recorder of a client that acquires one lock at a time.
 #[derive(Debug)]
 pub struct Pen {
     clock: Clock,
@@ -20,7 +20,7 @@ pub struct Pen {
 struct Inner {
     records: Vec<Record>,
     claim: u64,
-    /// The lease that is held, as far as its holder knows: its token, and until when.
+    /// The token and deadline of the lease that the client believes it holds.
     held: Option<(Token, BootTime)>,
     endangered: u64,
 }
@@ -33,19 +33,20 @@ impl Inner {
 }
 
 impl Pen {
-    /// The pen of this process, by the clock of this machine.
+    /// Creates a recorder for `process` that uses the system clock.
     #[must_use]
     pub fn new(process: u32) -> Self {
         Self::by(Clock::system(), 1.0, process)
     }
 
-    /// .. by a clock that all pens have in common, where the client's own runs this much faster.
+    /// Creates a recorder that uses a clock shared by all recorders. The client's own clock runs `pace` times
+    /// as fast.
     #[must_use]
     pub fn by(clock: Clock, pace: f64, process: u32) -> Self {
         Self { clock, pace, process, inner: Mutex::default() }
     }
 
-    /// Until when its client believes in what is left, by the clock of all pens.
+    /// Converts a lease's remaining time on the client's clock to a deadline on the shared clock.
     fn until(&self, now: BootTime, remaining: Duration) -> BootTime {
         now.after(remaining.div_f64(self.pace))
     }
@@ -54,7 +55,7 @@ impl Pen {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// It is about to be asked for.
+    /// Records the start of an acquire.
     pub fn asks(&self, name: &LockName) {
         let mut inner = self.lock();
         inner.claim += 1;
@@ -66,12 +67,12 @@ impl Pen {
         );
     }
 
-    /// It is not asked for any more.
+    /// Records that the acquire was abandoned.
     pub fn gives_up(&self) {
         self.lock().write(self.clock.now(), self.process, Happened::GaveUp);
     }
 
-    /// This lease was got.
+    /// Records a grant.
     pub fn got(&self, lease: &Lease) {
         let mut inner = self.lock();
         let at = self.clock.now();
@@ -80,7 +81,7 @@ impl Pen {
         inner.write(at, self.process, Happened::Granted { token, valid_until });
     }
 
-    /// Its holder has noticed that it is lost, if that was not written down yet.
+    /// Records the loss of the lease, unless it is already recorded.
     pub fn loses(&self) {
         let mut inner = self.lock();
         if inner.held.take().is_some() {
@@ -88,7 +89,8 @@ impl Pen {
         }
     }
 
-    /// It is about to be given back. No: its holder has lost it, and was told.
+    /// Records the start of a release. Returns `false`, and records nothing, if the lease is already known to
+    /// be lost.
     pub fn gives_back(&self) -> bool {
         let mut inner = self.lock();
         let held = inner.held.take().is_some();
@@ -98,12 +100,12 @@ impl Pen {
         held
     }
 
-    /// The store has it back.
+    /// Records that the store acknowledged the release.
     pub fn given_back(&self) {
         self.lock().write(self.clock.now(), self.process, Happened::Released);
     }
 
-    /// How long after this moment it first got a lease.
+    /// Returns the time from `moment` to the first grant after it.
     #[must_use]
     pub fn granted_after(&self, moment: BootTime) -> Option<Duration> {
         let inner = self.lock();
@@ -117,13 +119,13 @@ impl Pen {
         grants.last().map(|at| at.since(moment))
     }
 
-    /// How often a lease was endangered.
+    /// Returns how often a lease was reported as endangered.
     #[must_use]
     pub fn endangered(&self) -> u64 {
         self.lock().endangered
     }
 
-    /// All records.
+    /// Takes all records.
     #[must_use]
     pub fn take(&self) -> Vec<Record> {
         std::mem::take(&mut self.lock().records)
@@ -136,11 +138,11 @@ impl Observer for Pen {
         let now = self.clock.now();
         let Some((held, until)) = inner.held else { return };
         match event {
-            // One of a lease that its holder is giving back says nothing any more.
+            // Ignore renewals of a lease that is already being released.
             Event::Renewed { token, left, remaining, .. } if *token == held => {
                 let valid_until = self.until(now, *remaining);
                 inner.held = Some((held, valid_until));
-                // It came in time if anything was left, however long this thread took to say so.
+                // If any time was left, the renewal was timely, however late this thread reports it.
                 let at = if left.is_zero() { now } else { now.min(until) };
                 inner.write(at, self.process, Happened::Renewed { valid_until });
             }

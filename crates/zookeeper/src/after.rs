@@ -1,6 +1,8 @@
-//! What an unclean end leaves behind: a node beside that of a lease, which no session carries. While the lease's own node
-//! stands it says nothing; once that has gone it shuts the name, until its time is over by the servers' clock. A release
-//! takes it along in the same step.
+//! Deferred cooldowns, which implement the lock delay and `at_least` for a lease that ends without a release.
+//!
+//! A deferred cooldown is a persistent node. It has no effect while the lease's node exists, and blocks the
+//! lock from that node's removal until it expires by the server's clock. A release deletes both nodes
+//! atomically.
 
 use std::time::Duration;
 
@@ -14,11 +16,12 @@ use crate::session::Session;
 use crate::store::ZooKeeperStore;
 
 impl ZooKeeperStore {
-    /// Makes what is left behind by a lease that is granted, or renewed, now: before anybody hears of that.
+    /// Writes or refreshes a lease's deferred cooldown. Must be called before the grant or renewal is
+    /// reported.
     pub(crate) async fn leaves(&self, session: &Session, claim: &Claim) -> Result<()> {
         let Aftermath { delay, at_least } = claim.aftermath;
-        // What ends before the lease does leaves nothing.
-        let leaves = !delay.is_zero() || at_least > session.life;
+        // A minimum that ends before the lease needs no node. An unrenewed lease ends at its TTL even if its session lives on.
+        let leaves = !delay.is_zero() || at_least > claim.ttl.min(session.life);
         if !leaves || fault!("zookeeper_leaves_nothing") {
             return Ok(());
         }
@@ -34,7 +37,7 @@ impl ZooKeeperStore {
             match session.try_ask(client.create(&path, &data, &stays)).await? {
                 Ok(_) => return Ok(()),
                 Err(Error::NoNode) => session.ask(client.mkdir(parent(&path), &container)).await?,
-                // The delay counts from the end that a renewal moves; the rest from the grant, as before.
+                // A renewal moves the start of the lock delay, while `at_least` still counts from the grant.
                 Err(Error::NodeExists) if delay.is_zero() => return Ok(()),
                 Err(Error::NodeExists) => match session.try_ask(client.set_data(&path, &data, None)).await? {
                     Ok(_) => return Ok(()),
@@ -46,7 +49,7 @@ impl ZooKeeperStore {
         }
     }
 
-    /// Adds to a view what leases have left that are not in it any more.
+    /// Adds to `view` the deferred cooldowns of leases that are no longer in the queue.
     pub(crate) async fn see_left(
         &self,
         session: &Session,
@@ -64,7 +67,8 @@ impl ZooKeeperStore {
         if ids.is_empty() {
             return Ok(());
         }
-        // It is made behind the lease's own node: what was granted since the line was read stands there now.
+        // A deferred cooldown is created after its lease's node, so read the queue again to see leases
+        // granted since.
         let line = self.0.paths.line(name);
         let now = View::parse(&line, Ok(self.children(session, &line).await?), Err(Error::NoNode))?;
         for id in ids.into_iter().filter(|id| now.place_of(*id).is_none()) {
@@ -76,18 +80,19 @@ impl ZooKeeperStore {
         Ok(())
     }
 
-    /// What keeps the name shut for longest now, and where that stands; takes away what is over.
+    /// Returns the longest active cooldown and its path. Deletes expired ones.
     pub(crate) async fn closed(&self, session: &Session, view: &View) -> Result<Option<(Closure, String)>> {
         let mut longest: Option<(Closure, String)> = None;
         for shut in view.shut.iter().chain(&view.left) {
             let now = self.server_time(session).await?;
-            let closure = match shut.ended() {
-                // Whoever sees first that the lease has gone writes that down: the delay counts from then.
+            let closure = match shut.ended(now) {
+                // The first client to see that the lease is gone records the time, and the delay counts from
+                // then.
                 Some(data) => {
                     let ended = session.client().set_data(shut.path(), &data, Some(shut.version));
                     match session.try_ask(ended).await? {
                         Ok(stat) => Shut::of(shut.path().to_owned(), &data, &stat)?.closure(now),
-                        // Somebody else did.
+                        // Another client got there first.
                         Err(Error::BadVersion | Error::NoNode) => shut.closure(now),
                         Err(error) => return Err(error.into()),
                     }
@@ -100,7 +105,7 @@ impl ZooKeeperStore {
                 }
                 Some(_) => {}
                 None => {
-                    // Somebody else may have done so, or have shut it again.
+                    // Ignore a rejection, because another client may have deleted or restarted the cooldown.
                     let over = session.client().delete(shut.path(), Some(shut.version));
                     drop(session.try_ask(over).await?);
                 }
@@ -109,7 +114,7 @@ impl ZooKeeperStore {
         Ok(longest)
     }
 
-    /// Takes a node away, and what it would leave behind.
+    /// Deletes a node and its deferred cooldown atomically.
     pub(crate) async fn take_all_away(&self, session: &Session, path: &str, left: &str) -> Result<bool> {
         let mut step = session.client().new_multi_writer();
         step.add_delete(path, None)?;
@@ -127,8 +132,8 @@ impl ZooKeeperStore {
     }
 }
 
-/// An end that nobody saw was at most so much later than the last write that told of the lease: a session is touched a
-/// while after its last renewal, and lives on from then.
+/// Returns an upper bound on the time from a lease's last recorded write to its end. The session gets
+/// heartbeats for a while after the last renewal, and then lasts for one more timeout.
 pub(crate) fn latest_end(life: Duration) -> Duration {
     2 * life
 }

@@ -1,4 +1,4 @@
-//! How a claim is stated: its node is created at the end of the line, and the one rule judges the line before it.
+//! Claims: create a node at the end of the queue, then apply the admission rule to the nodes ahead of it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,14 +20,14 @@ use crate::store::ZooKeeperStore;
 use crate::tries::{GIVES_WAY, create_as};
 use crate::value::Value;
 
-/// So often a claim is judged anew because a directory went as it was needed, or a place was lost.
+/// How many times a claim is retried after its directory or its queue entry disappeared.
 const ROUNDS: usize = GIVES_WAY + 8;
 
-/// What came of a step.
+/// The result of one step of a claim.
 pub(crate) enum Next {
     Stands(Standing),
     Overruled(Overruled),
-    /// Its place is gone: it takes a new one.
+    /// The claim must be evaluated again, usually because its queue entry is gone.
     Anew,
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn stands(state: State, watch: Watch) -> Standing {
 }
 
 impl ZooKeeperStore {
-    /// One step of a claim.
+    /// Submits or resubmits a claim and returns its status.
     pub(crate) async fn stand(&self, claim: &Claim) -> Result<Result<Standing, Overruled>> {
         let asked = self.0.clock.now();
         self.watch_over();
@@ -46,19 +46,19 @@ impl ZooKeeperStore {
                 None => {}
                 Some(Some(_)) => return Ok(Ok(stands(State::Spent, Watch::Turn(claim.id)))),
                 Some(None) => {
-                    let message = "its place has lapsed, and is taken away";
+                    let message = "the waiter's queue position expired and is being removed";
                     return Err(Fail::new(StoreErrorKind::Unavailable, message));
                 }
             }
             if self.0.holds.has_ended(claim.id) {
                 return Ok(Ok(stands(State::Spent, Watch::Turn(claim.id))));
             }
-            // Servers may be slow to answer: that costs nobody its place.
+            // Keep the queue entry from expiring while a slow request is in flight.
             let _stays = self.0.holds.stays(claim.id);
             let next = match self.0.holds.get(claim.id) {
                 None => self.enter(claim, round, asked).await?,
                 Some(hold) if hold.session.has_ended() => {
-                    // Its node goes with the session, if it has not gone; what held is over.
+                    // The node is removed with its session, so a granted lease is lost.
                     if hold.granted.is_some() {
                         self.end_here(claim);
                     } else {
@@ -74,21 +74,21 @@ impl ZooKeeperStore {
                 Next::Anew => {}
             }
         }
-        Err(Fail::new(StoreErrorKind::Unavailable, "the line moved each time it was looked at").unknown())
+        Err(Fail::new(StoreErrorKind::Unavailable, "the queue changed on every attempt").unknown())
     }
 
-    /// Whoever held this cannot do so again under this id.
+    /// Marks the claim's id as spent, so that this client never grants it again.
     fn end_here(&self, claim: &Claim) {
         self.0.holds.end(claim.id, self.0.clock.now(), claim.ttl + TOMBSTONE_LIFE);
         self.0.sessions.forget(claim.id);
     }
 
-    /// A claim that is not known to stand anywhere.
+    /// Submits a claim that has no known node.
     async fn enter(&self, claim: &Claim, round: usize, asked: BootTime) -> Result<Next> {
         let session = self.first_session(claim).await?;
         let mut number = None;
         if claim.turn == Turn::Now {
-            // A try leaves no trace, not even for a moment, where it cannot succeed.
+            // Check first, so that a non-waiting claim that cannot succeed never appears in the queue.
             let (view, next) = self.look_to_try(&session, &claim.name).await?;
             number = Some(next).filter(|_| round < GIVES_WAY && !fault!("zookeeper_try_stands_in_line"));
             let ahead = view.members.len();
@@ -101,17 +101,17 @@ impl ZooKeeperStore {
                 return Ok(next);
             }
         }
-        // Before it may exist: whoever gives up from here on looks for it.
+        // Record the node before creating it, so that cleanup looks for it even if the caller is cancelled.
         let line = self.0.paths.line(&claim.name);
-        let value = Some(Value::of(claim));
+        let value = Some(Value::of(claim, &session));
         let hold = Hold { sent: true, value, ..Hold::new(session.clone(), line, claim.share, asked) };
         let _stays = hold.waits.clone();
         self.0.holds.note(claim.id, hold);
         self.join(claim, &session, number, asked).await
     }
 
-    /// Creates its node, and looks at the line that it stands in then: all in one go. A try says which number
-    /// the node must get.
+    /// Creates the claim's node and reads the queue in one round trip. A non-waiting claim passes the
+    /// sequence `number` that the node must get.
     async fn join(
         &self,
         claim: &Claim,
@@ -127,8 +127,9 @@ impl ZooKeeperStore {
         let mode = CreateMode::EphemeralSequential.with_acls(session.acls());
         let sent = self.0.clock.now();
         let client = session.client();
-        let data = Value::of(claim).to_bytes();
-        // Whoever releases an id that it does not find leaves a sign, and then looks again: one of the two sees the other.
+        let data = Value::of(claim, session).to_bytes();
+        // A release of an unknown id writes a tombstone and then reads the queue. A claim does the opposite,
+        // so at least one sees the other.
         let created = match number {
             Some(number) => Either::Left(create_as(session, &path, number, &data)?),
             None => Either::Right(client.create(&path, &data, &mode).map_ok(|(stat, _)| Some(stat))),
@@ -151,9 +152,10 @@ impl ZooKeeperStore {
         };
         let spent = spent?.is_some() && !fault!("zookeeper_no_tombstone");
         let view = self.view(session, &claim.name, children, shut, left).await?;
-        // One that was created before, when the answer was lost, stands before this one: that is its place.
+        // If an earlier attempt with a lost response created a node, that node comes first and is the claim's
+        // position.
         let Some(ahead) = view.place_of(claim.id) else {
-            // Somebody has taken it away already.
+            // Another client has already deleted the node.
             return self.again(claim);
         };
         let path = format!("{line}/{}", view.members[ahead].node);
@@ -183,11 +185,11 @@ impl ZooKeeperStore {
             return Err(Fail::new(
                 StoreErrorKind::Protocol,
                 format!(
-                    "its changes count from {} again: it was restored from a copy, or is another one",
+                    "the zxid went back to {}: the ensemble was restored from a backup or replaced",
                     node.token
                 ),
             )
-            .help("tokens would fall: stop who uses them, or go on under another name"));
+            .help("tokens would decrease: stop the clients that use them, or use another lock name"));
         }
         self.stood(claim, node.clone());
         if session.brief {
@@ -206,20 +208,20 @@ impl ZooKeeperStore {
             .0
             .holds
             .get(claim.id)
-            .ok_or_else(|| Fail::new(StoreErrorKind::Unavailable, "it was released"))?;
+            .ok_or_else(|| Fail::new(StoreErrorKind::Unavailable, "the claim was released"))?;
         Ok(Hold { node: None, sent: false, ..hold })
     }
 
-    /// Notes where it stands, unless it was released meanwhile.
+    /// Records the claim's node, unless the claim has been released.
     fn stood(&self, claim: &Claim, node: Node) {
         let _ = self.0.holds.change(claim.id, |hold| hold.node = Some(node));
     }
 
-    /// A claim that stands, as far as is known, is looked at again.
+    /// Evaluates a known claim again.
     async fn restate(&self, claim: &Claim, hold: &Hold, asked: BootTime) -> Result<Next> {
         let session = &hold.session;
         let Some(node) = &hold.node else {
-            // Its answer was lost, or it was a try.
+            // The response was lost, or this was a non-waiting claim.
             let view = self.look_surely(session, &claim.name).await?;
             if view.place_of(claim.id).is_some() {
                 return self.adopt(claim, session, hold.from.as_ref(), &view).await;
@@ -250,7 +252,7 @@ impl ZooKeeperStore {
         self.take_turn(claim, session, node, asked).await
     }
 
-    /// Nothing was seen to be in its way.
+    /// Grants the lock to a waiter that appears to be unblocked.
     async fn take_turn(
         &self,
         claim: &Claim,
@@ -261,7 +263,8 @@ impl ZooKeeperStore {
         if session.brief && !fault!("zookeeper_turn_not_confirmed") {
             return self.step_up(claim, session, node, asked).await;
         }
-        // This server may be behind: the node may have gone, and the next in line hold already. A write tells.
+        // This server may lag: the node may be gone and the next waiter may hold the lock. Confirm with a
+        // write.
         let sent = self.0.clock.now();
         if !fault!("zookeeper_turn_not_confirmed") && !self.stands(session, &node.path).await? {
             return self.again(claim);
@@ -269,8 +272,8 @@ impl ZooKeeperStore {
         self.granted(claim, session, node.clone(), sent, asked).await
     }
 
-    /// Takes the node that a lost answer told of, if it was created by this very session, or by the one that it was to go
-    /// over from.
+    /// Adopts a claim's node after a lost response, if it belongs to this session or to the one it was being
+    /// moved from.
     async fn adopt(
         &self,
         claim: &Claim,
@@ -293,7 +296,7 @@ impl ZooKeeperStore {
                 Some(made) if adopted.is_none() && stranger.is_none() && member.share == claim.share => {
                     adopted = Some((made, node));
                 }
-                // One too many.
+                // Delete the duplicate.
                 Some(_) => drop(self.take_away(session, &node.path).await?),
             }
         }
@@ -310,8 +313,8 @@ impl ZooKeeperStore {
         }
     }
 
-    /// Another client stated this claim. It lives with a session of that one, which alone knows for how long: here nothing
-    /// is known to be left of it.
+    /// Returns the status of a claim that another client submitted. Only that client knows how long its
+    /// session lasts, so a grant is reported with a TTL of zero.
     async fn of_stranger(
         &self,
         claim: &Claim,
@@ -331,7 +334,7 @@ impl ZooKeeperStore {
         Ok(Next::Stands(stands(State::Granted(grant), Watch::Hold(claim.id))))
     }
 
-    /// What is in the way of a claim with so many ahead. `None` when nothing is.
+    /// Returns what blocks a claim with `ahead` entries before it, or `None` if it can be admitted.
     async fn refused(
         &self,
         session: &Session,
@@ -343,8 +346,13 @@ impl ZooKeeperStore {
             return Ok(Some(Next::Overruled(overruled)));
         }
         if ahead >= LONGEST_LINE {
-            return Err(Fail::new(StoreErrorKind::Full, format!("{ahead} wait for this name already"))
-                .help("a longer line would be more than a server sends at a time; let fewer wait"));
+            return Err(Fail::new(
+                StoreErrorKind::Full,
+                format!("the queue is full: it already has {ahead} entries"),
+            )
+            .help(
+                "reduce the number of waiters: a longer queue would exceed the server's response size limit",
+            ));
         }
         let state = if let Some((closure, _)) = self.closed(session, view).await? {
             State::Closed(closure)
@@ -356,7 +364,7 @@ impl ZooKeeperStore {
         Ok(Some(Next::Stands(stands(state, Watch::Turn(claim.id)))))
     }
 
-    /// Notes what was granted by a write that was sent then.
+    /// Records a grant that was confirmed by a write sent at `sent`.
     pub(crate) async fn granted(
         &self,
         claim: &Claim,
@@ -368,9 +376,7 @@ impl ZooKeeperStore {
         self.leaves(session, claim).await?;
         let ttl = session.lives(sent, asked);
         if ttl.is_zero() {
-            return Err(
-                Fail::new(StoreErrorKind::Unavailable, "the session may have run out meanwhile").unknown()
-            );
+            return Err(Fail::out_of_time());
         }
         let granted = Granted { until: asked.after(ttl), tenure: 1, note: claim.note.clone() };
         if !self.0.holds.grant(claim.id, granted) {
@@ -380,12 +386,12 @@ impl ZooKeeperStore {
         Ok(Next::Stands(stands(State::Granted(grant), Watch::Hold(claim.id))))
     }
 
-    /// The grant again, with what is left of it.
+    /// Repeats an existing grant with its remaining TTL.
     async fn repeat(&self, claim: &Claim, session: &Session, node: &Node, asked: BootTime) -> Result<Next> {
         let known = self.0.holds.get(claim.id).and_then(|hold| hold.granted);
         let left = known.map(|granted| granted.until.since(asked)).unwrap_or_default();
         if left.is_zero() {
-            // Its session lives on, and nobody will know of it any more.
+            // The lease has expired but its session is alive, so nothing else would remove the node.
             self.take_away(session, &node.path).await?;
         }
         if left.is_zero() || !self.stands(session, &node.path).await? {
@@ -396,8 +402,8 @@ impl ZooKeeperStore {
         Ok(Next::Stands(stands(State::Granted(grant), Watch::Hold(claim.id))))
     }
 
-    /// Whether a node stands, by a step that changes nothing and yet goes the way of a write: through the leader and most
-    /// servers. What only reads is answered by a server that may be cut off from the others.
+    /// Returns whether a node exists, using a no-op write that goes through the leader and a quorum. A read
+    /// could be answered by a partitioned server.
     pub(crate) async fn stands(&self, session: &Session, path: &str) -> Result<bool> {
         let mut check = session.client().new_multi_writer();
         check.add_check_version(path, -1)?;
@@ -418,7 +424,7 @@ impl ZooKeeperStore {
         }
     }
 
-    /// Takes all nodes of an id away that a view shows.
+    /// Deletes all nodes of claim `id` in `view`. Returns whether any was deleted.
     pub(crate) async fn remove(
         &self,
         session: &Session,
@@ -434,7 +440,7 @@ impl ZooKeeperStore {
         Ok(any)
     }
 
-    /// A session has ended under a claim that waited: what may be left of it is taken away, and never adopted.
+    /// Deletes any nodes that a waiter's expired session left behind. They must never be adopted.
     async fn leave_behind(&self, name: &LockName, id: ClaimId) -> Result<()> {
         let session = self.0.sessions.any().await?;
         let view = self.look_surely(&session, name).await?;

@@ -1,62 +1,62 @@
-//! From a store URL to settings.
+//! Parses a store URL into settings.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
-/// The `tickTime` that a server has unless it is told otherwise, and the bounds of it.
+/// ZooKeeper's default `tickTime`.
 const TICK: Duration = Duration::from_secs(2);
 const TICKS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
-/// Below which node everything is unless the URL says otherwise.
+/// The default root node.
 const ROOT: &str = "leasehold";
 const PORT: u16 = 2181;
-/// What belongs into a file of a login.
+/// Describes the contents of `auth_file` in error messages.
 const LOGIN: &str = "the user, a colon and the password";
 
-/// Where the servers are, and how they are spoken to.
+/// The servers' addresses and the connection options.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    /// Each server, as its host and port.
+    /// The `host:port` of each server.
     pub(crate) places: Vec<String>,
-    /// Below which node everything is.
+    /// The path under which all nodes are stored.
     pub(crate) root: String,
-    /// A user and a password, of the scheme `digest`.
+    /// The `user:password` for `digest` authentication.
     pub(crate) login: Option<Secret>,
-    /// Whether each claim has a session to itself.
+    /// Whether each claim has its own session.
     pub(crate) own: bool,
-    /// How long one answer may take.
+    /// The timeout for one request.
     pub(crate) timeout: Duration,
-    /// The `tickTime` of the servers, which they do not tell.
+    /// The servers' `tickTime`, which clients cannot query.
     pub(crate) tick: Duration,
-    /// The store as errors name it.
+    /// The name of the store in error messages.
     pub(crate) label: String,
 }
 
 impl Settings {
-    /// Reads the file that the URL names.
+    /// Parses the URL and reads its `auth_file`.
     pub(crate) fn parse(url: &StoreUrl) -> Result<Self, UrlError> {
-        // Destructured in full: a new part of a URL must not be passed over in silence.
+        // Destructured in full, so that a new URL field causes a compile error here.
         let StoreUrl { scheme, user, password, hosts: _, path, options } = url;
         match scheme {
             Scheme::Zookeeper => {}
             Scheme::Zookeepers => {
                 return Err(UrlError::new(
-                    "zookeepers: this build does not speak TLS to ZooKeeper",
-                    "write zookeeper:// and let a tunnel beside this program encrypt, such as stunnel",
+                    "cannot use zookeepers://: this build does not support TLS for ZooKeeper",
+                    "use zookeeper:// through a local TLS tunnel, such as stunnel",
                 ));
             }
             _ => {
                 return Err(UrlError::new(
-                    format!("{url} is not the URL of a ZooKeeper"),
+                    format!("{url} is not a ZooKeeper URL"),
                     "zookeeper://host1,host2,host3",
                 ));
             }
         }
         if user.is_some() || password.is_some() {
             return Err(UrlError::new(
-                "zookeeper: takes no user and no password in the URL",
-                "put user:password into a file and name it: auth_file=/path",
+                "a zookeeper:// URL cannot contain a user or password",
+                "put user:password in a file and add auth_file=/path",
             ));
         }
         let login = url.secret("auth_file", LOGIN)?;
@@ -64,7 +64,7 @@ impl Settings {
             && login.expose().split_once(':').is_none_or(|(user, _)| user.is_empty())
         {
             return Err(UrlError::new(
-                format!("auth_file={path} does not hold one line such as user:password"),
+                format!("invalid auth_file={path}: expected one line with user:password"),
                 format!("put {LOGIN} in it, and nothing else"),
             ));
         }
@@ -73,14 +73,14 @@ impl Settings {
             Some("own") => true,
             Some(other) => {
                 return Err(UrlError::new(
-                    format!("session={other:?} cannot be used"),
+                    format!("invalid session={other:?}"),
                     "session=shared or session=own",
                 ));
             }
         };
         let timeout = url.timeout()?;
         let tick = url.span("tick", TICK, TICKS, "10ms to 60s, such as tick=2s")?;
-        let places = url.each_once(PORT, "server", "name each server once")?;
+        let places = url.each_once(PORT, "server", "list each server once")?;
         let places: Vec<String> = places.iter().map(Endpoint::to_string).collect();
         let root = root(path)?;
         let shown = if root == format!("/{ROOT}") { String::new() } else { root.clone() };
@@ -95,8 +95,8 @@ fn root(path: &str) -> Result<String, UrlError> {
     let usable =
         |part: &str| !part.is_empty() && part != "." && part != ".." && !part.chars().any(char::is_control);
     if !path.split('/').all(usable) || path.split('/').next() == Some("zookeeper") {
-        let help = "name a path such as zookeeper://host/app for nodes below /app";
-        return Err(UrlError::new(format!("the path {path:?} cannot be used"), help));
+        let help = "use a URL such as zookeeper://host/app for nodes below /app";
+        return Err(UrlError::new(format!("invalid root path {path:?}"), help));
     }
     Ok(format!("/{path}"))
 }

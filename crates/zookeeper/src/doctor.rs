@@ -1,4 +1,4 @@
-//! What the servers tell of themselves: who leads, how many there are, which version, how long sessions may last.
+//! The `Doctor` implementation: checks the servers' roles, versions, session timeout limits and encryption.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,13 +13,13 @@ use crate::fail::{self, Fail};
 use crate::node::stem;
 use crate::store::ZooKeeperStore;
 
-/// What is asked for as the longest and the shortest life of a session, to see what is got.
+/// `LONG` and `SHORT` are the session timeouts requested to discover the servers' limits.
 const LONG: Duration = Duration::from_secs(24 * 60 * 60);
 const SHORT: Duration = Duration::from_millis(100);
-/// No server says more to one of its four-letter words.
+/// The maximum size of the response to a four-letter command.
 const MOST_BYTES: u64 = 64 * 1024;
 
-/// What a server said to `srvr`, which every server answers unless it was told not to.
+/// Fields from the response to `srvr`, a command that servers allow by default.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Told {
     mode: String,
@@ -38,14 +38,14 @@ impl Told {
 #[async_trait]
 impl Doctor for ZooKeeperStore {
     async fn greet(&self) -> Result<String> {
-        // A session is what locks need; what servers say of themselves is more than they need to.
+        // Locks need only a session, so a missing `srvr` response is not an error.
         self.0.sessions.any().await.map_err(self.failed(Op::Check, None))?;
         let told = self.all_said().await;
         let version = told
             .iter()
             .find_map(|(_, told)| told.as_ref())
             .map_or_else(|| "of unknown version".to_owned(), |told| told.version.clone());
-        let user = if self.0.sessions.has_login() { "with a login" } else { "as nobody in particular" };
+        let user = if self.0.sessions.has_login() { "with a login" } else { "no login" };
         let named = match told.len() {
             1 => "one server in the URL".to_owned(),
             named => format!("{named} servers in the URL"),
@@ -56,7 +56,7 @@ impl Doctor for ZooKeeperStore {
     async fn ping(&self) -> Result<Option<ServerTime>> {
         let fails = self.failed(Op::Check, None);
         let session = self.0.sessions.any().await.map_err(&fails)?;
-        // The way of a write: that is what a lock takes.
+        // `sync` goes through the leader, as the writes of a lock do.
         session.ask(session.client().sync("/")).await.map_err(&fails)?;
         Ok(None)
     }
@@ -82,16 +82,16 @@ impl Doctor for ZooKeeperStore {
             Ok::<_, Fail>(alone)
         };
         if taken.await.map_err(&fails)? {
-            return Ok(Some("a node, a look at its line, and its end"));
+            return Ok(Some("create, list children and delete"));
         }
-        let fail = Fail::new(StoreErrorKind::Unavailable, "the name is in use")
-            .help("choose a name that nobody has, or wait");
+        let fail = Fail::new(StoreErrorKind::Unavailable, "the lock is in use")
+            .help("choose an unused lock name, or wait");
         Err(fails(fail))
     }
 }
 
 impl ZooKeeperStore {
-    /// What each server in the URL says of itself, if it says anything.
+    /// Sends `srvr` to each server in the URL and returns the responses.
     async fn all_said(&self) -> Vec<(String, Option<Told>)> {
         let asked = self.0.sessions.places().map(|place| async move {
             let said = self.0.clock.within(self.0.sessions.timeout(), said(place)).await;
@@ -100,18 +100,27 @@ impl ZooKeeperStore {
         futures_util::future::join_all(asked).await
     }
 
-    /// What lives of sessions servers give.
+    /// Reports the minimum and maximum session timeout.
     async fn check_sessions(&self) -> Check {
         const NAME: &str = "sessions";
         let limits = async {
-            let (long, short) = (self.0.sessions.granted(LONG).await?, self.0.sessions.granted(SHORT).await?);
+            let long = self.0.sessions.granted(LONG).await?;
+            // The client gives the handshake only as long as the session it asks for, which a busy server can miss.
+            let end = self.0.clock.now().after(self.0.sessions.timeout());
+            let short = loop {
+                match self.0.sessions.granted(SHORT).await {
+                    Err(_) if self.0.clock.now() < end => tokio::time::sleep(SHORT).await,
+                    granted => break granted?,
+                }
+            };
             Ok::<_, fail::Fail>((short, long))
         };
         match limits.await {
             Ok((short, long)) => Check::ok(
                 NAME,
                 format!(
-                    "a lease lives {short:.1?} to {long:.1?}, whatever ttl is asked for; {LONG:.0?} was, and {SHORT:.1?}"
+                    "a lease lasts {short:.1?} to {long:.1?} regardless of the requested TTL (the server's \
+                     minSessionTimeout and maxSessionTimeout, probed with {SHORT:.1?} and {LONG:.0?})"
                 ),
             ),
             Err(fail) => Check::untold(NAME, &self.failed(Op::Check, None)(fail)),
@@ -124,11 +133,11 @@ impl ZooKeeperStore {
             return Check::warning(
                 NAME,
                 Code::CLEARTEXT,
-                "the login of auth_file= goes over the network as it is",
-                "let a tunnel beside this program encrypt, such as stunnel",
+                "the credentials in auth_file= are sent unencrypted",
+                "connect through a local TLS tunnel, such as stunnel",
             );
         }
-        Check::ok(NAME, "no TLS, and no password that could be read")
+        Check::ok(NAME, "no TLS, but no password is sent")
     }
 }
 
@@ -139,42 +148,44 @@ fn check_servers(told: &[(String, Option<Told>)]) -> Check {
         told.iter().filter(|(_, told)| told.is_none()).map(|(place, _)| place.as_str()).collect();
     if silent.len() == told.len() {
         return warn(
-            "no server says what it is".to_owned(),
-            "let them answer srvr: 4lw.commands.whitelist=srvr in their configuration",
+            "no server reports its mode".to_owned(),
+            "enable the srvr command in the server configuration: 4lw.commands.whitelist=srvr",
         );
     }
     if !silent.is_empty() {
         let says = format!(
-            "{} of {} named in the URL do not serve: {}",
+            "{} of {} servers in the URL are not serving requests: {}",
             silent.len(),
             told.len(),
             silent.join(", ")
         );
-        return warn(says, "bring them back, or name others");
+        return warn(says, "restart them, or list other servers");
     }
     let modes = |mode: &str| told.iter().flat_map(|(_, told)| told).filter(|told| told.mode == mode).count();
     match (modes("standalone"), modes("leader"), told.len()) {
-        (1, 0, 1) => Check::ok(NAME, "one server: locks are down with it"),
+        (1, 0, 1) => Check::ok(NAME, "one server: locks are unavailable if it fails"),
         (0, _, 1) => warn(
-            "one member of an ensemble is in the URL: locks are down for us with that one".to_owned(),
-            "name all of them in the URL: zookeeper://host1,host2,host3",
+            "only one member of the ensemble is in the URL: this client cannot use locks if it fails"
+                .to_owned(),
+            "list all members in the URL: zookeeper://host1,host2,host3",
         ),
         (0, 0, named) => warn(
-            format!("none of the {named} in the URL leads"),
-            "name all members in the URL, so that it is seen whether there is a leader",
+            format!("none of the {named} servers in the URL is the leader"),
+            "list all members in the URL, so that this check can find the leader",
         ),
         (0, 1, 2) => warn(
-            "two servers in the URL: if there are no more, locks are down with either".to_owned(),
-            "three can lose one",
+            "two servers in the URL: if there are no others, locks are unavailable if either fails"
+                .to_owned(),
+            "use three servers to tolerate one failure",
         ),
         (0, 1, named) => {
-            Check::ok(NAME, format!("{named} in the URL, one leads; {} may fail", (named - 1) / 2))
+            Check::ok(NAME, format!("{named} servers in the URL, one leader; {} may fail", (named - 1) / 2))
         }
         _ => Check::failed(
             NAME,
             Code::FAILOVER,
-            "the servers in the URL are not one ensemble: each would give the same lock to somebody else",
-            "name the members of one ensemble",
+            "the servers in the URL are not one ensemble: they could grant one lock to different clients",
+            "list only the members of one ensemble",
         ),
     }
 }
@@ -190,20 +201,20 @@ fn check_versions(told: &[(String, Option<Told>)]) -> Check {
         (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) < (3, 5)
     };
     if let Some(old) = versions.iter().find(old) {
-        let says = format!("{old} knows no containers, which locks stand in");
+        let says = format!("{old} does not support container nodes, which locks require");
         return Check::failed(NAME, Code::UNSUPPORTED, says, "update to 3.5 or later");
     }
     match versions[..] {
         [] => Check::unknown(
             NAME,
-            "no server tells its version",
-            "let them answer srvr: 4lw.commands.whitelist=srvr",
+            "no server reports its version",
+            "enable the srvr command: 4lw.commands.whitelist=srvr",
         ),
         _ => Check::ok(NAME, versions.join(", ")),
     }
 }
 
-/// What a server answers to `srvr`.
+/// Sends `srvr` to one server and returns the response.
 async fn said(place: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(place).await?;
     stream.write_all(b"srvr").await?;

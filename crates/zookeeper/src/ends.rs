@@ -1,4 +1,4 @@
-//! How a claim ends, and what it leaves behind: the name may be shut, and an id that is not found leaves a sign.
+//! Releases: delete the claim's node, optionally start a cooldown, and write a tombstone for an unknown id.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use crate::store::ZooKeeperStore;
 use crate::value::Value;
 
 const ROUNDS: usize = 8;
-/// An id that ended here is remembered for so long beyond its ttl.
+/// How long beyond its TTL this client remembers a released id.
 const REMEMBERED: Duration = Duration::from_secs(60);
-/// Signs of ids that were not found are swept after so long, in milliseconds, so many at a time.
+/// The age in milliseconds after which tombstones are deleted. Each sweep checks `SWEPT` of them.
 const SIGNS_KEPT: i64 = 3_600_000;
 const SWEPT: usize = 16;
 
@@ -25,7 +25,8 @@ impl ZooKeeperStore {
     pub(crate) async fn end(&self, name: &LockName, id: ClaimId, leave: &Leave) -> Result<Release> {
         let hold = self.0.holds.get(id);
         let known = hold.as_ref().is_some_and(|hold| hold.node.is_some() && !hold.session.has_ended());
-        // Its own session orders what is asked of it: nothing of this claim can come after.
+        // Prefer the claim's own session. It orders requests, so no earlier request of the claim can take
+        // effect later.
         let session = match &hold {
             Some(hold) if !hold.session.has_ended() => hold.session.clone(),
             _ => self.0.sessions.any().await?,
@@ -49,7 +50,8 @@ impl ZooKeeperStore {
         Ok(ended)
     }
 
-    /// The end of what was stated elsewhere, or of what had no answer.
+    /// Releases a claim whose node must be looked up, because another client submitted it or its response was
+    /// lost.
     async fn end_found(
         &self,
         session: &Session,
@@ -59,7 +61,7 @@ impl ZooKeeperStore {
         leave: &Leave,
     ) -> Result<Release> {
         if !ours && !fault!("zookeeper_no_tombstone") {
-            // Before the look: a claim that is on its way sees this, or is seen.
+            // Write the tombstone before reading, so that a claim in flight either sees it or is seen.
             self.sign(session, id).await?;
         }
         let view = self.look_surely(session, name).await?;
@@ -73,7 +75,7 @@ impl ZooKeeperStore {
         let left = self.0.paths.after(name, id);
         let leaves = session.ask(session.client().check_stat(&left)).await?.is_some();
         let gone = self.go(session, name, &path, leaves.then_some(&*left), held, leave).await?;
-        // What a lost answer may have made besides.
+        // Delete any duplicates created by retries after a lost response.
         let rest = View { members: view.members.iter().skip(place + 1).cloned().collect(), ..view.clone() };
         self.remove(session, name, &rest, id).await?;
         Ok(match (gone, held) {
@@ -83,8 +85,8 @@ impl ZooKeeperStore {
         })
     }
 
-    /// Takes a node away, with what it would leave behind, and shuts the name in the same step where that is asked of who
-    /// held it.
+    /// Deletes a node and its deferred cooldown. If a holder asks for a cooldown, starts it in the same
+    /// operation.
     async fn go(
         &self,
         session: &Session,
@@ -129,7 +131,7 @@ impl ZooKeeperStore {
                 None => None,
             };
             if closure.is_some_and(|closure| closure.left >= lasting) {
-                // A shorter one opens nothing early.
+                // A shorter cooldown must not replace a longer one.
                 return self.go_openly(session, path, left).await;
             }
             let data = Shut::data(lasting, &by, note);
@@ -150,17 +152,46 @@ impl ZooKeeperStore {
                 {
                     session.ask(session.client().mkdir(&self.0.paths.shuts(), &stays)).await?;
                 }
-                // It leaves nothing.
+                // The deferred cooldown node does not exist.
                 Err(MultiWriteError::OperationFailed { index: 2, source: Error::NoNode }) => left = None,
-                // Somebody else shut it, or opened it, or has taken the lease away.
+                // Another client changed the cooldown or deleted the lease, so retry.
                 Err(MultiWriteError::OperationFailed { .. }) => {}
                 Err(MultiWriteError::RequestFailed { source }) => return Err(source.into()),
             }
         }
-        Err(Fail::new(StoreErrorKind::Unavailable, "the name was shut and opened each time it was looked at"))
+        Err(Fail::new(StoreErrorKind::Unavailable, "the cooldown changed on every attempt to set it"))
     }
 
-    /// Leaves a sign that an id has ended, and sweeps old ones.
+    /// Deletes the cooldown nodes that `by` started. Waiters watch those nodes.
+    pub(crate) async fn end_cooldowns(&self, name: &LockName, by: &Owner) -> Result<bool> {
+        let session = self.0.sessions.any().await?;
+        let mut ended = false;
+        for _ in 0..ROUNDS {
+            let view = self.look_anew(&session, name).await?;
+            if !view.is_shut() {
+                return Ok(ended);
+            }
+            let now = self.server_time(&session).await?;
+            let mut changed = false;
+            for shut in view.shut.iter().chain(&view.left) {
+                if shut.closure(now).is_none_or(|closure| closure.by.id() != by.id()) {
+                    continue;
+                }
+                match session.try_ask(session.client().delete(shut.path(), Some(shut.version))).await? {
+                    Ok(()) => ended = true,
+                    Err(Error::NoNode) => {}
+                    Err(Error::BadVersion) => changed = true,
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            if !changed {
+                return Ok(ended);
+            }
+        }
+        Err(Fail::new(StoreErrorKind::Unavailable, "the cooldown changed on every attempt to end it"))
+    }
+
+    /// Writes a tombstone for `id` and deletes some old ones.
     async fn sign(&self, session: &Session, id: ClaimId) -> Result<()> {
         let now = match self.try_create(session, &self.0.paths.spent(id), b"").await? {
             Ok(stat) => stat.ctime,

@@ -1,13 +1,14 @@
-//! What went wrong with the servers, before it is known for whom.
+//! The crate's internal error type, and the classification of ZooKeeper errors.
 
 use std::sync::Arc;
 
-use leasehold_core::{Effect, Error, LockName, Op, StoreError, StoreErrorKind};
+use leasehold_core::{Code, Effect, Error, LockName, Op, StoreError, StoreErrorKind};
 
-/// A failure without its operation, its lock and its store, which only the caller knows.
+/// A store error without the operation, lock name and store label, which the caller adds.
 #[derive(Debug, Clone)]
 pub(crate) struct Fail {
     kind: StoreErrorKind,
+    code: Option<Code>,
     message: String,
     help: Option<&'static str>,
     effect: Effect,
@@ -16,28 +17,46 @@ pub(crate) struct Fail {
 
 pub(crate) type Result<T, E = Fail> = std::result::Result<T, E>;
 
-const AWAY: &str = "check hosts and ports, and that most servers are up and reach each other";
+const AWAY: &str = "check hosts and ports, and that a majority of servers are up and connected";
 
 impl Fail {
     pub(crate) fn new(kind: StoreErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), help: None, effect: Effect::None, source: None }
+        Self { kind, code: None, message: message.into(), help: None, effect: Effect::None, source: None }
     }
 
-    /// What a node of ours holds is not what we put there.
+    /// Creates the error for a node with unexpected contents.
     pub(crate) fn garbled(what: &str) -> Self {
-        Self::new(StoreErrorKind::Protocol, format!("{what} is not understood"))
-            .help("another program, or a later version, writes below the same node")
+        Self::new(StoreErrorKind::Protocol, format!("unexpected data in ZooKeeper: {what}"))
+            .help("check whether another program or a newer Leasehold writes below the same node")
     }
 
-    /// No answer came in time.
+    /// Creates the error for an unreadable marker. Ignoring the marker would run a job that is done or
+    /// paused.
+    pub(crate) fn unreadable_marker() -> Self {
+        let fail = Self::new(
+            StoreErrorKind::Protocol,
+            "a marker or pause is in a format that this version cannot read",
+        );
+        Self { code: Some(Code::NEWER_SCHEMA), ..fail }
+            .help("a newer Leasehold uses this store: update this program too")
+    }
+
+    /// Creates the error for a response that came too late to prove that the session is alive.
+    pub(crate) fn out_of_time() -> Self {
+        Self::new(StoreErrorKind::Unavailable, "the session may have expired during the request")
+            .help("use a longer TTL; the server's maxSessionTimeout (40 s by default) is its upper limit")
+            .unknown()
+    }
+
+    /// Creates the error for a timeout.
     pub(crate) fn silent() -> Self {
-        Self::new(StoreErrorKind::Unavailable, "no server answered in time").help(AWAY).unknown()
+        Self::new(StoreErrorKind::Unavailable, "no response from any server in time").help(AWAY).unknown()
     }
 
-    /// The line has more numbers than can be told apart.
+    /// Creates the error for a queue that has run out of sequence numbers.
     pub(crate) fn used_up(line: &str) -> Self {
-        Self::new(StoreErrorKind::Full, format!("the numbers of {line} are used up"))
-            .help("let everybody go, delete that node, and go on")
+        Self::new(StoreErrorKind::Full, format!("the sequence numbers of {line} are exhausted"))
+            .help("stop all holders and waiters of this lock, then delete that node")
     }
 
     pub(crate) fn help(mut self, help: &'static str) -> Self {
@@ -45,21 +64,22 @@ impl Fail {
         self
     }
 
-    /// It may have been done all the same.
+    /// Marks the outcome as unknown: the request may have been executed.
     pub(crate) fn unknown(mut self) -> Self {
         self.effect = Effect::Unknown;
         self
     }
 
-    /// It was certainly not done.
+    /// Marks the request as not executed.
     pub(crate) fn known(mut self) -> Self {
         self.effect = Effect::None;
         self
     }
 
     pub(crate) fn into_error(self, op: Op, name: Option<&LockName>, store: &str) -> Error {
-        let Self { kind, message, help, effect, source } = self;
+        let Self { kind, code, message, help, effect, source } = self;
         let mut error = StoreError::new(kind, op, store).saying(message);
+        error.code = code.unwrap_or(error.code);
         error.name = name.cloned();
         error.effect = effect;
         error.help = help.map(str::to_owned);
@@ -72,29 +92,44 @@ impl From<zookeeper_client::Error> for Fail {
     fn from(error: zookeeper_client::Error) -> Self {
         use zookeeper_client::Error as E;
         let fail = match &error {
-            E::NoAuth | E::InvalidAcl => Self::new(StoreErrorKind::Denied, "this login may not do that here")
-                .help("name a login that may with auth_file=, or give it the rights cdrwa below the store's node"),
+            E::NoAuth | E::InvalidAcl => Self::new(
+                StoreErrorKind::Denied,
+                "permission denied for this login",
+            )
+            .help(
+                "set auth_file= to a login with access, or grant the permissions cdrwa below the root node",
+            ),
             E::AuthFailed => Self::new(StoreErrorKind::Denied, "the login was refused")
-                .help("check what auth_file= names"),
-            E::NotReadOnly => Self::new(StoreErrorKind::Unavailable, "this server only reads: it has no leader")
-                .help(AWAY),
-            E::QuotaExceeded => Self::new(StoreErrorKind::Full, "the quota of a node is used up")
+                .help("check the user and password in auth_file="),
+            E::NotReadOnly => {
+                Self::new(StoreErrorKind::Unavailable, "this server is read-only: it has no leader")
+                    .help(AWAY)
+            }
+            E::QuotaExceeded => Self::new(StoreErrorKind::Full, "a node's quota is exceeded")
                 .help("raise it: `setquota` in zkCli.sh"),
-            E::Throttled => Self::new(StoreErrorKind::Unavailable, "the server has too many requests to do"),
+            E::Throttled => {
+                Self::new(StoreErrorKind::Unavailable, "the server is overloaded (request throttled)")
+            }
             E::NoHosts | E::Timeout => {
                 Self::new(StoreErrorKind::Unavailable, "no server could be reached").help(AWAY)
             }
-            E::SessionMoved => Self::new(StoreErrorKind::Unavailable, "the session is at another server now"),
-            E::SessionExpired => Self::new(StoreErrorKind::Unavailable, "the session has run out"),
+            E::SessionMoved => Self::new(StoreErrorKind::Unavailable, "the session moved to another server"),
+            E::SessionExpired => Self::new(StoreErrorKind::Unavailable, "the session has expired"),
             E::ClientClosed => Self::new(StoreErrorKind::Unavailable, "the connection is closed"),
             E::ConnectionLoss | E::Custom(_) => {
-                // Also how a server answers that has more to say than it may: it hangs up.
-                Self::new(StoreErrorKind::Unavailable, "the connection to the server was lost").help(AWAY).unknown()
+                // A server also closes the connection when a message exceeds its size limit.
+                Self::new(StoreErrorKind::Unavailable, "the connection to the server was lost")
+                    .help(AWAY)
+                    .unknown()
             }
-            E::MarshallingError => Self::new(StoreErrorKind::Full, "a node or a line is larger than servers send")
-                .help("fewer may wait for one name, or raise jute.maxbuffer on servers and clients"),
-            E::Unimplemented => Self::new(StoreErrorKind::Unexpected, "the server does not know a request")
-                .help("use ZooKeeper 3.5 or later"),
+            E::MarshallingError => {
+                Self::new(StoreErrorKind::Full, "a node or queue exceeds the response size limit")
+                    .help("reduce the waiters per lock, or raise jute.maxbuffer on servers and clients")
+            }
+            E::Unimplemented => {
+                Self::new(StoreErrorKind::Unexpected, "the server does not support this request")
+                    .help("use ZooKeeper 3.5 or later")
+            }
             other => Self::new(StoreErrorKind::Unexpected, other.to_string()).unknown(),
         };
         Self { source: Some(error), ..fail }

@@ -1,4 +1,4 @@
-//! What this process knows of its own claims: where their nodes stand, over which session, and which have ended.
+//! Local state of this client's claims: their nodes, their sessions, and the ids that have ended.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,39 +9,41 @@ use leasehold_core::{BootTime, ClaimId, PLACE_LIFE, Share, Token};
 use crate::session::Session;
 use crate::value::Value;
 
-/// More than a process ever has at a time: beyond it the oldest that ended are forgotten.
+/// The maximum number of ended ids to remember. Beyond it, the oldest are forgotten.
 const MOST_ENDED: usize = 100_000;
 
-/// One claim.
+/// The local state of one claim.
 #[derive(Debug, Clone)]
 pub(crate) struct Hold {
     pub(crate) session: Arc<Session>,
-    /// The one that its node may still belong to, while it is not known whether it went over.
+    /// The previous session, while the outcome of a move is unknown.
     pub(crate) from: Option<Arc<Session>>,
-    /// The directory that its node is in.
+    /// The directory of the lock's queue.
     pub(crate) line: String,
     pub(crate) share: Share,
-    /// Its node, once it is known to stand.
+    /// The node, once it is known to exist.
     pub(crate) node: Option<Node>,
-    /// What its node says, where it was stated here.
+    /// The node's data, if this client submitted the claim.
     pub(crate) value: Option<Value>,
-    /// The place, by its token, in which it was seen first in the line of an open name that it wants all of. That stays so:
-    /// nobody joins before it, and nobody behind it can hold the name to shut it.
+    /// The node's token, if this exclusive claim was seen first in the queue with no cooldown active. That
+    /// cannot change: no claim can be inserted ahead of it, and none behind it can acquire the lock and start
+    /// a cooldown.
     pub(crate) first: Option<Token>,
-    /// What it got.
+    /// The grant, if the claim holds the lock.
     pub(crate) granted: Option<Granted>,
-    /// When it was last stated.
+    /// When the claim was last submitted.
     pub(crate) stated: BootTime,
-    /// Whether there may be a node of it, known or not.
+    /// Whether a node may exist, even if `node` is `None`.
     pub(crate) sent: bool,
-    /// Whether something may be left behind should it end uncleanly.
+    /// Whether a deferred cooldown node may exist.
     pub(crate) leaves: bool,
-    /// Whoever states it now, or waits for its turn, has one, too.
+    /// Cloned by each task that is submitting or waiting on the claim, which keeps its queue entry from
+    /// expiring.
     pub(crate) waits: Arc<()>,
 }
 
 impl Hold {
-    /// A claim that nothing was done for yet.
+    /// Creates the state of a claim for which nothing has been sent yet.
     pub(crate) fn new(session: Arc<Session>, line: String, share: Share, stated: BootTime) -> Self {
         let (from, node, value, granted, waits) = (None, None, None, None, Arc::default());
         Self {
@@ -60,30 +62,30 @@ impl Hold {
         }
     }
 
-    /// Nobody has asked for it for so long that nobody will: its time is up, or its place is.
+    /// Returns whether the lease or the queue entry has expired.
     fn has_lapsed(&self, now: BootTime) -> bool {
         match &self.granted {
             Some(granted) => granted.until <= now,
-            // The map has one.
+            // The map itself holds one reference.
             None => Arc::strong_count(&self.waits) == 1 && now.since(self.stated) > PLACE_LIFE,
         }
     }
 }
 
-/// A node that stands in a line.
+/// A claim's node in a queue.
 #[derive(Debug, Clone)]
 pub(crate) struct Node {
     pub(crate) path: String,
-    /// What creates it in the order of all changes: its token.
+    /// The czxid of the claim's first node.
     pub(crate) token: Token,
 }
 
-/// What a claim got.
+/// A granted lease.
 #[derive(Debug, Clone)]
 pub(crate) struct Granted {
-    /// Until when it holds unless renewed.
+    /// When the lease expires unless it is renewed.
     pub(crate) until: BootTime,
-    /// Which tenure and note its node tells of.
+    /// The tenure count stored in the node. `note` is likewise the stored note.
     pub(crate) tenure: u32,
     pub(crate) note: leasehold_core::Note,
 }
@@ -91,10 +93,10 @@ pub(crate) struct Granted {
 #[derive(Debug, Default)]
 struct Known {
     holds: HashMap<ClaimId, Hold>,
-    /// Those whose time is up, while their nodes are taken away.
+    /// Expired claims whose nodes are being deleted.
     lapsing: HashMap<ClaimId, Hold>,
     ended: HashMap<ClaimId, BootTime>,
-    /// In the order in which they may be forgotten, more or less.
+    /// The ended ids, roughly in order of when they may be forgotten.
     order: VecDeque<(BootTime, ClaimId)>,
 }
 
@@ -110,35 +112,43 @@ impl Holds {
         self.lock().holds.get(&id).cloned()
     }
 
-    /// Notes what is known of it from now on.
+    /// Sets a claim's state.
     pub(crate) fn note(&self, id: ClaimId, hold: Hold) {
         self.lock().holds.insert(id, hold);
     }
 
-    /// Changes what is known. Not of what was released, or has lapsed, meanwhile.
+    /// Records a lease that was taken over from another session. It replaces this client's expired record of it.
+    pub(crate) fn adopt(&self, id: ClaimId, hold: Hold) {
+        let mut known = self.lock();
+        known.lapsing.remove(&id);
+        known.holds.insert(id, hold);
+    }
+
+    /// Updates a claim's state. Returns `false` if the claim has been released or has expired.
     #[must_use]
     pub(crate) fn change(&self, id: ClaimId, change: impl FnOnce(&mut Hold)) -> bool {
         self.lock().holds.get_mut(&id).map(change).is_some()
     }
 
-    /// Notes what it got. Not if it was released, or has lapsed, meanwhile: then it got nothing.
+    /// Records a grant. Returns `false` if the claim has been released or has expired, in which case the
+    /// grant is void.
     #[must_use]
     pub(crate) fn grant(&self, id: ClaimId, granted: Granted) -> bool {
         self.change(id, |hold| hold.granted = Some(granted))
     }
 
-    /// It was stated again.
+    /// Restarts the timer of a claim's queue entry.
     pub(crate) fn refresh(&self, id: ClaimId, now: BootTime) {
         let _ = self.change(id, |hold| hold.stated = now);
     }
 
-    /// As long as this is kept, its place does not lapse.
+    /// Returns a guard that keeps the claim's queue entry from expiring.
     pub(crate) fn stays(&self, id: ClaimId) -> Option<Arc<()>> {
         self.lock().holds.get(&id).map(|hold| hold.waits.clone())
     }
 
-    /// The claims that have lapsed by now, and those whose nodes could not be taken away yet. From here on nobody is granted
-    /// them, until they are [done](Self::lapse_done) with.
+    /// Returns the expired claims, including those whose nodes could not be deleted earlier. They cannot be
+    /// granted until their cleanup is [done](Self::lapse_done).
     pub(crate) fn lapsed(&self, now: BootTime) -> Vec<(ClaimId, Hold)> {
         let mut known = self.lock();
         let Known { holds, lapsing, .. } = &mut *known;
@@ -146,7 +156,8 @@ impl Holds {
         lapsing.iter().map(|(id, hold)| (*id, hold.clone())).collect()
     }
 
-    /// Whether its time is up, and its node may still stand: with what it got, if it got anything.
+    /// Returns `Some` if the claim has expired and its node may still exist. The inner value is its grant, if
+    /// it had one.
     pub(crate) fn lapsing(&self, id: ClaimId) -> Option<Option<Granted>> {
         self.lock().lapsing.get(&id).map(|hold| hold.granted.clone())
     }
@@ -159,7 +170,8 @@ impl Holds {
         self.lock().holds.remove(&id)
     }
 
-    /// It is never granted any more. Forgets others whose time has come.
+    /// Marks an id as ended, so that it is not granted again, and forgets ids that have been remembered long
+    /// enough.
     pub(crate) fn end(&self, id: ClaimId, now: BootTime, remembered: Duration) {
         let mut known = self.lock();
         known.holds.remove(&id);

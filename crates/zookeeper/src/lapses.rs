@@ -1,8 +1,8 @@
-//! What becomes of claims that nobody asks for any more, although the session that carries them lives on.
+//! Removes expired claims whose session is still alive.
 //!
-//! A session is kept alive by its process, not by whoever wants its claims: a lease that is not renewed, and the place of a
-//! future that nobody polls, would stand for as long as the process. So the process takes them away itself, once their time
-//! is up.
+//! The client keeps a session alive whether or not its claims are in use. An unrenewed lease, or the queue
+//! entry of a future that is no longer polled, would therefore last as long as the process. A background task
+//! deletes them when they expire.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,11 +16,11 @@ use crate::node::is_of;
 use crate::session::Session;
 use crate::store::{Shared, ZooKeeperStore};
 
-/// So often it is looked.
+/// The interval between checks.
 const PAUSE: Duration = Duration::from_millis(250);
 
 impl ZooKeeperStore {
-    /// Looks after the claims of this process from now on.
+    /// Starts the background task, unless it is already running.
     pub(crate) fn watch_over(&self) {
         let watch = |shared: Weak<Shared>| async move {
             loop {
@@ -37,7 +37,7 @@ impl ZooKeeperStore {
             return;
         }
         for (id, hold) in self.0.holds.lapsed(self.0.clock.now()) {
-            // What cannot be taken away now is tried again.
+            // A failed deletion is retried in the next round.
             drop(self.take_one(id, hold).await);
         }
     }
@@ -46,12 +46,13 @@ impl ZooKeeperStore {
         let Hold { session: last, from, node, granted, sent, line, .. } = hold;
         let life = last.life;
         let lives = |session: &Arc<Session>| !session.has_ended();
-        // Whether it went over may not be known; then the other may have it.
+        // If the outcome of a move is unknown, the node may still belong to the previous session.
         if let Some(session) = Some(last).filter(lives).or(from.filter(lives)) {
             if let Some(node) = &node {
                 self.take_away(&session, &node.path).await?;
             } else if sent {
-                // Its answer was lost: it is found by its id, by a server that is not behind.
+                // The response was lost. Find the node by id, after a write that ensures the server is up to
+                // date.
                 self.stands(&session, self.0.paths.root()).await?;
                 for node in self.children(&session, &line).await? {
                     if is_of(&node, id) {
@@ -59,6 +60,10 @@ impl ZooKeeperStore {
                     }
                 }
             }
+        }
+        if self.0.holds.lapsing(id).is_none() {
+            // The lease lived on in another process, and this client has taken it back.
+            return Ok(());
         }
         if granted.is_some() {
             self.0.holds.end(id, self.0.clock.now(), life + TOMBSTONE_LIFE);

@@ -1,4 +1,5 @@
-//! Marks and records: nodes that stay, and are judged by the servers' clock alone.
+//! The `Ledger` implementation. Markers and records are persistent nodes whose age depends only on the
+//! servers' clock.
 
 use std::time::Duration;
 
@@ -14,12 +15,12 @@ use crate::session::Session;
 use crate::store::ZooKeeperStore;
 
 const ROUNDS: usize = 8;
-/// So many more records of a name are kept until somebody counts.
+/// One write in this many removes a lock's excess records.
 const COUNTED: i64 = 100;
-/// So many nodes are read at a time.
+/// The maximum number of concurrent reads.
 const AT_ONCE: usize = 64;
 
-/// One node and its data.
+/// A node's name, data and stat.
 type Found = (String, Vec<u8>, Stat);
 
 impl ZooKeeperStore {
@@ -32,22 +33,19 @@ impl ZooKeeperStore {
             match self.try_create(&session, &path, &data).await? {
                 Ok(_) => return Ok(MarkOutcome::Made),
                 Err(Error::NodeExists) => {}
-                // What it stands in was swept as it was needed.
+                // The parent directory was removed concurrently.
                 Err(Error::NoNode) => continue,
                 Err(error) => return Err(error.into()),
             }
             let Some((data, stat)) = session.read(&path).await? else { continue };
             let now = self.server_time(&session).await?;
-            if let Some(stands) = mark_of(*kind, name, &data, &stat, now) {
+            if let Some(stands) = mark_of(*kind, name, &data, &stat, now)? {
                 return Ok(MarkOutcome::Already(Box::new(stands)));
             }
-            // Its time is over. Somebody else may have found so as well.
+            // The marker has expired. Another client may delete it first.
             drop(session.try_ask(session.client().delete(&path, Some(stat.version))).await?);
         }
-        Err(Fail::new(
-            StoreErrorKind::Unavailable,
-            "the mark was made and taken away each time it was looked at",
-        ))
+        Err(Fail::new(StoreErrorKind::Unavailable, "the marker changed on every attempt"))
     }
 
     async fn standing(&self, kind: MarkKind, name: &LockName) -> fail::Result<Vec<Mark>> {
@@ -63,8 +61,8 @@ impl ZooKeeperStore {
         found.sort_by_key(|(_, _, stat)| std::cmp::Reverse(stat.czxid));
         let mut marks = Vec::new();
         for (order, (node, data, stat)) in found.into_iter().enumerate() {
-            match mark_of(kind, name, &data, &stat, now) {
-                // Servers tell milliseconds; what is newer must not look older.
+            match mark_of(kind, name, &data, &stat, now)? {
+                // Server times are whole milliseconds, so break ties to keep newer markers younger.
                 Some(mark) => {
                     let later = Duration::from_nanos(u64::try_from(order).unwrap_or(0));
                     marks.push(Mark { age: mark.age + later, ..mark });
@@ -82,7 +80,9 @@ impl ZooKeeperStore {
         let session = self.0.sessions.any().await?;
         let path = self.0.paths.mark(kind, name, key);
         let Some((data, stat)) = session.read(&path).await? else { return Ok(false) };
-        let stood = mark_of(kind, name, &data, &stat, self.server_time(&session).await?).is_some();
+        let mark = mark_of(kind, name, &data, &stat, self.server_time(&session).await?);
+        // A marker that cannot be read can still be removed by its key.
+        let stood = !matches!(mark, Ok(None));
         Ok(self.take_away(&session, &path).await? && stood)
     }
 
@@ -155,7 +155,7 @@ impl ZooKeeperStore {
         Ok(records.split_off(records.len().saturating_sub(most)))
     }
 
-    /// The nodes of a directory with their data; those that go meanwhile are left out.
+    /// Reads the given children of a directory, skipping any that have been deleted.
     async fn read_all(
         &self,
         session: &Session,
@@ -203,17 +203,23 @@ impl Ledger for ZooKeeperStore {
 }
 
 fn id_of(stat: &Stat) -> fail::Result<RecordId> {
-    u64::try_from(stat.czxid).map(RecordId).map_err(|_| Fail::garbled("the number of a change"))
+    u64::try_from(stat.czxid).map(RecordId).map_err(|_| Fail::garbled("invalid zxid"))
 }
 
 fn age_of(stat: &Stat, now: i64) -> Duration {
     Duration::from_millis(u64::try_from(now.saturating_sub(stat.mtime)).unwrap_or(0))
 }
 
-/// A mark that still stands.
-fn mark_of(kind: MarkKind, name: &LockName, data: &[u8], stat: &Stat, now: i64) -> Option<Mark> {
-    let mark = Mark::from_words(kind, name, data)?;
+/// Parses a stored marker. Returns `None` if it has expired.
+fn mark_of(
+    kind: MarkKind,
+    name: &LockName,
+    data: &[u8],
+    stat: &Stat,
+    now: i64,
+) -> fail::Result<Option<Mark>> {
+    let mark = Mark::from_words(kind, name, data).ok_or_else(Fail::unreadable_marker)?;
     let age = age_of(stat, now);
-    let left = mark.lasting.checked_sub(age).filter(|left| !left.is_zero())?;
-    Some(Mark { lasting: left, age, ..mark })
+    let left = mark.lasting.checked_sub(age).filter(|left| !left.is_zero());
+    Ok(left.map(|left| Mark { lasting: left, age, ..mark }))
 }

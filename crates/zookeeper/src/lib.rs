@@ -1,4 +1,5 @@
-//! Locks in ZooKeeper: the line of sequential nodes that its recipes share, with tokens that need no clock.
+//! Leasehold store for ZooKeeper, compatible with the standard lock recipe. Its tokens do not depend on a
+//! clock.
 //!
 //! ```no_run
 //! use leasehold_zookeeper::ZooKeeperStore;
@@ -7,24 +8,29 @@
 //! # Ok::<(), leasehold_core::Error>(())
 //! ```
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! - **One line with the rest of the world.** A claim is a node `ROOT/NAME/_c_<id>-lock-<number>`, as those of Curator's
-//!   `InterProcessMutex`; the lowest number holds, and its czxid is the token.
-//! - **Tokens always rise.** One that is not above what was seen is refused.
-//! - **Turns and renewals are writes**, so that a member that is cut off from the others grants and prolongs nothing. The life
-//!   of a session counts from what its leader has surely heard.
-//! - **Waiting is told**: only the node that must go is watched. Whoever waits asks twice, however many wait.
-//! - **A node whose answer was lost** is found by its id, and is taken over only by the session that made it.
+//! - **Interoperable locks.** A claim is a sequential node `ROOT/NAME/_c_<id>-lock-<number>`, as in Curator's
+//!   `InterProcessMutex`, so both share one queue. The node with the lowest number holds the lock, and its
+//!   czxid is the token.
+//! - **Tokens increase.** The client rejects a token that is not higher than one it has seen.
+//! - **Grants and renewals are writes**, so a server that is partitioned from the ensemble cannot grant or
+//!   renew a lease. A session's remaining time is counted from the last heartbeat that the leader is known to
+//!   have received.
+//! - **Waiters are notified.** A waiter watches only the node that blocks it, and submits its claim twice
+//!   regardless of the number of waiters.
+//! - **Lost responses are recovered.** A node whose creation was not confirmed is found by its claim id, and
+//!   is adopted only by the session that created it.
 //!
-//! # What it does not do
+//! # Limitations
 //!
-//! - A lease is part of a session, and lost with all others of it; servers give 2 to 20 ticks. `session=own` gives each claim
-//!   its own.
-//! - A dead waiter stays in line until the session of those who wait ends: 2 s or two ticks, and up to a tick more.
-//! - A closed name keeps out clients of Leasehold only, also one that an unclean end left shut.
-//! - Leases change no share, go to no other owner, and are not taken several in one step.
-//! - No TLS.
+//! - A lease belongs to a session, and all leases of a session are lost together. `session=own` gives each
+//!   claim its own session. By default, servers limit session timeouts to between 2 and 20 ticks.
+//! - A dead waiter stays in the queue until its waiter session expires. That takes 2 s or two ticks,
+//!   whichever is longer, plus up to one tick.
+//! - Cooldowns and lock delays block only Leasehold clients.
+//! - Leases cannot be upgraded, downgraded or transferred, and several locks cannot be claimed atomically.
+//! - TLS is not supported.
 #![forbid(unsafe_code)]
 
 mod after;

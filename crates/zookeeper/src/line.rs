@@ -1,4 +1,4 @@
-//! The line of a name, as a server has it, and what keeps the name shut.
+//! Reads a lock's queue and its cooldowns.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -14,30 +14,31 @@ use crate::session::Session;
 use crate::store::ZooKeeperStore;
 use crate::value::Value;
 
-/// So many words tell of a closure; of what a lease leaves behind, two more.
+/// The number of fields in a cooldown node. A deferred cooldown has two more.
 const CLOSURE: usize = 7;
 
-/// What was read of a name.
+/// The state of a lock, as read from one server.
 #[derive(Debug, Clone)]
 pub(crate) struct View {
-    /// In the order of their numbers.
+    /// The queue entries, ordered by sequence number.
     pub(crate) members: Vec<Member>,
-    /// What whoever held it shut it with.
+    /// The cooldown that a release started.
     pub(crate) shut: Option<Shut>,
-    /// What leases have left behind that ended uncleanly.
+    /// The deferred cooldowns of leases that ended without a release.
     pub(crate) left: Vec<Shut>,
 }
 
-/// What keeps a name shut, or did.
+/// A cooldown node, which may have expired.
 #[derive(Debug, Clone)]
 pub(crate) struct Shut {
-    /// Its node.
+    /// The node's path.
     path: String,
-    /// When it begins, by the servers' clock, and for how long.
+    /// The start of the cooldown, in server milliseconds. `lasting` counts from here.
     since: i64,
     lasting: Duration,
-    /// When it was written last, and how long after the end of the lease it lasts; that lived for so long at a time, or is
-    /// known to have ended then, where this is zero.
+    /// When the node was last written. `delay` is the lock delay after the lease ends, and `life` is the
+    /// timeout of the lease's session. A `life` of zero means that the lease is known to have ended at
+    /// `written`.
     written: i64,
     delay: Duration,
     life: Duration,
@@ -48,7 +49,8 @@ pub(crate) struct Shut {
 }
 
 impl View {
-    /// What the answers to [`children`](zookeeper_client::Client::list_children) and to the reading of the closure tell.
+    /// Builds a view from the results of [`list_children`](zookeeper_client::Client::list_children) and of
+    /// reading the cooldown node.
     pub(crate) fn parse(
         line: &str,
         children: Result<Vec<String>, Error>,
@@ -56,7 +58,7 @@ impl View {
     ) -> Result<Self> {
         let children = match children {
             Ok(children) => children,
-            // Containers go when they are empty.
+            // The server removes empty container nodes.
             Err(Error::NoNode) => Vec::new(),
             Err(error) => return Err(error.into()),
         };
@@ -75,12 +77,12 @@ impl View {
         Ok(Self { members, shut, left: Vec::new() })
     }
 
-    /// Whether anything shuts the name, or did.
+    /// Returns whether any cooldown node exists, even an expired one.
     pub(crate) fn is_shut(&self) -> bool {
         self.shut.is_some() || !self.left.is_empty()
     }
 
-    /// What keeps the name shut for longest, at this time of the servers'.
+    /// Returns the longest cooldown that is active at server time `now`.
     pub(crate) fn closure(&self, now: i64) -> Option<Closure> {
         let all = self.shut.iter().chain(&self.left);
         all.filter_map(|shut| shut.closure(now)).max_by_key(|closure| closure.left)
@@ -90,7 +92,7 @@ impl View {
         self.members.iter().position(|member| member.is(id))
     }
 
-    /// The shares of the first so many.
+    /// Returns the lock modes of the first `ahead` entries.
     pub(crate) fn shares(&self, ahead: usize) -> Vec<Share> {
         self.members.iter().take(ahead).map(|member| member.share).collect()
     }
@@ -100,30 +102,30 @@ impl View {
         shares.find(|share| mine.disagrees(*share)).map(|theirs| Overruled::Disagrees { theirs })
     }
 
-    /// What changes with whatever somebody who looks wants to hear of.
+    /// Returns a hash of the state that observers wait on.
     pub(crate) fn version(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         for member in &self.members {
             member.node.hash(&mut hasher);
         }
         self.shut.as_ref().map(|shut| shut.changed).hash(&mut hasher);
-        // In whatever order: that some were left, and how many.
+        // Deferred cooldowns are unordered, so hash only their number.
         self.left.len().hash(&mut hasher);
         hasher.finish()
     }
 }
 
 impl Shut {
-    /// `path` is where it stands.
+    /// Parses the cooldown node at `path`.
     pub(crate) fn of(path: String, data: &[u8], stat: &Stat) -> Result<Self> {
-        let garbled = || Fail::garbled("what keeps the name shut");
+        let garbled = || Fail::garbled("invalid cooldown node");
         let told = words::read(data).ok_or_else(garbled)?;
         let (closure, more) = told.split_at_checked(CLOSURE).ok_or_else(garbled)?;
         let Closure { left: lasting, by, note } = Closure::of_words(closure).ok_or_else(garbled)?;
         let millis = |at: usize| more.get(at).and_then(|word| word.parse().ok()).map(Duration::from_millis);
         let (delay, life) = (millis(0).unwrap_or_default(), millis(1).unwrap_or_default());
         let Stat { ctime, mtime: written, mzxid: changed, version, .. } = *stat;
-        // What a lease leaves counts from its grant, and is written anew as it is renewed.
+        // A deferred cooldown is rewritten on renewal, but `at_least` counts from the grant.
         let since = if more.is_empty() { written } else { ctime };
         Ok(Self { path, since, lasting, written, delay, life, by, note, version, changed })
     }
@@ -132,7 +134,7 @@ impl Shut {
         Closure { left: lasting, by: by.clone(), note: note.clone() }.to_words()
     }
 
-    /// What a lease leaves behind that lives for so long at a time.
+    /// Encodes the deferred cooldown of a lease whose session timeout is `life`.
     pub(crate) fn left(
         at_least: Duration,
         delay: Duration,
@@ -148,14 +150,16 @@ impl Shut {
         &self.path
     }
 
-    /// What it says once it is known that the lease has ended, where it does not say so yet.
-    pub(crate) fn ended(&self) -> Option<Vec<u8>> {
+    /// Returns the data that records `now` as the end of the lease. `None` if an end is recorded already, or if the lease
+    /// must have ended earlier: recording `now` would then restart the delay.
+    pub(crate) fn ended(&self, now: i64) -> Option<Vec<u8>> {
         let Self { lasting, delay, life, by, note, .. } = self;
-        let said = life.is_zero() || delay.is_zero();
-        (!said).then(|| Self::left(*lasting, *delay, Duration::ZERO, by, note))
+        let passed = Duration::from_millis(u64::try_from(now.saturating_sub(self.written)).unwrap_or(0));
+        (!life.is_zero() && !delay.is_zero() && passed < latest_end(*life))
+            .then(|| Self::left(*lasting, *delay, Duration::ZERO, by, note))
     }
 
-    /// For how much longer, at this time of the servers'. `None` when it is over.
+    /// Returns the remaining cooldown at server time `now`, or `None` if it has expired.
     pub(crate) fn closure(&self, now: i64) -> Option<Closure> {
         let passed =
             |since: i64| Duration::from_millis(u64::try_from(now.saturating_sub(since)).unwrap_or(0));
@@ -167,11 +171,11 @@ impl Shut {
 }
 
 impl ZooKeeperStore {
-    /// How a name stands, as the session's server knows it: that may be a moment behind others, never behind what was
-    /// answered over this session.
+    /// Reads a lock's state from the session's server. The result may lag behind the leader, but never behind
+    /// earlier responses on this session.
     pub(crate) async fn look(&self, session: &Session, name: &LockName) -> Result<View> {
         let (line, shut) = (self.0.paths.line(name), self.0.paths.shut(name));
-        // Sent in this order: a name that is given back and shut in one step is not seen free in between.
+        // Send in this order, so that a lock released into a cooldown is never seen as free.
         let left = self.0.paths.afters(name);
         let children = session.client().list_children(&line);
         let shut = session.client().get_data(&shut);
@@ -181,7 +185,7 @@ impl ZooKeeperStore {
         self.view(session, name, children, shut, left).await
     }
 
-    /// What these answers tell, which were asked for in this order.
+    /// Builds a view from these responses, which must have been requested in this order.
     pub(crate) async fn view(
         &self,
         session: &Session,
@@ -198,7 +202,7 @@ impl ZooKeeperStore {
         Ok(view)
     }
 
-    /// The same, not behind anything that had happened when this was called, as far as a server can know.
+    /// Like `look`, but calls `sync` first so that the server catches up with its leader.
     pub(crate) async fn look_anew(&self, session: &Session, name: &LockName) -> Result<View> {
         let line = self.0.paths.line(name);
         let synced = session.client().sync(&line);
@@ -207,18 +211,20 @@ impl ZooKeeperStore {
         view
     }
 
-    /// The same for who must not miss a node of its own whose making had no answer. A server that is behind its leader, or
-    /// follows one that was deposed, would show none, and the node would stand for as long as its session: so most servers
-    /// write something first, over the connection that looks. (A model found that `sync` is not enough.)
+    /// Like `look`, but guaranteed to see a node whose creation was not confirmed.
+    ///
+    /// A server that lags or follows a deposed leader could omit that node, which would then stay until its
+    /// session ends. `sync` does not rule this out, so this sends a quorum write over the same connection
+    /// first.
     pub(crate) async fn look_surely(&self, session: &Session, name: &LockName) -> Result<View> {
         let written = self.stands(session, self.0.paths.root());
-        // Sent one after the other: a server answers what is asked over one connection in its order.
+        // Both can be sent at once, because a server processes the requests of one connection in order.
         let (written, view) = futures_util::future::join(written, self.look(session, name)).await;
         written?;
         view
     }
 
-    /// The time of the servers, in milliseconds: that of a node just written.
+    /// Returns the server time in milliseconds, by writing a node and taking its modification time.
     pub(crate) async fn server_time(&self, session: &Session) -> Result<i64> {
         let clock = self.0.paths.clock();
         for _ in 0..2 {
@@ -228,10 +234,10 @@ impl ZooKeeperStore {
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(Fail::garbled("a node that goes as soon as it is made"))
+        Err(Fail::garbled("a node was deleted right after it was created"))
     }
 
-    /// Creates a node that stays, with all that it stands in, unless it is there.
+    /// Creates a persistent node and its parents, unless it exists.
     pub(crate) async fn create(&self, session: &Session, path: &str, data: &[u8]) -> Result<()> {
         match self.try_create(session, path, data).await? {
             Ok(_) | Err(Error::NodeExists) => Ok(()),
@@ -239,7 +245,7 @@ impl ZooKeeperStore {
         }
     }
 
-    /// The same for who wants to know whether it was there.
+    /// Like `create`, but returns ZooKeeper's result, so that the caller can tell whether the node existed.
     pub(crate) async fn try_create(
         &self,
         session: &Session,
@@ -259,13 +265,13 @@ impl ZooKeeperStore {
     }
 }
 
-/// The token of what was created by this change.
+/// Converts a czxid to a token.
 pub(crate) fn token(czxid: i64) -> Result<Token> {
     let token = u64::try_from(czxid).ok().and_then(Token::new);
-    token.ok_or_else(|| Fail::garbled("the number of a change"))
+    token.ok_or_else(|| Fail::garbled("invalid zxid"))
 }
 
-/// The token of a node that may have gone over from another session: then what it stands for tells.
+/// Returns a node's token: the one in its data if there is one, as after a move, and otherwise its czxid.
 pub(crate) fn token_of(value: Option<&Value>, stat: &Stat) -> Result<Token> {
     match value.and_then(|value| value.token) {
         Some(token) => Ok(token),

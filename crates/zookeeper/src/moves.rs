@@ -1,8 +1,9 @@
-//! How a node goes over from one session to another: in one step, in the same place, under the token that it has.
+//! Moves a node to another session atomically, keeping its queue position and token.
 //!
-//! A session's timeout is fixed when it is made, and a node lives as long as its session. A lease must live for its ttl, and
-//! a place in line for a moment: whoever dies while it waits would hold up all behind it for its ttl. So who waits stands by
-//! a session of its own that is as short as servers give it, and goes over to that of its ttl with the step that grants.
+//! A session's timeout is fixed at creation, and an ephemeral node lives as long as its session. A lease
+//! needs its full TTL, but a dead waiter with that timeout would block the queue for just as long. Waiters
+//! therefore use a separate, short session, and move to the session for their TTL in the operation that
+//! grants the lock.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,20 +19,22 @@ use crate::session::Session;
 use crate::store::ZooKeeperStore;
 use crate::value::Value;
 
-/// After so many claims in a row that had to wait the next one is expected to.
+/// After this many consecutive claims had to wait, the next one is expected to wait too.
 const IN_A_ROW: usize = 2;
 
 impl ZooKeeperStore {
-    /// The session that makes the node of a claim. Who is expected to wait begins where he would go over to, which spares a
-    /// write; if he need not wait after all, it costs one.
+    /// Returns the session in which to create a claim's node. A claim that is expected to wait starts in the
+    /// waiter session, which saves a write if it does wait and costs one if it does not.
     pub(crate) async fn first_session(&self, claim: &Claim) -> Result<Arc<Session>> {
         let of_ttl = self.0.sessions.of(claim.id, claim.ttl).await?;
         let waits = claim.turn != Turn::Now && self.0.waited.load(Ordering::Relaxed) >= IN_A_ROW;
-        let brief = waits.then(|| self.0.sessions.brief_at_hand()).flatten();
+        let slow = self.0.slow_link.load(Ordering::Relaxed);
+        let brief = (waits && !slow).then(|| self.0.sessions.brief_at_hand()).flatten();
         Ok(brief.filter(|brief| brief.life < of_ttl.life).unwrap_or(of_ttl))
     }
 
-    /// A node gives way to one of this session, in the same place, which is never free in between. `None` when it has gone.
+    /// Atomically replaces a node with one in `session` at the same position. Returns the new path, or `None`
+    /// if the node is gone.
     pub(crate) async fn go_over(
         &self,
         session: &Session,
@@ -56,27 +59,29 @@ impl ZooKeeperStore {
         }
     }
 
-    /// Who has to wait goes over to the session of those who wait. Says whether it still stands.
+    /// Moves a waiter to the waiter session. Returns whether it is still in the queue.
     ///
-    /// Not with the first answer, which would then hang on a second connection: a wait of 50 ms would end before anybody
-    /// knew that there is something to wait for.
+    /// This is not part of the first claim request, whose response would otherwise depend on opening a second
+    /// connection. A 50 ms wait could then time out before the caller learned that the lock is busy.
     pub(crate) async fn step_back(&self, id: ClaimId) -> Result<bool> {
         let Some(Hold { session: from, node: Some(node), value: Some(value), granted: None, .. }) =
             self.0.holds.get(id)
         else {
             return Ok(true);
         };
-        if from.brief || from.life <= PLACE_LIFE || fault!("zookeeper_waits_by_its_lease") {
+        // A short session would time out between two round trips of a slow link.
+        let slow = self.0.slow_link.load(Ordering::Relaxed);
+        if slow || from.brief || from.life <= PLACE_LIFE || fault!("zookeeper_waits_by_its_lease") {
             return Ok(true);
         }
-        // Where there is no room for another connection, it waits by the one that it has.
+        // If another connection cannot be opened, wait in the current session.
         let Ok(to) = self.0.sessions.brief().await else { return Ok(true) };
-        // Servers may give nothing so short.
+        // The servers' minimum session timeout may make the waiter session no shorter.
         Ok(to.life >= from.life || self.shift(id, value, &from, &node, &to).await?.is_some())
     }
 
-    /// Who waited, and whose turn has come, goes over to the session of its ttl. This is a write, so a server that is behind
-    /// grants nothing by it: the node may have gone, and the next in line hold already.
+    /// Grants the lock to a waiter by moving its node to the session for its TTL. The move is a write, so a
+    /// lagging server cannot grant the lock after the node is gone and the next waiter holds it.
     pub(crate) async fn step_up(
         &self,
         claim: &Claim,
@@ -85,13 +90,14 @@ impl ZooKeeperStore {
         asked: BootTime,
     ) -> Result<Next> {
         let to = self.0.sessions.of(claim.id, claim.ttl).await?;
-        match self.shift(claim.id, Value::of(claim), from, node, &to).await? {
+        match self.shift(claim.id, Value::of(claim, &to), from, node, &to).await? {
             Some((node, sent)) => self.granted(claim, &to, node, sent, asked).await,
             None => self.again(claim),
         }
     }
 
-    /// Its node goes over. `None` when it has gone, or was given up. Tells when that was sent.
+    /// Moves a claim's node. Returns the new node and the time the request was sent, or `None` if the node is
+    /// gone or the claim was abandoned.
     async fn shift(
         &self,
         id: ClaimId,
@@ -100,7 +106,8 @@ impl ZooKeeperStore {
         node: &Node,
         to: &Arc<Session>,
     ) -> Result<Option<(Node, BootTime)>> {
-        // Before it may happen: an answer that is lost is looked for over the session that was asked, which answers in order.
+        // Record the move before sending it. After a lost response, the node is looked up through the target
+        // session, which processes requests in order.
         let leaves = self.0.holds.change(id, |hold| {
             (hold.session, hold.from) = (to.clone(), Some(from.clone()));
             (hold.node, hold.sent) = (None, true);

@@ -1,4 +1,4 @@
-//! Which names there are, and one of them as people look at it.
+//! Lists lock names and builds snapshots.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use crate::session::Session;
 use crate::store::ZooKeeperStore;
 use crate::value::Value;
 
-/// So many names are answered at a time, and so many questions asked.
+/// The maximum number of names per page. `AT_ONCE` locks are read concurrently.
 const PAGE: usize = 1000;
 const AT_ONCE: usize = 64;
-/// So often a line is looked at anew that moved as it was read.
+/// How many times a snapshot is retried when the queue changes while it is being read.
 const ROUNDS: usize = 8;
-/// So many waiters are told of in full; of more nobody reads it.
+/// A snapshot reads the data of at most this many queue entries.
 const SHOWN: usize = 64;
 
 impl ZooKeeperStore {
@@ -28,7 +28,7 @@ impl ZooKeeperStore {
         let lines = self.children(&session, paths.root()).await?;
         let mut shuts = self.children(&session, &paths.shuts()).await?;
         shuts.extend(self.children(&session, &paths.all_afters()).await?);
-        // Nodes are in no order, and escaped ones in another: all are read.
+        // Children are unordered and escaping changes the sort order, so read them all before paginating.
         let named = |node: &String| name_of(node);
         let wanted =
             |name: &LockName| name.as_str().starts_with(prefix) && after.is_none_or(|after| name > after);
@@ -54,7 +54,8 @@ impl ZooKeeperStore {
         Ok(names)
     }
 
-    /// Where a node of another client stands, of which a [snapshot](Self::snapshot) told this id.
+    /// Returns the position of a third-party node, given the id that a [snapshot](Self::snapshot) reported
+    /// for it.
     pub(crate) async fn place_of_stranger(
         &self,
         session: &Session,
@@ -76,7 +77,7 @@ impl ZooKeeperStore {
         Ok(None)
     }
 
-    /// The nodes in a directory, none where there is no such directory.
+    /// Lists a node's children. Returns an empty list if the node does not exist.
     pub(crate) async fn children(&self, session: &Session, path: &str) -> Result<Vec<String>> {
         match session.try_ask(session.client().list_children(path)).await? {
             Ok(children) => Ok(children),
@@ -93,11 +94,11 @@ impl ZooKeeperStore {
             if read.iter().all(Option::is_some) {
                 break;
             }
-            // Some went meanwhile, or went over: what stands in their place, or what they left, is not in this view.
+            // A node was deleted or moved, and this view lacks its replacement or its deferred cooldown.
             view = self.look(&session, name).await?;
             read = self.read_members(&session, name, &view).await?;
         }
-        // Those that may not write, or cannot now, see no ages.
+        // Reading the server time needs a write. If that fails, the snapshot has no ages.
         let now = if view.members.is_empty() && !view.is_shut() {
             None
         } else {
@@ -119,7 +120,7 @@ impl ZooKeeperStore {
         Ok(Snapshot { name: name.clone(), holders, waiters, closed, cursor, server_time: None })
     }
 
-    /// What the first of them say, as many as are told of in full; `None` of one that has gone.
+    /// Reads the first `SHOWN` queue entries, with `None` for each one that is gone.
     async fn read_members(
         &self,
         session: &Session,
@@ -133,7 +134,7 @@ impl ZooKeeperStore {
     }
 }
 
-/// By what a node of another client can be told to go.
+/// Builds an id for a third-party node, with which it can be released.
 fn stranger_id(session: i64, number: i32) -> ClaimId {
     let mut id = [0; 16];
     id[..8].copy_from_slice(&session.to_be_bytes());
@@ -141,10 +142,10 @@ fn stranger_id(session: i64, number: i32) -> ClaimId {
     ClaimId::from_bytes(id)
 }
 
-/// Whether who stands there holds, or may as soon as it asks.
+/// Returns whether the entry at `place` holds the lock, or will on its next request.
 fn holds(view: &View, place: usize, stat: Option<&Stat>) -> bool {
     let share = view.members[place].share;
-    // A name is shut by who held it: whoever held beside it came before, and shared it.
+    // Only a holder can start a cooldown, so any remaining holder is shared and older than the cooldown.
     let before = |shut: &crate::line::Shut| {
         share != Share::EXCLUSIVE && stat.is_some_and(|stat| stat.czxid < shut.changed)
     };
@@ -163,7 +164,7 @@ fn entry(
     let age = Duration::from_millis(stat.map_or(0, |stat| since(stat.ctime)));
     let ours = value.is_some();
     let token = match stat {
-        // Others have told us of no token, and whoever reads entries knows strangers by that.
+        // Third-party entries have no token, which is how readers recognise them.
         Some(stat) if holds && ours => Some(token_of(value.as_ref(), stat)?),
         _ => None,
     };
@@ -171,7 +172,7 @@ fn entry(
     let stranger = Value {
         tenure: 0,
         token: None,
-        // A node that no session carries stays until somebody takes it away.
+        // A persistent node stays until it is deleted.
         ttl: if stat.is_some_and(|stat| stat.ephemeral_owner == 0) { Duration::MAX } else { Duration::ZERO },
         note: Note::NONE,
         owner: Owner {
@@ -193,7 +194,7 @@ fn entry(
         token,
         tenure: if holds { tenure } else { 0 },
         age,
-        // Sessions are prolonged, and nobody writes down when.
+        // Heartbeats are not recorded, so the time of the last renewal is unknown.
         renewed: age,
         renewals: 0,
         left: ttl,

@@ -1,31 +1,34 @@
-//! Names as nodes: a directory for each name, and the sequential nodes in it, as the recipes of others call them.
+//! Node names. Each lock has a directory of sequential nodes, named as in the standard lock recipes.
 
 use leasehold_core::{ClaimId, LockName, MarkKind, Share, fault};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-/// A plain name is its own directory. Anything else is escaped, above all `/`, so that no name nests in another.
+/// The characters to escape in a lock name. The most important is `/`, which would nest one lock inside
+/// another.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b':');
-/// What we keep beside the lines. No escaped name is called so.
+/// The directory for everything other than queues. It cannot collide with an escaped lock name.
 const OURS: &str = "%lh";
-/// As Curator begins the names of nodes that it must find again.
+/// Curator's prefix for protected nodes, which can be found again after a lost response.
 const PROTECTED: &str = "_c_";
-/// As most recipes end the names of a mutex's nodes, before the number.
+/// The text that most recipes put before the sequence number of a mutex node.
 const LOCK: &str = "-lock-";
-/// What stands before the mark of a node that went over to another session.
+/// Precedes the random suffix of a node that was moved to another session.
 const MOVED: &str = "-m";
-/// The digits of a number.
+/// The number of digits in a sequence number.
 const DIGITS: usize = 10;
-/// How others mark nodes that exclude writers only.
+/// The markers of read-lock nodes in Curator and kazoo.
 const READERS: [&str; 2] = ["-__READ__", "__rlock__"];
-/// A server sends a line as one answer, of a megabyte at most unless told otherwise; this many names fill half of it.
+/// The maximum queue length. A server sends the whole queue in one response, which is limited to 1 MB by
+/// default. This many names fill about half of that.
 pub(crate) const LONGEST_LINE: usize = 8_000;
-/// Numbers are signed and have 32 bits; a directory that was emptied begins anew.
+/// The highest accepted sequence number. Sequence numbers are signed 32-bit integers, and restart when an
+/// empty directory is removed.
 const LAST_NUMBER: i32 = i32::MAX - 1_000_000;
 
-/// Where everything of one store is.
+/// The node paths of one store.
 #[derive(Debug, Clone)]
 pub(crate) struct Paths {
-    /// Without a slash at its end; empty for the root of all.
+    /// The root path without a trailing slash, so it is empty for `/`.
     root: String,
 }
 
@@ -34,22 +37,22 @@ impl Paths {
         Self { root: root.trim_end_matches('/').to_owned() }
     }
 
-    /// The directory of all lines.
+    /// Returns the directory that contains all queues.
     pub(crate) fn root(&self) -> &str {
         if self.root.is_empty() { "/" } else { &self.root }
     }
 
-    /// The directory of a name's line.
+    /// Returns the directory of a lock's queue.
     pub(crate) fn line(&self, name: &LockName) -> String {
         format!("{}/{}", self.root, escape(name.as_str()))
     }
 
-    /// A node that is written to learn the server's time.
+    /// Returns the node that is written to read the server's time.
     pub(crate) fn clock(&self) -> String {
         self.ours("clock")
     }
 
-    /// All closures, and that of one name.
+    /// Returns the directory of all cooldown nodes.
     pub(crate) fn shuts(&self) -> String {
         self.ours("shut")
     }
@@ -58,7 +61,8 @@ impl Paths {
         format!("{}/{}", self.shuts(), escape(name.as_str()))
     }
 
-    /// What leases would leave behind of all names, of one, and one of them.
+    /// Returns the directory of all deferred cooldowns, which has a subdirectory per lock and a node per
+    /// claim.
     pub(crate) fn all_afters(&self) -> String {
         self.ours("after")
     }
@@ -71,7 +75,8 @@ impl Paths {
         format!("{}/{}", self.afters(name), guid(id))
     }
 
-    /// All ids that ended before they were heard of, and one of them.
+    /// Returns the directory of tombstones, which record ids that were released by a client that did not know
+    /// them.
     pub(crate) fn spents(&self) -> String {
         self.ours("spent")
     }
@@ -80,17 +85,17 @@ impl Paths {
         format!("{}/{}", self.spents(), guid(id))
     }
 
-    /// The marks of one kind for a name, and one of them.
+    /// Returns the directory of a lock's markers of one kind.
     pub(crate) fn marks(&self, kind: MarkKind, name: &LockName) -> String {
         format!("{}/{}", self.ours(&format!("mark/{}", kind.word())), escape(name.as_str()))
     }
 
     pub(crate) fn mark(&self, kind: MarkKind, name: &LockName, key: &str) -> String {
-        // The key may be empty, a node's name may not.
+        // The `k` prefix is needed because a key may be empty but a node name may not.
         format!("{}/k{}", self.marks(kind, name), escape(key))
     }
 
-    /// The records of all names, and of one.
+    /// Returns the directory of all history records, which has a subdirectory per lock.
     pub(crate) fn all_records(&self) -> String {
         self.ours("record")
     }
@@ -104,13 +109,13 @@ impl Paths {
     }
 }
 
-/// The directory that a node is in.
+/// Returns the parent path of a node.
 pub(crate) fn parent(path: &str) -> &str {
     path.rfind('/').map_or("/", |at| if at == 0 { "/" } else { &path[..at] })
 }
 
 pub(crate) fn escape(text: &str) -> String {
-    // What a path or ZooKeeper itself reads otherwise.
+    // These names are reserved in ZooKeeper paths.
     if matches!(text, "." | ".." | "zookeeper") {
         let (first, rest) = text.split_at(1);
         return format!("%{:02X}{rest}", first.as_bytes()[0]);
@@ -118,29 +123,29 @@ pub(crate) fn escape(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
-/// The name whose directory is called so.
+/// Returns the lock name of a queue directory.
 pub(crate) fn name_of(directory: &str) -> Option<LockName> {
     if directory.starts_with(OURS) {
         return None;
     }
     let name = LockName::parse(&percent_decode_str(directory).decode_utf8().ok()?).ok()?;
-    // Others may have nodes here that are no name's.
+    // Reject third-party nodes whose names are not in canonical escaped form.
     (escape(name.as_str()) == directory).then_some(name)
 }
 
-/// The id as Curator writes one.
+/// Formats a claim id as a UUID, as Curator does.
 pub(crate) fn guid(id: ClaimId) -> String {
     let hex = format!("{:032x}", u128::from_be_bytes(id.to_bytes()));
     format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
 }
 
-/// The id that is written so, and not in another way: whose node it is, is told by its text.
+/// Parses a claim id. Accepts only the canonical form, because nodes are matched to claims by comparing text.
 pub(crate) fn id_of(text: &str) -> Option<ClaimId> {
     let id = u128::from_str_radix(&text.replace('-', ""), 16).ok()?;
     Some(ClaimId::from_bytes(id.to_be_bytes())).filter(|id| guid(*id) == text)
 }
 
-/// How the node of a claim is called, up to its number.
+/// Returns the name of a claim's node without the sequence number.
 pub(crate) fn stem(id: ClaimId, share: Share) -> String {
     let how = match share {
         Share::EXCLUSIVE => String::new(),
@@ -150,8 +155,8 @@ pub(crate) fn stem(id: ClaimId, share: Share) -> String {
     format!("{PROTECTED}{}{how}{LOCK}", guid(id))
 }
 
-/// How the node of a claim is called that goes over to another session: in the same place, and by a name of its own, so
-/// that whoever had it before does not take it for its own.
+/// Returns the path for a node that moves to another session. It keeps its sequence number but gets a new
+/// name, so that the previous owner does not mistake it for its own node.
 pub(crate) fn moved(path: &str) -> Option<String> {
     let (directory, node) = path.split_at(path.rfind('/').map_or(0, |at| at + 1));
     let (before, number) = node.split_at(node.rfind(LOCK)?);
@@ -159,28 +164,28 @@ pub(crate) fn moved(path: &str) -> Option<String> {
     Some(format!("{directory}{before}{MOVED}{:08x}{number}", fastrand::u32(..)))
 }
 
-/// One node in the line.
+/// One node in a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) node: String,
     pub(crate) number: i32,
-    /// What it takes; that of another client takes all, or all but readers.
+    /// The lock mode. Third-party nodes are exclusive, unless they are marked as readers.
     pub(crate) share: Share,
 }
 
-/// Why a line cannot be read.
+/// The error for a queue whose sequence numbers have overflowed or are about to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct NumbersUsedUp;
 
 impl Member {
-    /// `None` for what stands in no line.
+    /// Parses a node name. Returns `None` if it is not a queue entry.
     pub(crate) fn parse(node: &str) -> Result<Option<Self>, NumbersUsedUp> {
         let digits = node.bytes().rev().take_while(u8::is_ascii_digit).count();
         if digits != DIGITS {
             return Ok(None);
         }
         let (before, number) = node.split_at(node.len() - DIGITS);
-        // Below zero there is a minus of its own.
+        // An overflowed sequence number has a minus sign.
         if before.ends_with("--") || before.ends_with("__-") {
             return Err(NumbersUsedUp);
         }
@@ -197,23 +202,23 @@ impl Member {
         Ok(Some(Self { node: node.to_owned(), number, share }))
     }
 
-    /// Whether it is a claim's node.
+    /// Returns whether this node belongs to claim `id`.
     pub(crate) fn is(&self, id: ClaimId) -> bool {
         is_of(&self.node, id)
     }
 
-    /// The id of the claim, if its name has one; others have such ids, too.
+    /// Returns the id in the node's name, if there is one. Third-party nodes can have such ids too.
     pub(crate) fn id(&self) -> Option<ClaimId> {
         id_of(self.node.strip_prefix(PROTECTED)?.get(..36)?)
     }
 }
 
-/// Whether a node is called after this claim.
+/// Returns whether a node name belongs to claim `id`.
 pub(crate) fn is_of(node: &str, id: ClaimId) -> bool {
     node.strip_prefix(PROTECTED).is_some_and(|rest| rest.starts_with(&guid(id)))
 }
 
-/// The share that a stem of ours tells.
+/// Parses the lock mode from a node name written by [`stem`].
 fn share_of(stem: &str) -> Option<Share> {
     let how = stem.strip_prefix(PROTECTED)?.get(36..)?.strip_suffix(LOCK)?;
     let how = how.split(MOVED).next()?;
@@ -281,7 +286,7 @@ mod tests {
         assert_eq!(share("0a1b__rlock__0000000003"), Some(Share::SHARED));
         assert_eq!(share("_c_8f-__READ__0000000003"), Some(Share::SHARED));
         assert_eq!(share("lock-0000000003"), Some(Share::EXCLUSIVE));
-        // Directories and permits of others are in no line.
+        // Third-party directories and semaphore nodes are not queue entries.
         assert_eq!(share("leases"), None);
         assert_eq!(share("b"), None);
     }

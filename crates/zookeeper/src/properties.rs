@@ -1,5 +1,5 @@
-//! What holds of nodes and their data whatever comes in. Each function panics where it does not hold; fuzzing calls them,
-//! and so do the tests below.
+//! Properties of node names and data that must hold for any input. Each function panics on a violation. The
+//! fuzz targets and the tests below call them.
 
 use std::collections::HashSet;
 
@@ -10,7 +10,8 @@ use crate::line::{Shut, View};
 use crate::node::{Member, Paths, moved, name_of, parent};
 use crate::value::Value;
 
-/// Each name has a directory of its own, which leads back to it and in which no other is.
+/// Treats each input line as a lock name. Checks that its directories are unique, are not nested and map back
+/// to it.
 pub fn names(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let names: HashSet<LockName> = text.split('\n').filter_map(|text| LockName::parse(text).ok()).collect();
@@ -23,7 +24,7 @@ pub fn names(input: &[u8]) {
         assert_eq!(parent(&line), paths.root());
         for path in kept.into_iter().chain([line]) {
             let directory = path.rsplit('/').next().unwrap_or_default();
-            // What ZooKeeper does not take, or keeps for itself.
+            // ZooKeeper rejects or reserves these names.
             assert!(
                 !["", ".", "..", "zookeeper"].contains(&directory) && !path.contains(char::is_control),
                 "{path:?}"
@@ -34,8 +35,8 @@ pub fn names(input: &[u8]) {
     }
 }
 
-/// The last line is the data of a node, those before it are the names of others. They are a line in order, or the reason
-/// why there is none; what is ours comes back as it was.
+/// Treats the last input line as node data and the others as node names. Checks that they either parse into a
+/// sorted queue or are rejected, and that Leasehold's values round-trip.
 pub fn nodes(input: &[u8]) {
     let mut lines: Vec<&[u8]> = input.split(|byte| *byte == b'\n').collect();
     let data = lines.pop().unwrap_or_default();
@@ -48,13 +49,13 @@ pub fn nodes(input: &[u8]) {
     if let Some(closure) = view.closure(STAT.mtime) {
         assert!(!closure.left.is_zero());
     }
-    if let Some(said) = view.shut.as_ref().and_then(Shut::ended) {
-        assert!(Shut::of(String::new(), &said, &STAT).is_ok_and(|shut| shut.ended().is_none()));
+    if let Some(said) = view.shut.as_ref().and_then(|shut| shut.ended(STAT.mtime)) {
+        assert!(Shut::of(String::new(), &said, &STAT).is_ok_and(|shut| shut.ended(STAT.mtime).is_none()));
     }
     for member in &view.members {
         let id = member.id();
         assert!(id.is_none_or(|id| member.is(id) && view.place_of(id).is_some()), "{}", member.node);
-        // One of ours may go over to another session, and stays what it is.
+        // Moving a node to another session keeps its number and id.
         let ours = id.is_some() && member.node.contains("-lock-");
         let Some(next) = moved(&member.node).filter(|_| ours) else { continue };
         let next = Member::parse(&next);

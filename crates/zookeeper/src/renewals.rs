@@ -1,4 +1,5 @@
-//! How a lease is prolonged: a write proves that its node stands, and since when the session surely lives.
+//! Renewals: a write proves that the lease's node exists, and gives a lower bound on the session's remaining
+//! time.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::session::Session;
 use crate::store::ZooKeeperStore;
 use crate::value::Value;
 
-/// So often a lease is taken over anew that went on meanwhile.
+/// How many times a takeover is retried when the node moves concurrently.
 const ROUNDS: usize = 8;
 
 impl ZooKeeperStore {
@@ -28,13 +29,13 @@ impl ZooKeeperStore {
         }
     }
 
-    /// For how long it then holds. `None` when it holds nothing.
+    /// Renews a lease and returns its new TTL, or `None` if it is lost.
     async fn prolong(&self, renew: &Renew) -> Result<Option<Duration>> {
         let Renew { claim, tenure, .. } = renew;
         let asked = self.0.clock.now();
         let (session, node, granted) = match self.0.holds.get(claim.id) {
             Some(Hold { session, node: Some(node), granted: Some(granted), .. }) => (session, node, granted),
-            // Who waits holds nothing.
+            // A waiter has no lease to renew.
             Some(_) => return Ok(None),
             None => return self.take_over(renew, asked, None).await,
         };
@@ -53,19 +54,19 @@ impl ZooKeeperStore {
         } else if told {
             self.stands(&session, &node.path).await?
         } else {
-            // What its node tells of is written anew, which proves as much.
+            // Update the node's data, which also proves that the node exists.
             let Tenure { count, token: _, note } = tenure;
             let token = Some(node.token);
-            let value = Value { tenure: *count, token, note: note.clone(), ..Value::of(claim) };
+            let value = Value { tenure: *count, token, note: note.clone(), ..Value::of(claim, &session) };
             self.write(&session, &node, &value).await?
         };
         if !stands && !fault!("zookeeper_renews_what_is_gone") {
             return self.lost_unless_elsewhere(renew, asked, &session).await;
         }
-        // By the clock at which the write was sent, or a little before.
+        // `asked` is slightly before the write was sent, so using it is conservative.
         let ttl = session.lives(asked, asked);
         if ttl.is_zero() {
-            return Err(out_of_time());
+            return Err(Fail::out_of_time());
         }
         let (tenure, note) = (tenure.count, tenure.note.clone());
         let kept = self.0.holds.grant(claim.id, Granted { until: asked.after(ttl), tenure, note });
@@ -80,8 +81,8 @@ impl ZooKeeperStore {
         }
     }
 
-    /// What this process held has gone from where it was: with its session, or because another process renewed it, as a
-    /// guard does while its run is stopped.
+    /// Handles a lease whose node is gone. Either its session expired, or another process took it over by
+    /// renewing it, as a guard does while its run is stopped. In the second case, takes it back.
     async fn lost_unless_elsewhere(
         &self,
         renew: &Renew,
@@ -96,9 +97,9 @@ impl ZooKeeperStore {
         Ok(taken)
     }
 
-    /// Renews a claim that another session carries: in one step its node gives way to one of ours, in the same place. The
-    /// name is never free in between, and the token stays. `never` is a session whose node is not taken: what it carries
-    /// ends with it.
+    /// Renews a lease that belongs to another session, by atomically moving its node to this client's
+    /// session. The lease keeps its position and token, and the lock is never free in between. A node of
+    /// session `never` is not taken over, because it must end with that session.
     async fn take_over(
         &self,
         renew: &Renew,
@@ -126,27 +127,24 @@ impl ZooKeeperStore {
             }
             let (count, note) = (tenure.count, tenure.note.clone());
             let kept = Some(first).filter(|_| !fault!("zookeeper_token_of_the_new_node"));
-            let value = Value { tenure: count, token: kept, note: note.clone(), ..value };
+            let ttl = session.effective_ttl(claim.ttl);
+            let value = Value { tenure: count, token: kept, ttl, note: note.clone(), ..value };
             let sent = self.0.clock.now();
-            // It went on meanwhile, or has gone.
+            // The node has moved again or is gone.
             let Some(next) = self.go_over(&session, &path, &value).await? else { continue };
             let ttl = session.lives(sent, asked);
             if ttl.is_zero() {
-                return Err(out_of_time());
+                return Err(Fail::out_of_time());
             }
             let node = Node { path: next, token: first };
             let granted = Granted { until: asked.after(ttl), tenure: count, note };
             let hold = Hold::new(session.clone(), line, member.share, asked);
             let leaves = claim.aftermath != Aftermath::NONE;
             let hold = Hold { node: Some(node), granted: Some(granted), sent: true, leaves, ..hold };
-            self.0.holds.note(claim.id, hold);
+            self.0.holds.adopt(claim.id, hold);
             self.watch_over();
             return Ok(Some(ttl));
         }
-        Err(Fail::new(StoreErrorKind::Unavailable, "the line moved each time it was looked at").unknown())
+        Err(Fail::new(StoreErrorKind::Unavailable, "the queue changed on every attempt").unknown())
     }
-}
-
-fn out_of_time() -> Fail {
-    Fail::new(StoreErrorKind::Unavailable, "the session may have run out meanwhile").unknown()
 }

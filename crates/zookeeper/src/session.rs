@@ -1,4 +1,4 @@
-//! Sessions: how long they live, what they carry, and how their end is noticed.
+//! Opens and pools sessions, sends their heartbeats, and detects when they end.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, ClaimId, Clock, Doubt};
+use leasehold_core::{BootTime, ClaimId, Clock, Doubt, RoundTrip};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use zookeeper_client::{Acls, Client, Connector, Error, SessionState, Stat};
@@ -19,48 +19,49 @@ use crate::touches::{TOUCHES, Touches};
 use crate::whose::Whose;
 
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
-/// A session that carries nothing is kept for so long, for whoever comes next.
+/// How long an unused session is kept for reuse.
 const IDLE: Duration = Duration::from_secs(60);
-/// The life of a session that carries no claim.
+/// The TTL used for a session that is opened without a claim.
 const LOOKING: Duration = Duration::from_secs(10);
-/// A leader asks its followers every half tick, and may be so much late.
+/// The margin for a late ping from the leader, which pings its followers every half tick.
 const LATE: Duration = Duration::from_millis(50);
-/// A server that refuses is left alone for so long, however many want a session.
+/// After a failed connection attempt, no new attempt is made for this long.
 const BACKOFF: Duration = Duration::from_millis(50);
 
-/// One session, over whatever connection.
+/// A ZooKeeper session, which may span several connections.
 pub(crate) struct Session {
     client: Client,
-    /// What the server gave.
+    /// The session timeout that the server granted.
     pub(crate) life: Duration,
-    /// What its leases are told at most.
+    /// The maximum TTL reported for its leases.
     most: Duration,
-    /// Whether it carries places in line and no leases.
+    /// Whether this is the waiter session, which has only queue entries and no leases.
     pub(crate) brief: bool,
     timeout: Duration,
+    round_trip: Arc<RoundTrip>,
     clock: Clock,
     touches: Mutex<Touches>,
     ended: AtomicBool,
-    /// Told when it has ended.
+    /// Set to true when the session ends.
     end: watch::Sender<bool>,
     acls: Acls<'static>,
 }
 
 impl Session {
-    /// Speaks to the server; an answer that does not come in time is unknown.
+    /// Awaits a request with a timeout. After a timeout, the outcome is unknown.
     pub(crate) async fn ask<T>(&self, asked: impl Future<Output = Result<T, Error>>) -> Result<T> {
         self.try_ask(asked).await?.map_err(Fail::from)
     }
 
-    /// The same for who knows what to make of a refusal.
+    /// Like `ask`, but returns ZooKeeper's error in the inner result for the caller to handle.
     pub(crate) async fn try_ask<T, E>(
         &self,
         asked: impl Future<Output = Result<T, E>>,
     ) -> Result<Result<T, E>> {
-        self.clock.within(self.timeout, asked).await.ok_or_else(Fail::silent)
+        self.clock.within(self.timeout + self.round_trip.extra_time(), asked).await.ok_or_else(Fail::silent)
     }
 
-    /// A node's data and stat. `None` when there is no such node.
+    /// Returns a node's data and stat, or `None` if it does not exist.
     pub(crate) async fn read(&self, path: &str) -> Result<Option<(Vec<u8>, Stat)>> {
         match self.try_ask(self.client.get_data(path)).await? {
             Ok(found) => Ok(Some(found)),
@@ -69,7 +70,7 @@ impl Session {
         }
     }
 
-    /// What is asked of it is sent in the order of these calls, whenever the answers are waited for.
+    /// Returns the client. It sends requests in call order, regardless of when their futures are awaited.
     pub(crate) fn client(&self) -> &Client {
         &self.client
     }
@@ -78,7 +79,7 @@ impl Session {
         self.acls
     }
 
-    /// The number by which servers know it.
+    /// Returns the session id.
     pub(crate) fn number(&self) -> i64 {
         self.client.session_id().0
     }
@@ -87,20 +88,27 @@ impl Session {
         self.ended.load(Ordering::Acquire) || self.client.state().is_terminated()
     }
 
-    /// Returns when it has ended.
+    /// Waits until the session has ended.
     pub(crate) async fn ends(&self) {
         let mut end = self.end.subscribe();
         let _ = end.wait_for(|ended| *ended).await;
     }
 
-    /// A write was answered that was sent then: for how much longer from `asked` on the session lives at least.
+    /// Records a successful write that was sent at `sent`, and returns the session's minimum remaining time
+    /// from `asked`.
     pub(crate) fn lives(&self, sent: BootTime, asked: BootTime) -> Duration {
         let counted = self.touches.lock().unwrap_or_else(PoisonError::into_inner).proved(sent);
-        // It may have been made after the caller asked; nobody is promised more than it lives.
+        // The session may have been created after `asked`, so cap the result.
         counted.after(self.life).since(asked).min(self.most)
     }
 
-    /// Whether a node that was created by a session is this one's.
+    /// Returns the TTL that a lease really gets, because the server caps sessions at `maxSessionTimeout`. The
+    /// waiter session does not limit the later lease.
+    pub(crate) fn effective_ttl(&self, requested: Duration) -> Duration {
+        if self.brief { requested } else { requested.min(self.life) }
+    }
+
+    /// Returns whether an ephemeral node belongs to this session.
     pub(crate) fn made(&self, stat: &Stat) -> bool {
         stat.ephemeral_owner == self.number()
     }
@@ -120,22 +128,23 @@ struct Open {
 
 type Slot = Arc<tokio::sync::Mutex<Option<Open>>>;
 
-/// The sessions of one process.
+/// The session pool of one store.
 pub(crate) struct Sessions {
     places: String,
     login: Option<leasehold_core::Secret>,
     own: bool,
     timeout: Duration,
+    pub(crate) round_trip: Arc<RoundTrip>,
     tick: Duration,
     root: String,
     clock: Clock,
     slots: Mutex<HashMap<Whose, Slot>>,
-    /// When servers refused last, and how.
+    /// The time and error of the last connection attempt, if it failed.
     refused: Mutex<Option<(BootTime, Fail)>>,
     doubts: Arc<Doubts>,
 }
 
-/// What has happened to connections since it was last told.
+/// Signals that a connection was lost.
 #[derive(Debug, Default)]
 struct Doubts {
     cut: AtomicBool,
@@ -157,6 +166,7 @@ impl Sessions {
             login: login.clone(),
             own: *own,
             timeout: *timeout,
+            round_trip: Arc::default(),
             tick: *tick,
             root: paths.root().to_owned(),
             clock: clock.clone(),
@@ -166,22 +176,22 @@ impl Sessions {
         }
     }
 
-    /// The session for a claim.
+    /// Returns the session for a claim with this TTL.
     pub(crate) async fn of(&self, id: ClaimId, ttl: Duration) -> Result<Arc<Session>> {
         self.get(if self.own { Whose::Own(id, ttl) } else { Whose::Shared(ttl) }).await
     }
 
-    /// The session by which places in line are kept: it ends soon after its process does.
+    /// Returns the waiter session, which expires soon after its process dies.
     pub(crate) async fn brief(&self) -> Result<Arc<Session>> {
         self.get(Whose::Waiting).await
     }
 
-    /// The same, if it can be asked at once.
+    /// Returns the waiter session if it is already connected.
     pub(crate) fn brief_at_hand(&self) -> Option<Arc<Session>> {
         connected(self.lock().get(&Whose::Waiting)?)
     }
 
-    /// A session for somebody without a claim: any that is there.
+    /// Returns any connected shared session, or opens one. For operations without a claim.
     pub(crate) async fn any(&self) -> Result<Arc<Session>> {
         let slots: Vec<(Whose, Slot)> =
             self.lock().iter().map(|(whose, slot)| (*whose, slot.clone())).collect();
@@ -195,7 +205,7 @@ impl Sessions {
         self.get(Whose::Shared(LOOKING)).await
     }
 
-    /// A claim has ended: its own session is not needed any more.
+    /// Closes the dedicated session of a claim that has ended, if it has one.
     pub(crate) fn forget(&self, id: ClaimId) {
         self.lock().retain(|whose, slot| {
             let its = matches!(whose, Whose::Own(of, _) if *of == id);
@@ -206,8 +216,8 @@ impl Sessions {
         });
     }
 
-    /// Returns once a connection has ended. Another server will answer, if any: holders are warned until their leases have
-    /// been asked for, since it may be long before that is possible.
+    /// Waits until a connection is lost. Returns `Doubt::Replaced`, which warns holders until their leases
+    /// are verified, because reconnecting may take a long time.
     pub(crate) async fn doubted(&self) -> Doubt {
         while !self.doubts.cut.swap(false, Ordering::AcqRel) {
             self.doubts.notify.notified().await;
@@ -215,7 +225,7 @@ impl Sessions {
         Doubt::Replaced
     }
 
-    /// Ends all connections. The sessions end by themselves, later.
+    /// Closes all connections. The sessions expire later on the servers.
     pub(crate) fn close(&self) {
         for (_, slot) in self.lock().drain() {
             if let Ok(mut open) = slot.try_lock() {
@@ -234,7 +244,7 @@ impl Sessions {
 
     async fn get(&self, whose: Whose) -> Result<Arc<Session>> {
         let slot = self.lock().entry(whose).or_default().clone();
-        // Whoever else wants it waits for the same.
+        // Hold the slot's mutex while connecting, so that concurrent callers share the session.
         let mut open = slot.lock().await;
         let now = self.clock.now();
         if let Some(there) = &mut *open
@@ -244,8 +254,8 @@ impl Sessions {
             return Ok(there.session.clone());
         }
         Open::close_in(&mut open);
-        // However many want one, servers that refuse are not besieged. And nobody is kept waiting for that: who gives up
-        // while it waits knows nothing of what it asked for.
+        // Rate-limit connection attempts. Fail at once instead of sleeping, because a caller that times out
+        // while waiting cannot tell whether its request was sent.
         if let Some((at, fail)) = &*self.last_refusal()
             && now.since(*at) < BACKOFF
         {
@@ -262,11 +272,11 @@ impl Sessions {
         Ok(session)
     }
 
-    /// Lets go of sessions that have carried nothing for long.
+    /// Closes sessions that have been unused for longer than `IDLE`.
     fn sweep(&self, now: BootTime) {
         self.lock().retain(|_, slot| {
             let Ok(mut open) = slot.try_lock() else { return true };
-            // The task has one, and the slot.
+            // The heartbeat task and the slot each hold one reference.
             let idle = |open: &Open| Arc::strong_count(&open.session) <= 2 && now.since(open.used) > IDLE;
             if open.as_ref().is_some_and(idle) {
                 Open::close_in(&mut open);
@@ -275,12 +285,12 @@ impl Sessions {
         });
     }
 
-    /// For how long a session lives that is to live so long. It is ended again.
+    /// Opens a temporary session to find the timeout that the server grants when asked for `life`.
     pub(crate) async fn granted(&self, life: Duration) -> Result<Duration> {
         Ok(self.reach(Client::connector(), life).await?.session_timeout())
     }
 
-    /// Each server in the URL.
+    /// Returns the address of each server in the URL.
     pub(crate) fn places(&self) -> impl Iterator<Item = &str> {
         self.places.split(',')
     }
@@ -298,7 +308,27 @@ impl Sessions {
         if let Some(login) = &self.login {
             connector = connector.with_auth("digest", login.expose().as_bytes());
         }
-        match self.clock.within(self.timeout, connector.connect(&self.places)).await {
+        let connector = &connector;
+        let attempt = || async move {
+            let started = self.clock.now();
+            let client = connector.clone().connect(&self.places).await?;
+            // The handshake is followed by a ping.
+            self.round_trip.record(self.clock.now().since(started) / 2);
+            Ok::<_, Error>(client)
+        };
+        let mut first = std::pin::pin!(attempt());
+        let mut connected = self.clock.within(self.timeout, first.as_mut()).await;
+        if connected.is_none() {
+            // The server may be silent, or the link slow: try again, and keep the first attempt going meanwhile.
+            let either = async {
+                tokio::select! {
+                    connected = first => connected,
+                    connected = attempt() => connected,
+                }
+            };
+            connected = self.clock.within(self.timeout, either).await;
+        }
+        match connected {
             None => Err(never_sent(Fail::silent())),
             Some(connected) => connected.map_err(|error| never_sent(Fail::from(error))),
         }
@@ -306,7 +336,8 @@ impl Sessions {
 
     async fn connect(&self, whose: Whose) -> Result<Session> {
         let asked = self.clock.now();
-        // Its end must not free what may still be thought held: each lease is given back by itself.
+        // Dropping a detached client leaves its session open, so leases that may still be in use are not
+        // freed.
         let late = self.tick / 2 + LATE;
         let wanted = whose.life(late);
         let client = self.reach(Client::connector().with_detached(), wanted).await?;
@@ -318,6 +349,7 @@ impl Sessions {
             most: whose.most(wanted, life),
             brief: whose == Whose::Waiting,
             timeout: self.timeout,
+            round_trip: self.round_trip.clone(),
             clock: self.clock.clone(),
             touches: Mutex::new(Touches::new(asked, lag)),
             ended: AtomicBool::new(false),
@@ -351,13 +383,13 @@ fn connected(slot: &Slot) -> Option<Arc<Session>> {
     (session.client.state() == SessionState::SyncConnected).then_some(session)
 }
 
-/// Nothing was asked yet.
+/// Marks a connection failure as having had no effect, because no request was sent.
 fn never_sent(fail: Fail) -> Fail {
     fail.known()
 }
 
-/// Touches a session, and notices when its connection ends, or it. One that carries no leases is touched by its client
-/// alone, and its end is no holder's concern.
+/// Sends a session's heartbeats and detects disconnects and expiry. The waiter session relies on the client
+/// library's pings instead, and losing it does not warn holders.
 async fn keep(session: Arc<Session>, root: String, doubts: Arc<Doubts>) {
     let pause = (session.life / TOUCHES).max(SHORTEST_PAUSE);
     let mut states = session.client.state_watcher();
@@ -369,6 +401,7 @@ async fn keep(session: Arc<Session>, root: String, doubts: Arc<Doubts>) {
             let sent = session.clock.now();
             if session.client.check_stat(&root).await.is_ok() {
                 let answered = session.clock.now();
+                session.round_trip.record(answered.since(sent));
                 session.touches.lock().unwrap_or_else(PoisonError::into_inner).answered(sent, answered);
             }
             session.clock.sleep_until(sent.after(pause)).await;

@@ -1,16 +1,16 @@
-//! The store: the trait's verbs.
+//! The `Store` implementation for ZooKeeper.
 
 use std::fmt;
 use std::os::fd::OwnedFd;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
     Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Error, Expiry, Fencing, Leave, Ledger,
-    LockName, Minting, Op, Queueing, Reach, Release, Renew, Renewal, Result, Shares, Snapshot, Standing,
-    Store, StoreUrl, Together, Unsupported, Wake, Watch,
+    LockName, Minting, Op, Owner, Queueing, Reach, Release, Renew, Renewal, Result, Shares, Snapshot,
+    Standing, Store, StoreUrl, Together, Unsupported, Wake, Watch,
 };
 
 use tokio::task::AbortHandle;
@@ -21,9 +21,9 @@ use crate::holds::Holds;
 use crate::node::Paths;
 use crate::session::Sessions;
 
-/// Locks in a ZooKeeper ensemble. Clones share their sessions.
+/// A lock store backed by a ZooKeeper ensemble. Clones share their sessions.
 ///
-/// See the [crate] for what it promises and what it cannot.
+/// See the [crate] documentation for guarantees and limitations.
 #[derive(Clone)]
 pub struct ZooKeeperStore(pub(crate) Arc<Shared>);
 
@@ -33,28 +33,30 @@ pub(crate) struct Shared {
     pub(crate) sessions: Sessions,
     pub(crate) holds: Holds,
     pub(crate) clock: Clock,
-    /// How many claims in a row had to wait.
+    /// The number of consecutive claims that had to wait.
     pub(crate) waited: AtomicUsize,
-    /// Takes away what nobody asks for any more.
+    /// Whether the last claim came with an allowance. Waiters then stay in the session of their TTL.
+    pub(crate) slow_link: AtomicBool,
+    /// The background task that removes expired claims.
     pub(crate) lapses: OnceLock<AbortHandle>,
 }
 
 impl ZooKeeperStore {
-    /// Prepares to speak to the servers that a URL names. Reads the file that the URL names; connects with the first
-    /// call, not here.
+    /// Creates a store from a URL. Reads the `auth_file` that the URL names, but does not connect until the
+    /// first request.
     ///
     /// # Errors
     ///
-    /// A URL that cannot be used, or a file in it that cannot be read.
+    /// Returns an error if the URL is invalid or the file cannot be read.
     pub fn open(url: &StoreUrl) -> Result<Self> {
         Self::open_with(url, Clock::system())
     }
 
-    /// As [`open`](Self::open), by this clock. Sessions are judged by the servers alone.
+    /// Like [`open`](Self::open), but uses `clock`. Session expiry still depends only on the servers.
     ///
     /// # Errors
     ///
-    /// As [`open`](Self::open).
+    /// Same as [`open`](Self::open).
     pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<Self> {
         let settings = Settings::parse(url)?;
         let paths = Paths::new(&settings.root);
@@ -67,6 +69,7 @@ impl ZooKeeperStore {
             holds: Holds::default(),
             clock,
             waited: AtomicUsize::new(0),
+            slow_link: AtomicBool::new(false),
             lapses: OnceLock::new(),
         })))
     }
@@ -97,8 +100,14 @@ impl Store for ZooKeeperStore {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<Standing> {
+        self.claim_with_allowance(claim, Duration::ZERO).await
+    }
+
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+        self.0.slow_link.store(!allowance.is_zero(), Ordering::Relaxed);
         let stood = self.stand(claim).await;
-        // Whoever was told has as long again to ask, however long that took.
+        // Restart the queue entry's timer, so that a slow request does not use up the caller's time to
+        // resubmit.
         self.0.holds.refresh(claim.id, self.0.clock.now());
         let stood = stood.map_err(self.failed(Op::Claim, Some(&claim.name)))?;
         stood.map_err(|overruled| overruled.into_error(&self.0.label, claim))
@@ -112,7 +121,7 @@ impl Store for ZooKeeperStore {
         let done = match Watch::parse(since) {
             Some(Watch::Turn(id)) => {
                 let turn = self.await_turn(name, id).await;
-                // As after a claim.
+                // Restart the queue entry's timer, as after a claim.
                 self.0.holds.refresh(id, self.0.clock.now());
                 turn
             }
@@ -131,6 +140,10 @@ impl Store for ZooKeeperStore {
         self.end(name, id, &leave).await.map_err(self.failed(Op::Release, Some(name)))
     }
 
+    async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
+        self.end_cooldowns(name, by).await.map_err(self.failed(Op::Release, Some(name)))
+    }
+
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
         self.snapshot(name).await.map_err(self.failed(Op::Inspect, Some(name)))
     }
@@ -141,6 +154,10 @@ impl Store for ZooKeeperStore {
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
         Ok(None)
+    }
+
+    fn extra_time(&self) -> Duration {
+        self.0.sessions.round_trip.extra_time()
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

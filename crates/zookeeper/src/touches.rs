@@ -1,52 +1,54 @@
-//! Since when a session surely lives on: what the leader has heard of it, as far as we can know.
+//! Computes a lower bound on when the leader last heard from a session.
 //!
-//! The leader alone ends sessions, and counts from when it heard of one. A follower that answers us tells it only in its
-//! next answer to a ping, every half tick. So an answer proves nothing yet: the follower may be cut off from the leader,
-//! and read for us on and on, or die before it has told. What proves it is a later *write* over the same connection, which
-//! goes to the leader behind those answers to pings, and to a majority. And not even the write counts for the moment at
-//! which it was sent, for it is not what the leader notes: the request before it does, if the follower had answered that
-//! half a tick earlier, and so told of it meanwhile.
+//! Only the leader expires sessions, and it counts from when it last heard of one. A follower reports its
+//! active sessions only in its reply to the leader's ping, every half tick. A response from a follower
+//! therefore proves nothing: it may be partitioned from the leader and keep serving reads, or crash before it
+//! reports. A later *write* on the same connection is proof, because it reaches the leader after those ping
+//! replies and is committed by a quorum. The write does not count as a heartbeat itself. It only proves the
+//! requests that the follower answered at least half a tick earlier, and so has already reported.
 //!
-//! So a session is touched often, and with each write that is answered, its life counts from the last touch that was
-//! answered half a tick before that write was sent. A connection that is made anew is told to the leader at once.
+//! The client therefore sends frequent heartbeats (touches). After each successful write, the session's
+//! timeout counts from the last heartbeat answered at least half a tick before that write was sent. A new
+//! connection is reported to the leader immediately.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use leasehold_core::{BootTime, fault};
 
-/// So often a session is touched in its life.
+/// The number of heartbeats per session timeout.
 pub(crate) const TOUCHES: u32 = 12;
-/// So many touches are remembered, which is longer than any session lives on from one.
+/// The number of heartbeats to remember, which spans more than a session timeout.
 const KEPT: usize = 4 * TOUCHES as usize;
 
-/// The requests by which a session was touched.
+/// The heartbeats of one session.
 #[derive(Debug)]
 pub(crate) struct Touches {
-    /// How long a server may keep to itself that it has heard of a session.
+    /// The maximum delay before a follower reports a heartbeat to the leader.
     lag: Duration,
-    /// When the last touch was sent of which the leader knows.
+    /// The send time of the last heartbeat that the leader is known to have received.
     counted: BootTime,
-    /// When later ones were sent, and answered.
+    /// The send and response times of later heartbeats.
     later: VecDeque<(BootTime, BootTime)>,
 }
 
 impl Touches {
-    /// A session that the leader made after this moment.
+    /// Starts tracking a session that was requested at `asked`.
     pub(crate) fn new(asked: BootTime, lag: Duration) -> Self {
         Self { lag, counted: asked, later: VecDeque::new() }
     }
 
-    /// A touch was answered.
+    /// Records a successful heartbeat.
     pub(crate) fn answered(&mut self, sent: BootTime, answered: BootTime) {
         self.later.push_back((sent, answered));
-        // Who only looks writes nothing, and may do so for months.
+        // Bound the list, because a read-only client may run for months without a write.
         if self.later.len() > KEPT {
             self.later.pop_front();
         }
     }
 
-    /// A write was answered that was sent at this moment. Tells since when the session lives on.
+    /// Records a successful write that was sent at `sent`. Returns the time from which the session's timeout
+    /// counts.
     pub(crate) fn proved(&mut self, sent: BootTime) -> BootTime {
         if fault!("zookeeper_write_counts_itself") {
             self.counted = self.counted.max(sent);
@@ -77,8 +79,8 @@ mod tests {
         let mut touches = Touches::new(at(0), LAG);
         touches.answered(at(1000), at(1010));
         touches.answered(at(1300), at(1310));
-        // Neither itself, nor what was answered just now.
-        assert_eq!(touches.proved(at(1400)), at(0));
+        // Neither the write itself nor a very recent heartbeat counts.
+        assert_eq!(touches.proved(at(1400)), at(0), "a write must not count as its own proof");
         assert_eq!(touches.proved(at(1511)), at(1000));
         assert_eq!(touches.proved(at(9000)), at(1300));
     }
@@ -89,9 +91,9 @@ mod tests {
         for second in 1..100 {
             touches.answered(at(second * 1000), at(second * 1000 + 5));
         }
-        // A write that was sent long ago proves what was so then.
+        // A write proves only the heartbeats from before it was sent.
         assert_eq!(touches.proved(at(400)), at(0));
-        assert_eq!(touches.later.len(), KEPT, "they are not kept for ever");
+        assert_eq!(touches.later.len(), KEPT, "old heartbeats must be dropped");
         assert_eq!(touches.proved(at(99_600)), at(99_000));
     }
 }

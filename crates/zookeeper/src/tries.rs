@@ -1,10 +1,11 @@
-//! How a try gets its node: only if nobody has joined the line since the try saw that there is room.
+//! Non-waiting claims, which create their node only if the queue has not grown since they read it.
 //!
-//! A node that is made, found too late and taken away again stands in the line for a moment. Whoever tried in that moment was
-//! told that the name is busy, for somebody who never got it.
+//! A node that is created and then deleted because it lost a race is briefly in the queue. Another
+//! non-waiting claim could see it and report the lock as busy, although its owner never acquired the lock.
 //!
-//! No step can ask that a directory is unchanged. But it numbers its nodes one after the other, so a step can create a node
-//! and check that the one with the next number is there: if it got another number, the whole step is undone.
+//! ZooKeeper cannot make a write conditional on an unchanged directory. But sequence numbers are consecutive,
+//! so a multi-operation can create a node and check that the node with the expected number exists. If the new
+//! node got another number, the whole operation is rolled back.
 
 use futures_util::future::{BoxFuture, join, join3};
 use leasehold_core::LockName;
@@ -15,16 +16,16 @@ use crate::line::View;
 use crate::session::Session;
 use crate::store::ZooKeeperStore;
 
-/// So often a try gives way to those who come between its look and its node. Then it takes whatever number comes, or of a
-/// crowd of readers only one would get in at a time.
+/// How many times a non-waiting claim retries after losing the race for a sequence number. It then accepts
+/// any number, because concurrent readers would otherwise be admitted only one at a time.
 pub(crate) const GIVES_WAY: usize = 6;
 
 impl ZooKeeperStore {
-    /// How a name stands, and which number the next node gets unless that has changed.
+    /// Reads a lock's state and the sequence number that the next node will get.
     pub(crate) async fn look_to_try(&self, session: &Session, name: &LockName) -> Result<(View, u32)> {
         let line = self.0.paths.line(name);
-        // This server may be behind the one that somebody let go at. The number is read before the line, so that whoever
-        // joins between the two is noticed.
+        // Sync, because this server may not have seen a recent release. Read the number before the queue, so
+        // that a claim arriving in between is detected.
         let synced = session.client().sync(&line);
         let stat = session.client().check_stat(&line);
         let (synced, stat, view) =
@@ -34,12 +35,14 @@ impl ZooKeeperStore {
     }
 }
 
-/// A directory counts each node that came and each that went; only the first take a number.
+/// Computes the next sequence number. `cversion` counts both creations and deletions, but only creations use
+/// a number.
 fn next_number(line: &Stat) -> u32 {
     line.cversion.wrapping_add(line.num_children).cast_unsigned() / 2
 }
 
-/// Sends the step that creates a sequential node if it gets this number. Its answer is `None` when it would have got another.
+/// Creates a sequential node on the condition that it gets `number`. The future returns `None` if it would
+/// have got another.
 pub(crate) fn create_as<'a>(
     session: &'a Session,
     stem: &str,
@@ -52,7 +55,7 @@ pub(crate) fn create_as<'a>(
     step.add_check_version(&path, -1)?;
     let done = step.commit();
     Ok(Box::pin(async move {
-        // Many servers tell nothing of a node that was made in such a step: ZOOKEEPER-4026.
+        // Many server versions return no stat for a node created in a multi-operation (ZOOKEEPER-4026).
         match join(done, session.client().check_stat(&path)).await {
             (Ok(_), stat) => stat,
             (Err(MultiWriteError::OperationFailed { index: 1, source: Error::NoNode }), _) => Ok(None),

@@ -1,15 +1,17 @@
-//! A claim as the data of its node: one line of [words].
+//! Encodes a claim as the data of its node, in the [words] format.
 
 use std::time::Duration;
 
 use leasehold_core::{Claim, Note, Owner, Token, words};
 
-/// What the data of a claim's node says. Its id and its share stand in the node's name.
+use crate::session::Session;
+
+/// The data of a claim's node. The claim's id and lock mode are in the node's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Value {
-    /// The how-manieth tenure.
+    /// The tenure count.
     pub(crate) tenure: u32,
-    /// Its token, where that is older than the node: it went over from another session.
+    /// The token, if it can differ from the node's czxid, as it does after a move to another session.
     pub(crate) token: Option<Token>,
     pub(crate) ttl: Duration,
     pub(crate) note: Note,
@@ -17,13 +19,20 @@ pub(crate) struct Value {
 }
 
 impl Value {
-    pub(crate) fn of(claim: &Claim) -> Self {
+    /// The value of a claim whose node belongs to this session.
+    pub(crate) fn of(claim: &Claim, session: &Session) -> Self {
         let Claim { ttl, note, owner, .. } = claim;
-        Self { tenure: 1, token: None, ttl: *ttl, note: note.clone(), owner: Owner::clone(owner) }
+        Self {
+            tenure: 1,
+            token: None,
+            ttl: session.effective_ttl(*ttl),
+            note: note.clone(),
+            owner: Owner::clone(owner),
+        }
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        // No `..`: what is new must be kept as well.
+        // Destructured in full, so that a new field cannot be left out by accident.
         let Self { tenure, token, ttl, note, owner } = self;
         let Owner { host, user, pid, program, tag } = owner;
         let token = token.map_or_else(String::new, |token| token.to_string());
@@ -32,7 +41,7 @@ impl Value {
         words::write(&[tenure, &token, ttl, pid, host, user, program, tag, note.text().unwrap_or("")])
     }
 
-    /// `None` when it is not ours: empty, an address, or whatever else others write there.
+    /// Parses a node's data. Returns `None` for third-party data, such as an empty value or an address.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let told = <[String; 9]>::try_from(words::read(bytes)?).ok()?;
         let [tenure, token, ttl, pid, host, user, program, tag, note] = told;

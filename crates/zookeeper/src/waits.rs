@@ -1,4 +1,5 @@
-//! How long a wait lasts: only the node that must go is watched, so that whoever goes wakes one waiter and no other.
+//! Waits for a lock to change. A waiter watches only the node that blocks it where possible, so that a
+//! release wakes just one waiter.
 
 use std::time::Duration;
 
@@ -12,20 +13,21 @@ use crate::line::View;
 use crate::session::Session;
 use crate::store::ZooKeeperStore;
 
-/// What is waited for is looked at so often, whatever watches say.
+/// The poll interval, as a fallback for watches.
 const POLL: Duration = Duration::from_secs(5);
 
 impl ZooKeeperStore {
-    /// Waits for the turn of a claim.
+    /// Waits until a claim may be admitted.
     pub(crate) async fn await_turn(&self, name: &LockName, id: ClaimId) -> Result<()> {
-        // While it waits, its place does not lapse: nor while it goes over, which may take a connection first.
+        // Keep the queue entry from expiring during the wait, and during the move, which may have to connect
+        // first.
         let _stays = self.0.holds.stays(id);
         if !self.step_back(id).await? {
             return Ok(());
         }
         let Some(Hold { session, share, node, .. }) = self.0.holds.get(id) else { return Ok(()) };
         let line = self.0.paths.line(name);
-        // Whether the name is shut takes two more requests, and matters only to whom nobody is in the way.
+        // Checking for cooldowns takes two more requests, so do it only near the front of the queue.
         let mut near = false;
         loop {
             if session.has_ended() {
@@ -38,7 +40,7 @@ impl ZooKeeperStore {
             };
             let ahead = match view.place_of(id) {
                 Some(ahead) => ahead,
-                // Its place is gone.
+                // The queue entry is gone.
                 None if node.is_some() => return Ok(()),
                 None => view.members.len(),
             };
@@ -83,7 +85,7 @@ impl ZooKeeperStore {
         }
     }
 
-    /// Waits until a claim holds no longer.
+    /// Waits until a claim no longer holds the lock.
     pub(crate) async fn await_end(&self, name: &LockName, id: ClaimId) -> Result<()> {
         let (session, node) = match self.0.holds.get(id) {
             Some(Hold { session, node: Some(node), .. }) => (session, node.path),
@@ -105,12 +107,12 @@ impl ZooKeeperStore {
         Ok(())
     }
 
-    /// Waits until what was seen of a name is out of date.
+    /// Waits until the lock's state differs from `version`.
     pub(crate) async fn await_change(&self, name: &LockName, version: u64) -> Result<()> {
         let session = self.0.sessions.any().await?;
         let (line, shut) = (self.0.paths.line(name), self.0.paths.shut(name));
         while !session.has_ended() {
-            // The watches are set before the look, so that nothing falls between.
+            // Set the watches before reading, so that no change is missed.
             let children = session.client().list_and_watch_children(&line);
             let stat = session.client().check_and_watch_stat(&line);
             let shut = session.client().check_and_watch_stat(&shut);
@@ -129,7 +131,7 @@ impl ZooKeeperStore {
             let children = async {
                 match children {
                     Ok((_, watcher)) => drop(watcher.changed().await),
-                    // There is no such directory; that it is made tells the other.
+                    // The directory does not exist. The stat watch reports its creation.
                     Err(_) => std::future::pending().await,
                 }
             };
@@ -146,7 +148,7 @@ impl ZooKeeperStore {
         Ok(())
     }
 
-    /// Something happened to what is watched, or enough time has passed to look anyway.
+    /// Waits until the watch fires, the session ends, or it is time to poll.
     async fn told(&self, session: &Session, watcher: OneshotWatcher, most: Duration) {
         let any = async {
             tokio::select! {

@@ -1,4 +1,4 @@
-//! Whose a session is, and how long it is to live for them.
+//! The purposes of sessions, and the timeout that each one needs.
 
 use std::time::Duration;
 
@@ -6,33 +6,34 @@ use leasehold_core::{ClaimId, PLACE_LIFE};
 
 use crate::touches::TOUCHES;
 
-/// Whose session: that of all claims with this ttl, of one claim, or of all that wait.
+/// The purpose of a session, which is its key in the pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Whose {
-    /// All that ask for this ttl.
+    /// Shared by all claims with this TTL.
     Shared(Duration),
-    /// This claim's, and its ttl.
+    /// Dedicated to one claim with this TTL.
     Own(ClaimId, Duration),
-    /// All that wait, whatever their ttl.
+    /// Shared by all waiters, whatever their TTL.
     Waiting,
 }
 
 impl Whose {
-    /// What it is to last, where leaders hear of sessions so late.
+    /// Returns the session timeout to request. `late` is how long a heartbeat may take to reach the leader.
     ///
-    /// What is known of a session's life is a while old, by that and by the time between two touches. It lives longer by as
-    /// much, so that a renewal gives the ttl that was asked for: a lease of 4 s would never have had more than 2.7 s left.
+    /// The last proven heartbeat can be as old as `late` plus one heartbeat interval. The timeout exceeds the
+    /// TTL by that much, so that a renewal yields the full TTL.
     pub(crate) fn life(self, late: Duration) -> Duration {
         match self {
             Self::Shared(ttl) | Self::Own(_, ttl) => {
-                // A touch is a twelfth of its life old, and what is late is a quarter of it at most.
+                // The heartbeat interval is a twelfth of the timeout, and `late` counts for at most a quarter
+                // of it.
                 (ttl * TOUCHES / (TOUCHES - 1 - TOUCHES / 4)).min((ttl + late) * TOUCHES / (TOUCHES - 1))
             }
             Self::Waiting => PLACE_LIFE,
         }
     }
 
-    /// What its leases are told at most, where it was to live so long, and lives as long as servers like.
+    /// Returns the maximum TTL to report for leases, given the requested and the granted session timeout.
     pub(crate) fn most(self, asked: Duration, given: Duration) -> Duration {
         match self {
             Self::Shared(ttl) | Self::Own(_, ttl) if given <= asked => ttl.min(given),
@@ -45,7 +46,7 @@ impl Whose {
 mod tests {
     use super::*;
 
-    /// What a renewal gives at least, from a session of this life: see `touches.rs`.
+    /// Returns the minimum TTL that a renewal yields with this session timeout. See `touches.rs`.
     fn left_of(life: Duration, late: Duration) -> Duration {
         life - (life / 4).min(late) - life / TOUCHES
     }
@@ -61,7 +62,7 @@ mod tests {
             assert!(left + Duration::from_micros(1) >= ttl, "{ttl:?}: {left:?} of {life:?}");
             assert!(life <= ttl * 3 / 2, "{ttl:?}: {life:?}");
             assert_eq!(whose.most(life, life), ttl);
-            // Servers give no less than two ticks, and no more than twenty.
+            // By default, servers clamp the timeout to between 2 and 20 ticks.
             assert_eq!(whose.most(life, life * 2), life * 2);
             assert_eq!(whose.most(life, ttl / 2), ttl / 2);
         }

@@ -1,18 +1,17 @@
-//! The kind `static`: one program that needs no library, for any Linux and for images with nothing else in them.
+//! The `static` package: a statically linked binary for any Linux and for scratch images.
 
 use std::ffi::OsStr;
 use std::process::Command;
 
 use super::tree::{Layout, Tree};
-use super::{Packing, said, shell};
+use super::{Packing, sh};
 use crate::Result;
+use crate::shell::output;
 
 pub(super) fn make(packing: &Packing) -> Result<String> {
-    let host = said(Command::new("rustc").args(["--print", "host-tuple"]))?;
-    // The target is named although it is this machine's: what runs while the program is built, such as macros, cannot be
-    // static, and the flag is then for the program alone.
-    let program = packing.build(&["--target", &host], Some("-C target-feature=+crt-static"))?;
-    let needs = shell("ldd \"$1\" 2>&1 || true", packing.root(), &[program.as_ref()])?;
+    let host = output(Command::new("rustc").args(["--print", "host-tuple"]))?;
+    let program = packing.build(Some(&host))?;
+    let needs = sh("ldd \"$1\" 2>&1 || true", packing.root(), &[program.as_ref()])?;
     if !needs.contains("statically linked") && !needs.contains("not a dynamic executable") {
         return Err(format!("{} is not static:\n{needs}", program.display()).into());
     }
@@ -24,6 +23,6 @@ pub(super) fn make(packing: &Packing) -> Result<String> {
     let package = packages.join(format!("{name}.tar.gz"));
     let pack = "tar --create --sort=name --mtime=\"@$3\" --owner=0 --group=0 --numeric-owner \"$2\" | gzip -9n > \"$1\"";
     let words: [&OsStr; 3] = [package.as_ref(), name.as_ref(), packing.date.as_ref()];
-    shell(pack, &folder, &words)?;
+    sh(pack, &folder, &words)?;
     packing.about(&package)
 }

@@ -1,20 +1,18 @@
-//! Whose work is in the program, and under which licences: what must go along with every copy of it.
+//! Collects the copyright and licence notices that must be distributed with the binary.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::process::Command;
 
-use super::{PACKAGE, Packing, said};
+use super::{PACKAGE, Packing};
 use crate::Result;
+use crate::shell::{cargo, output};
 
-/// How the files begin that say so.
+/// File name prefixes of licence files.
 const FILES: [&str; 6] = ["COPYING", "COPYRIGHT", "LICENCE", "LICENSE", "NOTICE", "UNLICENSE"];
 
 const OURS: &str = "\
-Leasehold, https://github.com/leasehold/leasehold
-
-It is licensed under the MIT licence or the Apache License, version 2.0, as you like. The text of the latter stands in
-/usr/share/common-licenses/Apache-2.0 on Debian, else in the file LICENSE-APACHE beside this one. That of the former:
+Leasehold is licensed under the MIT licence or the Apache License, version 2.0, at your option. The Apache License is in
+/usr/share/common-licenses/Apache-2.0 on Debian, and otherwise in LICENSE-APACHE beside this file. The MIT licence:
 ";
 
 const OTHERS: &str = "\
@@ -24,38 +22,21 @@ under the same two licences; and, if it is static, the GNU C library, under the 
 later: `cargo xtask package static` builds it with another version of that.
 ";
 
-/// All of it, as one text.
+/// Returns all notices as one text.
 pub(super) fn all(packing: &Packing) -> Result<String> {
     let mut text =
         format!("{OURS}\n{}\n{OTHERS}\n", std::fs::read_to_string(packing.root().join("LICENSE-MIT"))?);
-    let tree = [
-        "tree",
-        "--locked",
-        "--edges",
-        "normal",
-        "--prefix",
-        "none",
-        "--format",
-        "{p}",
-        "--package",
-        PACKAGE,
-    ];
-    let tree = said(Command::new("cargo").args(tree).current_dir(packing.root()))?;
-    // `name v1.2.3`, and more behind it for some.
-    let built_in: BTreeSet<(&str, &str)> = tree
-        .lines()
-        .filter_map(|line| {
-            let mut words = line.split(' ');
-            Some((words.next()?, words.next()?.strip_prefix('v')?))
-        })
-        .collect();
+    let mut tree = cargo("tree --locked --edges normal --prefix none --format {p}");
+    let tree = output(tree.args(["--package", PACKAGE]).current_dir(packing.root()))?;
+    // Each line starts with `name v1.2.3`.
+    let linked: BTreeSet<Vec<&str>> = tree.lines().map(|line| line.split(' ').take(2).collect()).collect();
     let mut notices: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for package in packing.workspace.packages.iter().filter(|package| package.source.is_some()) {
-        if built_in.contains(&(&package.name, &package.version)) {
+        if linked.contains([package.name.as_str(), &format!("v{}", package.version)].as_slice()) {
             let who = format!("{} {}", package.name, package.version);
             let terms = package.license.as_deref().unwrap_or("its own terms");
             text.push_str(&format!("  {who}: {terms}\n"));
-            for notice in of_folder(package.manifest_path.parent().ok_or("a package without a folder")?)? {
+            for notice in of_folder(package.manifest_path.with_file_name("").as_std_path())? {
                 notices.entry(notice).or_default().insert(who.clone());
             }
         }
@@ -67,7 +48,7 @@ pub(super) fn all(packing: &Packing) -> Result<String> {
     Ok(text)
 }
 
-/// What the files of one package say, without the text that stands somewhere else already.
+/// Returns the licence texts of one package, omitting text that is included elsewhere.
 fn of_folder(folder: &Path) -> Result<Vec<String>> {
     let mut texts = Vec::new();
     for entry in std::fs::read_dir(folder)? {

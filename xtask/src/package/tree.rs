@@ -1,38 +1,39 @@
-//! The files that every package has, in the folders where they are looked for.
+//! The file tree that all packages share.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{Packing, notices, said, shell};
+use super::{Packing, notices, sh};
 use crate::Result;
+use crate::shell::output;
 
-/// Whose folders they are: below `/usr` for what comes as a package, below `/usr/local` for the rest.
+/// The directory layout: `/usr` for distribution packages, `/usr/local` otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Layout {
     Vendor,
     Local,
 }
 
-/// A folder that is put together.
+/// A staging directory.
 pub(super) struct Tree<'a> {
     packing: &'a Packing,
     top: PathBuf,
 }
 
 impl<'a> Tree<'a> {
-    /// With the program, and all that it says of itself.
+    /// Creates the tree with the binary and its documentation.
     pub(super) fn new(packing: &'a Packing, top: &Path, layout: Layout, program: &Path) -> Result<Self> {
         let tree = Self { packing, top: top.to_owned() };
         let binary = tree.place("bin/leasehold")?;
         std::fs::copy(program, &binary)?;
-        said(Command::new("strip").args(["--strip-unneeded", "--remove-section=.comment"]).arg(&binary))?;
+        output(Command::new("strip").args(["--strip-unneeded", "--remove-section=.comment"]).arg(&binary))?;
         std::fs::set_permissions(&binary, std::fs::Permissions::from_mode(0o755))?;
 
         let manual = tree.place("share/man/man1/leasehold.1")?;
         let manual = manual.parent().ok_or("no folder for the manual")?;
-        said(Command::new(&binary).args(["man", "--quiet", "--dir"]).arg(manual))?;
-        shell("gzip -9n *.1", manual, &[])?;
+        output(Command::new(&binary).args(["man", "--quiet", "--dir"]).arg(manual))?;
+        sh("gzip -9n *.1", manual, &[])?;
         let zsh = match layout {
             Layout::Vendor => "share/zsh/vendor-completions/_leasehold",
             Layout::Local => "share/zsh/site-functions/_leasehold",
@@ -42,17 +43,17 @@ impl<'a> Tree<'a> {
             ("zsh", zsh),
             ("fish", "share/fish/vendor_completions.d/leasehold.fish"),
         ] {
-            tree.write(path, &(said(Command::new(&binary).args(["completions", name]))? + "\n"))?;
+            tree.write(path, &(output(Command::new(&binary).args(["completions", name]))? + "\n"))?;
         }
 
         tree.copy("README.md", "share/doc/leasehold/README.md")?;
-        // An example, and no settings: a file in /etc would say where locks live before anybody chose it.
+        // Ship only an example: a file in /etc would select a store before the user chose one.
         tree.copy("crates/leasehold/src/config/example.toml", "share/doc/leasehold/examples/config.toml")?;
         tree.write("share/doc/leasehold/copyright", &notices::all(packing)?)?;
         Ok(tree)
     }
 
-    /// A place in it; the folders above that are made.
+    /// Returns a path in the tree and creates its parent directories.
     fn place(&self, path: &str) -> Result<PathBuf> {
         let path = self.top.join(path);
         std::fs::create_dir_all(path.parent().unwrap_or(&self.top))?;
@@ -65,7 +66,7 @@ impl<'a> Tree<'a> {
         Ok(std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644))?)
     }
 
-    /// Puts a file of the project there.
+    /// Copies a repository file into the tree.
     pub(super) fn copy(&self, from: &str, path: &str) -> Result<()> {
         self.write(path, &std::fs::read_to_string(self.packing.root().join(from))?)
     }

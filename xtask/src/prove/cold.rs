@@ -1,4 +1,4 @@
-//! The proof `cold`: from a fresh clone, with an empty cargo home, to the first success.
+//! `prove cold`: measures the time from a fresh clone and an empty cargo home to the first successful run.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -11,11 +11,11 @@ use crate::Result;
 use crate::context::seconds;
 use crate::stopwatch::Stopwatch;
 
-/// Whoever tries this for the first time does not wait longer.
+/// The longest acceptable wait for a new user.
 const CEILING: Duration = Duration::from_secs(4 * 60);
-/// What the first command says when it worked.
+/// The expected output of the first command.
 const GREETING: &str = "hi";
-/// Settings that would make a second build of it.
+/// Variables that could let the build reuse earlier artifacts.
 const SHORTCUTS: &[&str] = &[
     "CARGO_BUILD_TARGET_DIR",
     "CARGO_INCREMENTAL",
@@ -38,7 +38,7 @@ pub(super) fn run(proof: &mut Proof) -> Result<bool> {
     if let Some(settings) =
         settings(std::env::var_os("CARGO_HOME").as_deref(), std::env::var_os("HOME").as_deref())
     {
-        // Where packages come from is the machine's affair, and no shortcut.
+        // Keep the registry configuration: it is specific to the machine and caches nothing.
         fs::copy(&settings, cargo_home.join("config.toml"))?;
         proof.say("settings   the cargo home's config.toml is kept, everything else in it is not")?;
     }
@@ -49,7 +49,7 @@ pub(super) fn run(proof: &mut Proof) -> Result<bool> {
         .env("CARGO_HOME", &cargo_home)
         .env("XDG_STATE_HOME", folder.path())
         .env("XDG_CONFIG_HOME", folder.path());
-    // Root's own default is the machine's store, where a measurement has no business.
+    // As root, the default is the system-wide store, which a measurement must not touch.
     let store = format!("sqlite:{}", folder.path().join("cold.db").display());
     let shortcuts = SHORTCUTS.iter().map(OsString::from);
     shortcuts.chain(own_settings()).for_each(|name| _ = first.env_remove(name));
@@ -65,7 +65,7 @@ pub(super) fn run(proof: &mut Proof) -> Result<bool> {
     Ok(took <= CEILING)
 }
 
-/// The settings in the user's cargo home, if there are any.
+/// Returns the path of the user's cargo configuration, if it exists.
 fn settings(cargo_home: Option<&OsStr>, home: Option<&OsStr>) -> Option<PathBuf> {
     let folder = cargo_home.map(PathBuf::from).or_else(|| Some(Path::new(home?).join(".cargo")))?;
     Some(folder.join("config.toml")).filter(|path| path.is_file())

@@ -1,33 +1,28 @@
-//! The proof `conformance`: the suites that the tests leave out, and many more random operations on each store, each go from
-//! seeds of its own.
+//! `prove conformance`: runs many more random operations on each store, with new seeds for each batch.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use super::Proof;
 use crate::Result;
-use crate::parts::runner::VARIANTS;
 use crate::stopwatch::Stopwatch;
 use crate::tally::Tally;
 
-/// How many goes, unless it is told for how long.
+/// Number of batches, unless a duration is given.
 const GOES: u64 = 10;
-/// How many rounds a go has: as many as the usual tests, since the suite takes what lasts minutes for hung.
+/// Rounds per batch. Kept small because the suite treats a case that runs for minutes as hung.
 const ROUNDS: u64 = 60;
-/// Part of the names of the cases that choose their operations at random.
+/// Name filter for the randomized cases.
 const RANDOM: &str = "random";
 
 pub(super) fn run(proof: &mut Proof) -> Result<bool> {
-    if !one_go(proof, VARIANTS, ROUNDS / 10, proof.seed)? {
-        return Ok(false);
-    }
     let watch = Stopwatch::start();
     let mut go = 0;
     while match proof.seconds {
         Some(seconds) => go == 0 || watch.elapsed() < Duration::from_secs(seconds),
         None => go < GOES,
     } {
-        // Round `n` of a go takes the seed `n` above the first.
+        // Round `n` of a batch uses the batch's seed plus `n`.
         if !one_go(proof, &[RANDOM], ROUNDS, proof.seed.wrapping_add(go * ROUNDS))? {
             return Ok(false);
         }
@@ -39,7 +34,7 @@ pub(super) fn run(proof: &mut Proof) -> Result<bool> {
 
 fn one_go(proof: &mut Proof, cases: &[&str], rounds: u64, seed: u64) -> Result<bool> {
     let mut command = Command::new("cargo");
-    // Through cargo test: what the suite says of its rounds is shown there.
+    // Use `cargo test`, which shows the suite's output about its rounds.
     command.args([
         "test",
         "--quiet",

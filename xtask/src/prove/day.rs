@@ -1,4 +1,4 @@
-//! The proof `day`: the example in `examples/day`, which holds what `leasehold history` tells against what was done.
+//! `prove day`: runs `examples/day`, which checks `leasehold history` against what actually happened.
 
 use std::process::Command;
 
@@ -6,7 +6,7 @@ use super::{Proof, own_settings};
 use crate::Result;
 use crate::servers::{Need, Tools};
 
-/// What the day needs, so that nothing of it is left out.
+/// The programs needed to run the whole example.
 const NEEDS: &[Need] = &[
     Need { tool: "cc", package: "gcc", uses: "compiles the clock of a host" },
     Need { tool: "ip", package: "iproute2", uses: "makes the network" },
@@ -15,7 +15,7 @@ const NEEDS: &[Need] = &[
     Need { tool: "redis-server", package: "redis-server", uses: "keeps all other locks" },
     Need { tool: "unshare", package: "util-linux", uses: "makes the hosts" },
 ];
-/// With the tests that start it, so that it is there already where they ran. Nothing is measured here.
+/// Builds like the tests that run the example, to reuse their artifacts. Nothing is timed here.
 const BUILD: [&str; 6] = ["test", "--quiet", "--workspace", "--all-features", "--test=command", "--no-run"];
 
 pub(super) fn run(proof: &mut Proof) -> Result<bool> {

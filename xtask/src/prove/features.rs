@@ -1,26 +1,21 @@
-//! The proof `features`: each feature of each crate that others build compiles alone, and none at all.
-
-use std::process::Command;
+//! The proof `features`: each published crate compiles without features, and with each feature alone.
 
 use super::Proof;
-use crate::Result;
+use crate::{Result, shell};
 
 pub(super) fn run(proof: &mut Proof) -> Result<bool> {
     let mut checks = Vec::new();
-    for package in proof.workspace.members().filter(|package| package.is_published()) {
-        // One package at a time: in a build of the whole workspace a neighbour's feature would hide that one
-        // is missing here.
-        let alone = ["check", "--quiet", "--no-default-features", "-p", &package.name].map(str::to_owned);
-        checks.push(alone.to_vec());
+    // One package at a time: in a workspace build, another package could enable a feature that is missing here.
+    for package in proof.workspace.members().filter(|package| package.publish != Some(Vec::new())) {
+        let check = format!("check --quiet --no-default-features -p {}", package.name);
         let features = package.features.keys().filter(|feature| *feature != "default");
-        checks.extend(
-            features.map(|feature| [&alone[..], &["--features".to_owned(), feature.clone()]].concat()),
-        );
+        checks.extend(features.map(|feature| format!("{check} --features {feature}")));
+        checks.push(check);
     }
     let mut good = true;
     for check in &checks {
-        if !proof.run(Command::new("cargo").args(check))? {
-            proof.say(&format!("fails      cargo {}", check.join(" ")))?;
+        if !proof.run(&mut shell::cargo(check))? {
+            proof.say(&format!("fails      cargo {check}"))?;
             good = false;
         }
     }

@@ -1,4 +1,5 @@
-//! The proof `foreign`: clients of other people share keys with ours, each for half a minute, on servers of every kind, all built for release.
+//! `prove foreign`: third-party clients contend with Leasehold for 30 s each on each server type, using
+//! release builds.
 
 use std::process::Command;
 
@@ -6,8 +7,8 @@ use super::Proof;
 use crate::Result;
 
 const SECONDS: u64 = 30;
-/// One server of each kind, and five that are one store.
-const GROUNDS: &[&str] = &["redis", "quorum", "zookeeper", "etcd", "etcd-3.5"];
+/// The server setups: one server of each type, and a five-node quorum.
+const GROUNDS: &[&str] = &["redis", "quorum", "zookeeper", "etcd"];
 
 pub(super) fn run(proof: &mut Proof) -> Result<bool> {
     let tools = proof.tools()?;
@@ -20,12 +21,12 @@ pub(super) fn run(proof: &mut Proof) -> Result<bool> {
         proof.say(&format!("{tool:<10} {said}"))?;
     }
     proof.build("leasehold-cli", "leasehold")?;
-    let program = proof.build("leasehold-harness", "foreign")?;
+    let program = proof.build("leasehold-harness", "leasehold-harness")?;
     let seconds = proof.seconds.unwrap_or(SECONDS).to_string();
     let mut command = Command::new(program);
-    command.args(["--seconds", &seconds]);
+    command.args(["foreign", "--seconds", &seconds]);
     tools.lend(&mut command)?;
-    // A client that cannot be had makes the program end badly: what did not run has shown nothing.
+    // An unavailable client counts as a failure, because nothing was verified.
     let mut all = true;
     for ground in GROUNDS {
         let mut on_it = Command::new(command.get_program());

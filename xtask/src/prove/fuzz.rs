@@ -1,4 +1,4 @@
-//! The proof `fuzz`: what must hold of names, URLs, files, command lines and answers of servers, whatever comes in.
+//! `prove fuzz`: fuzzes names, URLs, files, command lines and server responses.
 
 use std::fs;
 use std::path::Path;
@@ -7,11 +7,11 @@ use std::process::{Command, Stdio};
 use super::{Proof, own_settings};
 use crate::Result;
 
-/// So long for each target, in seconds.
+/// Default duration per target, in seconds.
 const USUAL: u64 = 60;
-/// No input is longer.
+/// Maximum input length.
 const MOST_BYTES: &str = "-max_len=4096";
-/// Puts counters on every branch, which tell which input reached new code; and `fuzzing` makes the properties public.
+/// Enables coverage instrumentation, and `cfg(fuzzing)`, which makes the property checks public.
 const FLAGS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
      -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
      -Cllvm-args=-sanitizer-coverage-trace-compares";
@@ -21,7 +21,7 @@ pub(super) fn run(proof: &mut Proof) -> Result<bool> {
     let target = proof.workspace.target_directory.join("fuzz");
     let triple = host()?;
     let mut build = Command::new("cargo");
-    // For a target that is named the flags are not those of build scripts, which would not link.
+    // An explicit `--target` keeps the flags away from build scripts, which would fail to link.
     build
         .args(["build", "--quiet", "--release", "--target", &triple, "--manifest-path"])
         .arg(folder.join("Cargo.toml"));
@@ -83,14 +83,14 @@ fn start(
     fuzzer.env("LEASEHOLD_FUZZ", name).arg(MOST_BYTES).arg("-print_final_stats=1");
     fuzzer.arg(format!("-max_total_time={}", proof.seconds.unwrap_or(USUAL)));
     fuzzer.arg(format!("-seed={}", proof.seed % u64::from(u32::MAX)));
-    // An input that breaks something becomes a file there.
+    // Failing inputs are saved under this prefix.
     fuzzer.arg(format!("-artifact_prefix={}/broken-{name}-", target.display()));
-    // What is found goes into the first; the second is only read.
+    // New inputs go to the first directory. The second is read-only.
     fuzzer.arg(found).arg(folder.join("corpus").join(name));
     Ok(fuzzer.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?)
 }
 
-/// What this machine is, as the compiler calls it.
+/// Returns rustc's host triple.
 fn host() -> Result<String> {
     let output = Command::new("rustc").arg("-vV").output()?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();

@@ -1,4 +1,4 @@
-//! The second half of the proof `overhead`: what a `run` takes while its command does nothing, in memory and wake-ups.
+//! The second half of `prove overhead`: memory and wake-ups of `run` while its command is idle.
 
 use std::fs;
 use std::path::Path;
@@ -11,16 +11,16 @@ use super::overhead::Bench;
 use super::{Proof, machine};
 use crate::Result;
 
-/// What an idle run may take of memory, guard included, in KiB of Pss.
+/// Maximum Pss of an idle run, including its guard, in KiB.
 const MOST_MEMORY: u64 = 8 * 1024;
-/// Until an idle run has settled down.
+/// Time for an idle run to reach a steady state.
 const SETTLED: Duration = Duration::from_secs(2);
 /// How long wake-ups are counted.
 const WINDOW: Duration = Duration::from_secs(60);
-/// A ttl that is renewed far less often than that.
+/// A TTL whose renewal interval is much longer than `WINDOW`.
 const LONG: &str = "1h";
-/// How often all threads together may wake for one renewal: the engine, the store's thread, `run` itself, and the guard,
-/// and the waits of these for each other.
+/// Maximum wake-ups per renewal across all threads: the engine, the store thread, `run` and the guard,
+/// including their waits for each other.
 const MOST_FOR_RENEWAL: u64 = 10;
 
 /// A run whose command sleeps.
@@ -65,7 +65,7 @@ impl Idle {
 
 impl Drop for Idle {
     fn drop(&mut self) {
-        // It ends by itself, if it must.
+        // Best effort: the command eventually exits by itself.
         let _ = self.end();
     }
 }
@@ -76,7 +76,7 @@ pub(super) fn run(proof: &mut Proof, bench: &Bench) -> Result<bool> {
         return Ok(true);
     }
     let usual = Idle::start(bench, "idle", &[])?;
-    // While it is alone: what two share counts half for each.
+    // Measure before starting a second run, because Pss divides shared pages between processes.
     let kib = usual.pss()?;
     proof.say(&format!(
         "memory     {kib} KiB of Pss while idle (processes: {}), {MOST_MEMORY} are the most",
@@ -103,14 +103,14 @@ pub(super) fn run(proof: &mut Proof, bench: &Bench) -> Result<bool> {
     Ok(kib <= MOST_MEMORY && (1..=most).contains(&often) && seldom == 0)
 }
 
-/// How often the lease was renewed so far.
+/// Returns the lease's renewal count.
 fn renewals(bench: &Bench) -> Result<u64> {
     let output = bench.command(&["status", "idle", "--json"]).stdout(Stdio::piped()).output()?;
     let status: serde_json::Value = serde_json::from_slice(&output.stdout)?;
     status["holders"][0]["renewals"].as_u64().ok_or_else(|| format!("not held: {status}").into())
 }
 
-/// The process itself, and those below it that run the same program, such as its guard.
+/// Returns the process and its descendants that run the same program, such as its guard.
 fn processes_of(child: &Child, program: &Path) -> Result<Vec<u32>> {
     let program = fs::canonicalize(program)?;
     let mut parents = Vec::new();
@@ -133,19 +133,19 @@ fn processes_of(child: &Child, program: &Path) -> Result<Vec<u32>> {
     Ok(family.into_iter().filter(is_ours).collect())
 }
 
-/// What a process has in memory, with what it shares counted by its part, in KiB.
+/// Returns a process's proportional set size (Pss), in KiB.
 fn pss(pid: u32) -> Result<u64> {
     let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
     let words = machine::field(&rollup, "Pss").split_whitespace().next().unwrap_or_default();
     Ok(words.parse()?)
 }
 
-/// How often threads gave the processor back.
+/// Context switch counts.
 #[derive(Debug, Clone, Copy, Default)]
 struct Switches {
-    /// Of their own accord: once for each time that they were woken.
+    /// Voluntary switches: one per wake-up.
     woken: u64,
-    /// For others. How often that is depends on what else runs.
+    /// Involuntary switches, which depend on system load.
     displaced: u64,
 }
 
@@ -178,7 +178,7 @@ mod tests {
     fn family_memory_and_switches_of_a_process_are_found() {
         let child = Command::new("sleep").arg("60").spawn().unwrap();
         let exe = format!("/proc/{}/exe", child.id());
-        // Until it has become `sleep`.
+        // Wait until the child has executed `sleep`.
         let program = loop {
             let program = fs::read_link(&exe).unwrap();
             if program != std::env::current_exe().unwrap() {

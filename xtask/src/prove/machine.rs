@@ -1,9 +1,9 @@
-//! What a result hangs on: commit, date, seed, machine.
+//! Describes the conditions of a run: commit, date, seed and machine.
 
 use std::path::Path;
 use std::process::Command;
 
-/// A line for each.
+/// Returns one line per condition.
 pub(super) fn describe(root: &Path, seed: u64) -> Vec<String> {
     let commit = said(root, "git", &["rev-parse", "HEAD"]);
     let changed = said(root, "git", &["status", "--porcelain"]).lines().count();
@@ -21,7 +21,7 @@ pub(super) fn describe(root: &Path, seed: u64) -> Vec<String> {
     ]
 }
 
-/// The same in a few words: which code, when, from which seed and where.
+/// Condenses the output of `describe` to one line.
 pub(super) fn in_short(described: &[String]) -> String {
     let fact =
         |name: &str| described.iter().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim();
@@ -41,7 +41,7 @@ fn said(folder: &Path, program: &str, args: &[&str]) -> String {
     output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default()
 }
 
-/// What a file of `name : value` lines says of a name.
+/// Returns the value for `name` in a text of `name : value` lines.
 pub(super) fn field<'a>(text: &'a str, name: &str) -> &'a str {
     let fields = text.lines().filter_map(|line| line.split_once(':'));
     let mut values = fields.filter(|(key, _)| key.trim() == name).map(|(_, value)| value.trim());

@@ -1,6 +1,5 @@
-//! `cargo xtask prove`: the long form of a test, or a measurement, with everything that its result hangs on.
+//! `cargo xtask prove`: runs an extended test or a measurement, and records the result and its conditions.
 
-mod checks;
 mod cold;
 mod command;
 mod conformance;
@@ -25,206 +24,98 @@ use std::process::{Command, Stdio};
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser as _};
 
-use crate::Result;
 use crate::command::told_by_cargo;
 use crate::ledger::{self, Row};
 use crate::servers::Tools;
 use crate::stopwatch::Stopwatch;
 use crate::workspace::Workspace;
+use crate::{Result, shell, sources};
 
-/// Closes the help.
+/// The footer of the help text.
 const MORE: &str = "\
-Each proof says first which commit, date, seed and machine it is about, and appends all that it says to \
-target/xtask/prove-<part>.txt. It fails when what it measured is outside its bounds. Run nothing else meanwhile: \
-what is measured is the whole machine.";
+A run prints its commit, date, seed and machine, and appends its output to target/xtask/prove-PART.txt. It fails if a \
+result is out of bounds. Measurements need an otherwise idle machine.";
 
-/// One proof.
+/// One long test or measurement.
 struct Part {
     name: &'static str,
     about: &'static str,
     run: fn(&mut Proof) -> Result<bool>,
 }
 
+/// A part that runs harness subcommands, with their default duration in seconds if they take one.
+macro_rules! harness {
+    ($name:literal, $lines:expr, $seconds:expr, $about:literal) => {
+        Part { name: $name, about: $about, run: |proof| harness::run(proof, &$lines, $seconds) }
+    };
+}
+
+#[rustfmt::skip]
 const PARTS: &[Part] = &[
-    Part {
-        name: "conformance",
-        about: "Newer servers, and ten times as many random operations on each store, or for as long as told",
-        run: conformance::run,
-    },
-    Part { name: "fight", about: "200 processes fight for one lock in an SQLite file", run: harness::fight },
-    Part {
-        name: "handover",
-        about: "How long a lease takes from one process to the next",
-        run: harness::handover,
-    },
-    Part {
-        name: "foreign-release",
-        about: "How late the release of a foreign client is noticed at 1, 16 and 128 waiters, beside a blind poll",
-        run: harness::foreign_release,
-    },
-    Part {
-        name: "primitives",
-        about: "10,000 linearizable histories of random programs on memory, 1,000 on Redis, 300 on others, 100 on SQLite",
-        run: harness::primitives,
-    },
-    Part {
-        name: "models",
-        about: "Two million states and a hundred million random steps of each model",
-        run: harness::models,
-    },
-    Part {
-        name: "simulation",
-        about: "10,000 stories of simulated hosts, a month of their time, whatever befalls them",
-        run: harness::simulation,
-    },
-    Part {
-        name: "planted",
-        about: "All planted faults: each is caught by the test that must catch it",
-        run: harness::planted,
-    },
-    Part {
-        name: "soak",
-        about: "Clients use everything of every kind of store for half an hour: nothing grows",
-        run: harness::soak,
-    },
-    Part {
-        name: "museum",
-        about: "Bugs that other systems have or had, each seen by what looks for ours",
-        run: museum::run,
-    },
-    Part {
-        name: "once",
-        about: "50 processes do each thing once, and are killed at random points of it",
-        run: harness::once,
-    },
-    Part {
-        name: "foreign",
-        about: "Clients of other people and ours contend for one name, on servers of every kind",
-        run: foreign::run,
-    },
-    Part {
-        name: "faults-redis",
-        about: "Each fault of a real Redis server for 30 s, while clients fight for its locks: what is promised holds",
-        run: harness::faults_redis,
-    },
-    Part {
-        name: "faults-etcd",
-        about: "Members of etcd are killed, stopped and cut off, leases revoked, the past forgotten, a minute each",
-        run: harness::faults_etcd,
-    },
-    Part {
-        name: "faults-zookeeper",
-        about: "Members of ZooKeeper are killed, stopped and cut off, sessions end, replies are eaten, a minute each",
-        run: harness::faults_zookeeper,
-    },
-    Part {
-        name: "faults-postgres",
-        about: "Sessions of PostgreSQL end, it stops, dies, is replaced, and its clock steps, a minute each",
-        run: harness::faults_postgres,
-    },
-    Part {
-        name: "faults-mysql",
-        about: "Connections of MariaDB end, it stops, dies, is replaced, and its clock steps, a minute each",
-        run: harness::faults_mysql,
-    },
-    Part {
-        name: "quorum",
-        about: "16 clients fight for the locks of five Redis, which are killed, stopped and cut off, for 10 minutes",
-        run: harness::quorum,
-    },
-    Part {
-        name: "quorum-dead",
-        about: "What one or two dead nodes of five cost, beside five live ones; three are told in time",
-        run: harness::quorum_dead,
-    },
-    Part {
-        name: "cluster",
-        about: "16 clients fight for the locks of a Redis Cluster: slots move, masters hand over, stop and die, a minute each",
-        run: harness::cluster,
-    },
-    Part {
-        name: "split",
-        about: "The network of a quorum, of servers under Sentinel and of a cluster falls apart, two minutes each",
-        run: harness::split,
-    },
-    Part {
-        name: "sentinel",
-        about: "16 clients fight for locks while sentinels have one server after the other take over, twice 5 minutes",
-        run: harness::sentinel,
-    },
-    Part {
-        name: "cancelled-redis",
-        about: "10,000 acquires that are dropped after each of their polls, on a real Redis server",
-        run: harness::cancelled_redis,
-    },
-    Part {
-        name: "overhead",
-        about: "What `leasehold run` adds to a command, in time, memory and wake-ups",
-        run: overhead::run,
-    },
-    Part {
-        name: "bank",
-        about: "16 tellers move money under one lock, frozen beyond their lease: with fencing, and without",
-        run: harness::bank,
-    },
-    Part {
-        name: "command",
-        about: "All tests of the command on every kind of store, and the table of its 25 checks in docs/checks.md",
-        run: command::all,
-    },
-    Part {
-        name: "points",
-        about: "`run` and its guard are killed at many moments: nobody enters while their command lives",
-        run: command::points,
-    },
-    Part {
-        name: "day",
-        about: "A day of five hosts and their jobs, of which `leasehold history` tells the truth",
-        run: day::run,
-    },
-    Part {
-        name: "features",
-        about: "Each feature of each crate compiles alone, and none at all",
-        run: features::run,
-    },
-    Part {
-        name: "fuzz",
-        about: "Whatever comes in as a name, a URL, a file, a command line or an answer: a minute of changing each",
-        run: fuzz::run,
-    },
-    Part {
-        name: "cold",
-        about: "From a fresh clone, with an empty cargo home, to the first success",
-        run: cold::run,
-    },
-    Part {
-        name: "waiting",
-        about: "How long a lease of a Redis takes to the next of 1, 16 and 128 waiters, and if they polled",
-        run: harness::waiting,
-    },
-    Part {
-        name: "wrappers",
-        about: "What becomes of lock and command under `flock`, others, and `leasehold run`",
-        run: wrappers::run,
-    },
+    Part { name: "conformance", run: conformance::run, about: "Many more random operations on each store" },
+    Part { name: "models", run: harness::models,
+        about: "Two million states and a hundred million random steps of each model" },
+    Part { name: "simulation", run: harness::simulation, about: "10,000 simulated fault scenarios" },
+    Part { name: "planted", run: harness::mutants, about: "Every mutant fails its test" },
+    Part { name: "museum", run: museum::run, about: "Our checks detect known bugs of other systems" },
+    Part { name: "foreign", run: foreign::run, about: "Third-party clients and ours contend for one lock" },
+    Part { name: "overhead", run: overhead::run,
+        about: "The time, memory and wake-ups that `leasehold run` adds" },
+    Part { name: "points", run: command::points, about: "`run` and its guard are killed at many points" },
+    Part { name: "day", run: day::run, about: "`leasehold history` matches a simulated day of five hosts" },
+    Part { name: "features", run: features::run,
+        about: "Each crate compiles with each feature alone, and with none" },
+    Part { name: "fuzz", run: fuzz::run, about: "Fuzzes every parser for a minute" },
+    Part { name: "cold", run: cold::run, about: "The time from a fresh clone to the first lock" },
+    Part { name: "wrappers", run: wrappers::run,
+        about: "Compares `leasehold run` with `flock` and other wrappers" },
+    harness!("fight", ["fight --processes 200"], Some(60), "200 processes contend for one SQLite lock"),
+    harness!("handover", ["handover"], Some(30), "Handoff latency between two processes"),
+    harness!("waiting", ["waiting"], Some(20), "Handoff latency on Redis with 1, 16 and 128 waiters"),
+    harness!("foreign-release", ["foreign-release"], Some(90),
+        "How soon waiters notice a third-party client's release"),
+    harness!("primitives", ["primitives"], None, "Linearizability of random programs on every store"),
+    harness!("cancelled-redis", ["cancelled"], None,
+        "10,000 acquires on Redis, each cancelled after some poll"),
+    harness!("soak", ["soak"], Some(1800), "Checks for leaks while clients use every feature of every store"),
+    harness!("once", ["once --processes 50"], Some(60),
+        "50 processes run jobs once and are killed at random"),
+    harness!("bank", ["bank --all"], Some(60), "Transfers by frozen holders, with and without fencing"),
+    harness!("faults-redis", ["faults"], Some(30), "Each Redis fault, under contention"),
+    harness!("faults-etcd", ["faults --on etcd", "fight --on etcd --processes 32"], Some(60),
+        "Each etcd fault, under contention"),
+    harness!("faults-zookeeper", ["faults --on zookeeper", "fight --on zookeeper --processes 32"], Some(60),
+        "Each ZooKeeper fault, under contention"),
+    harness!("faults-postgres", ["faults --on postgres", "fight --on postgres --processes 32"], Some(60),
+        "Each PostgreSQL fault, under contention"),
+    harness!("faults-mysql", ["faults --on mariadb", "fight --on mariadb --processes 32",
+        "faults --on mysql", "fight --on mysql --processes 32"], Some(60),
+        "Each MariaDB and MySQL fault, under contention"),
+    harness!("quorum", ["faults --on quorum"], Some(600),
+        "Redlock nodes are killed, stopped and partitioned"),
+    harness!("quorum-dead", ["quorum-dead"], Some(60),
+        "Redlock latency with one, two and three dead nodes of five"),
+    harness!("cluster", ["faults --on cluster"], Some(60), "Slot moves and failovers in Redis Cluster"),
+    harness!("sentinel", ["faults --on sentinel"], Some(300), "Repeated Sentinel failovers"),
+    harness!("split", ["faults --on network"], Some(120),
+        "Network partitions of Redlock, Sentinel and Cluster"),
 ];
 
-/// Runs the long form of a test, or measures something, and writes the result down.
+/// Runs an extended test or a measurement, and records the result.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = MORE)]
 pub(crate) struct Args {
     /// What to prove
     #[arg(value_name = "PART", value_parser = names().map(|name| name))]
     part: String,
-    /// For how long, where it can be chosen
+    /// Duration, for parts that accept one
     #[arg(long, value_name = "N")]
     seconds: Option<u64>,
-    /// From what random choices start, to repeat a result
+    /// The random seed, to repeat a run
     #[arg(long, value_name = "S")]
     seed: Option<u64>,
-    /// Of `command`, one store alone, and there the tests whose names contain this. Of `fuzz`, one target; of `museum`, one
-    /// exhibit. Nothing is published then
-    #[arg(long, value_name = "STORE[/TEXT]|TARGET|EXHIBIT")]
+    /// Runs only this `fuzz` target or `museum` bug. The result is published only if it fails
+    #[arg(long, value_name = "NAME")]
     only: Vec<String>,
 }
 
@@ -238,10 +129,10 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     conduct(part.name, part.about, (*seconds, *seed, only), part.run)
 }
 
-/// How much, from which seed, and what of it.
+/// The duration in seconds, the seed and the `--only` filters.
 type Measure<'a> = (Option<u64>, Option<u64>, &'a [String]);
 
-/// Does the work of a proof, and writes down what it said; on the page of proofs as well, if it has a row there.
+/// Runs a proof and logs its output. Updates its row in `docs/proof.md`, if it has one.
 pub(crate) fn conduct(
     name: &str,
     about: &str,
@@ -253,12 +144,14 @@ pub(crate) fn conduct(
     std::fs::create_dir_all(&folder)?;
     let path = folder.join(format!("prove-{}.txt", name.replace(' ', "-")));
     let file = File::options().create(true).append(true).open(&path)?;
-    // Different each time unless it is given: a proof is repeated to find what the last one did not.
+    // The default seed varies, so that repeated runs cover new cases.
     let seed = seed.unwrap_or_else(|| u64::from(std::process::id()));
     let machine = machine::describe(&workspace.workspace_root, seed);
-    // As it is now: whoever works on it meanwhile changes nothing that is proved here.
+    // Hash the code before the run, so that later edits are not recorded as tested.
     let proven = ledger::PROVEN.iter().find(|proven| proven.name == name);
-    let code = proven.map(|proven| ledger::digest_in(&workspace.workspace_root, proven.about)).transpose()?;
+    let code = proven
+        .map(|proven| ledger::digest(proven.code, &sources::read(&workspace.workspace_root)?))
+        .transpose()?;
     let about_it = machine::in_short(&machine);
     let mut proof =
         Proof { workspace, file, seconds, seed, only: only.to_vec(), about: about_it, told: Vec::new() };
@@ -274,13 +167,13 @@ pub(crate) fn conduct(
     };
     proof.say(if good { "result     good\n" } else { "result     BAD\n" })?;
     println!("written to {}", proof.workspace.short(&path).display());
-    if let Some(code) = code.filter(|_| good && only.is_empty()) {
-        proof.publish(name, code, watch.elapsed().as_secs())?;
+    if let Some(code) = code.filter(|_| !good || only.is_empty()) {
+        proof.publish(name, code, watch.elapsed().as_secs(), good)?;
     }
     Ok(good)
 }
 
-/// A proof under way.
+/// A running proof.
 pub(crate) struct Proof {
     workspace: Workspace,
     file: File,
@@ -289,33 +182,36 @@ pub(crate) struct Proof {
     only: Vec<String>,
     /// Commit, date, seed and machine.
     pub(crate) about: String,
-    /// What it says that it did in all.
+    /// Summary and failure lines, for the row in `docs/proof.md`.
     told: Vec<String>,
 }
 
 impl Proof {
-    /// Says a line, and writes it down.
+    /// Prints and logs a line.
     pub(crate) fn say(&mut self, line: &str) -> Result<()> {
         println!("{line}");
         self.told.extend(line.split_once("in all: ").map(|(_, told)| told.to_owned()));
+        if ["BROKEN ", "BAD ", "error: "].iter().any(|start| line.starts_with(start)) {
+            self.told.push(line.chars().take(200).collect());
+        }
         Ok(writeln!(self.file, "{line}")?)
     }
 
-    /// Writes its row on the page of proofs.
-    fn publish(&self, name: &str, code: String, took: u64) -> Result<()> {
-        // Others may be writing theirs.
+    /// Writes this run's row in `docs/proof.md`.
+    fn publish(&self, name: &str, code: String, took: u64, good: bool) -> Result<()> {
+        // Other runs may be updating the page concurrently.
         let lock = File::create(self.workspace.target_directory.join("xtask/ledger.lock"))?;
         lock.lock()?;
         let path = self.root().join(ledger::PAGE);
         let page = std::fs::read_to_string(&path)?;
-        let row =
-            Row { proof: name.to_owned(), seen: self.told.join("; "), took, about: self.about.clone(), code };
-        let page =
-            ledger::with(&page, &row).ok_or_else(|| format!("{} has lost its tables", ledger::PAGE))?;
+        let (summary, about) = (self.told.join("; "), self.about.clone());
+        let row = Row { proof: name.to_owned(), summary, seconds: took, about, digest: code };
+        let page = ledger::record(&page, &row, good)
+            .ok_or_else(|| format!("{} has lost its tables", ledger::PAGE))?;
         Ok(std::fs::write(&path, page)?)
     }
 
-    /// The tools and servers that tests use; what cannot be had is told.
+    /// Provides the test tools and servers, and reports any that are missing.
     pub(crate) fn tools(&mut self) -> Result<Tools> {
         let tools = Tools::provide(self.root(), &self.workspace.target_directory);
         for note in tools.notes() {
@@ -331,7 +227,7 @@ impl Proof {
         &self.workspace.workspace_root
     }
 
-    /// Runs a command; what it says on its standard output is part of the result.
+    /// Runs a command and includes its standard output in the result.
     pub(crate) fn run(&mut self, command: &mut Command) -> Result<bool> {
         told_by_cargo().for_each(|name| _ = command.env_remove(name));
         let mut child =
@@ -344,35 +240,24 @@ impl Proof {
         Ok(child.wait()?.success())
     }
 
-    /// Builds a program to run for long, with those beside it that it may start, and says where it is.
+    /// Builds a package's binaries with the `quick` profile and returns the path of `program`.
     pub(crate) fn build(&self, package: &str, program: &str) -> Result<PathBuf> {
         self.build_as("quick", package, program)
     }
 
-    /// Builds a program as it is shipped.
+    /// Builds a program with the release profile.
     fn release(&self, package: &str, program: &str) -> Result<PathBuf> {
         self.build_as("release", package, program)
     }
 
     fn build_as(&self, profile: &str, package: &str, program: &str) -> Result<PathBuf> {
-        if self
-            .workspace
-            .member(package)
-            .is_none_or(|package| package.targets("bin").all(|bin| bin.name != program))
-        {
-            return Err(format!("{package} has no program {program}").into());
-        }
-        let mut cargo = Command::new("cargo");
-        told_by_cargo().for_each(|name| _ = cargo.env_remove(name));
-        cargo.args(["build", "--quiet", "--profile", profile, "-p", package, "--bins"]);
-        if !cargo.current_dir(self.root()).stdin(Stdio::null()).status()?.success() {
-            return Err(format!("{package} does not build").into());
-        }
+        let mut cargo = shell::cargo(&format!("build --quiet --profile {profile} -p {package} --bins"));
+        shell::run(cargo.current_dir(self.root()))?;
         Ok(self.workspace.target_directory.join(profile).join(program))
     }
 }
 
-/// The settings of whoever proves something, which must not count.
+/// Returns the names of the user's `LEASEHOLD_*` variables, which must not affect a run.
 fn own_settings() -> impl Iterator<Item = OsString> {
     let names = std::env::vars_os().map(|(name, _)| name);
     names.filter(|name| name.to_string_lossy().starts_with("LEASEHOLD_"))
@@ -399,7 +284,6 @@ mod tests {
         };
         assert!(proof.run(Command::new("sh").args(["-c", "echo one; echo in all: two"])).unwrap());
         assert!(!proof.run(&mut Command::new("false")).unwrap());
-        assert!(proof.build("leasehold-core", "nothing").is_err());
         assert_eq!(std::fs::read_to_string(path).unwrap(), "one\nin all: two\n");
         assert_eq!(proof.told, ["two"]);
     }

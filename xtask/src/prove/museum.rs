@@ -1,5 +1,5 @@
-//! The proof `museum`: bugs that other systems have or had. Each is there again, in the real program or in a model that is
-//! broken in the same way, and what looks for ours must see it.
+//! `prove museum`: the known-bug suite. Reproduces bugs of other systems, in the real program or in a model
+//! with the same defect, and verifies that our checkers detect them.
 
 use std::process::{Command, Stdio};
 
@@ -7,32 +7,32 @@ use super::{Proof, wrappers};
 use crate::Result;
 use crate::servers::Tools;
 
-/// A fault of a real server strikes for so long, in seconds ..
+/// Duration of one fault injection run against a real server, in seconds.
 const STRIKES: u64 = 20;
-/// .. so often at the most, with another seed each time: what hangs on chance is not seen at once ..
+/// Maximum attempts, each with a new seed, because some bugs depend on chance.
 const TRIES: u64 = 24;
-/// .. and on so many servers at the same time.
+/// Number of attempts that run in parallel.
 const AT_ONCE: usize = 4;
 
 /// One bug.
 struct Exhibit {
     name: &'static str,
-    /// What happened to whom.
+    /// A description of the bug.
     about: &'static str,
-    /// Where it is told.
+    /// Where the bug is documented.
     told: &'static str,
     shown: Shown,
 }
 
-/// How it is seen.
+/// How the bug is detected.
 enum Shown {
-    /// A campaign under this fault finds two holders of a lock, if asked for what this store does not promise.
+    /// A chaos test with this fault finds two holders when checking a guarantee that the store does not give.
     Campaign(&'static str),
-    /// The search of this model finds the protocol that is broken so.
+    /// The model checker finds a violation in this broken variant of this model.
     Model(&'static str, &'static str),
     /// A case of the comparison fails under this wrapper.
     Wrapper(&'static str, usize),
-    /// The judge of histories finds this client of other people to be at fault.
+    /// The history checker finds a violation by this third-party client.
     Client(&'static str),
 }
 
@@ -140,27 +140,27 @@ pub(super) fn run(proof: &mut Proof) -> Result<bool> {
     Ok(seen == chosen.len())
 }
 
-/// What a program says, whether it ends well or not.
+/// Returns a command's stdout and stderr, regardless of its exit status.
 fn said(command: &mut Command) -> Result<String> {
     let output = command.stdin(Stdio::null()).output()?;
     Ok([output.stdout, output.stderr].map(|said| String::from_utf8_lossy(&said).into_owned()).concat())
 }
 
-/// The first words of the line that has these in it.
+/// Returns the first line that contains `having`, truncated.
 fn line(said: &str, having: &str) -> Option<String> {
     let line = said.lines().find(|line| line.contains(having))?.trim();
     Some(line.chars().take(160).collect())
 }
 
 fn in_campaign(proof: &Proof, tools: &Tools, fault: &str) -> Result<Option<String>> {
-    let program = proof.build("leasehold-harness", "faults")?;
+    let program = proof.build("leasehold-harness", "leasehold-harness")?;
     let seeds: Vec<u64> = (0..TRIES).map(|turn| proof.seed.wrapping_add(turn)).collect();
     for some in seeds.chunks(AT_ONCE) {
         let mut started = Vec::new();
         for seed in some {
             let mut command = Command::new(&program);
             tools.lend(&mut command)?;
-            command.args(["--fault", fault, "--demanding", "--seconds", &STRIKES.to_string()]);
+            command.args(["faults", "--fault", fault, "--demanding", "--seconds", &STRIKES.to_string()]);
             command.args(["--seed", &seed.to_string()]).stdin(Stdio::null());
             started.push(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?);
         }
@@ -185,10 +185,10 @@ fn in_model(proof: &Proof, model: &str, mutant: &str) -> Result<Option<String>> 
 
 fn of_client(proof: &Proof, tools: &Tools, client: &str) -> Result<Option<String>> {
     proof.build("leasehold-cli", "leasehold")?;
-    let program = proof.build("leasehold-harness", "foreign")?;
+    let program = proof.build("leasehold-harness", "leasehold-harness")?;
     let mut command = Command::new(program);
     tools.lend(&mut command)?;
-    command.args(["--client", client, "--seconds", "10"]);
+    command.args(["foreign", "--client", client, "--seconds", "10"]);
     Ok(line(&said(&mut command)?, "trouble: "))
 }
 

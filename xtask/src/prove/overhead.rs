@@ -1,4 +1,4 @@
-//! The proof `overhead`: what `leasehold run` adds to a command. Its first half is time.
+//! `prove overhead`: the cost that `leasehold run` adds to a command. This half measures time.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -13,16 +13,16 @@ use crate::Result;
 use crate::servers::{Need, Server, Tools};
 use crate::stopwatch::Stopwatch;
 
-/// How often each of the two is run.
+/// Number of runs with and without `leasehold run`.
 const RUNS: usize = 200;
-/// Runs before the first that counts: the file is made, and caches are warm.
+/// Unmeasured runs that create the database and warm the caches.
 const WARM_UP: usize = 10;
 /// What `leasehold run` may add to the time of a command.
 const MOST_TIME: Duration = Duration::from_millis(8);
-/// How often a store on a server may be asked in that time besides: to acquire, and to release.
+/// Additional round trips allowed for a networked store: acquire and release.
 const ROUND_TRIPS: u32 = 2;
 const REDIS: Need = Need { tool: "redis-server", package: "redis-server", uses: "is a store on a server" };
-/// How long Redis may take until it answers.
+/// Startup timeout for Redis.
 const READY_WITHIN: Duration = Duration::from_secs(20);
 
 pub(super) fn run(proof: &mut Proof) -> Result<bool> {
@@ -45,7 +45,7 @@ fn in_file(folder: &Path, file: &str) -> String {
     format!("sqlite:{}", folder.join(file).display())
 }
 
-/// Where everything is that is measured.
+/// The binary, directory and store under measurement.
 pub(super) struct Bench {
     pub(super) program: PathBuf,
     folder: PathBuf,
@@ -54,7 +54,7 @@ pub(super) struct Bench {
 }
 
 impl Bench {
-    /// The same with another file as its store.
+    /// Returns a copy that uses another SQLite file.
     pub(super) fn beside(&self, file: &str) -> Self {
         self.on(in_file(&self.folder, file))
     }
@@ -63,7 +63,7 @@ impl Bench {
         Self { program: self.program.clone(), folder: self.folder.clone(), store }
     }
 
-    /// `leasehold` with these words, on a store of our own.
+    /// Returns a `leasehold` command with these arguments and the benchmark's store.
     pub(super) fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
         command.args(words);
@@ -85,7 +85,7 @@ impl Bench {
         plain
     }
 
-    /// Nothing of whoever measures must count: neither their settings nor their terminal.
+    /// Isolates a command from the user's settings and terminal.
     fn alone(&self, command: &mut Command) {
         own_settings().for_each(|name| _ = command.env_remove(name));
         command.env("XDG_STATE_HOME", &self.folder).env("XDG_CONFIG_HOME", &self.folder);
@@ -104,7 +104,7 @@ fn once(mut command: Command) -> Result<Duration> {
     Err(format!("{command:?}: {}: {}", output.status, String::from_utf8_lossy(&output.stderr)).into())
 }
 
-/// The same on a Redis of this machine, where each question costs a round trip.
+/// Measures the overhead with a local Redis, where each request costs a round trip.
 fn on_redis(proof: &mut Proof, bench: &Bench) -> Result<bool> {
     let tools = Tools::these(&[REDIS], &proof.workspace.target_directory);
     if let Some(missing) = tools.missing().first() {
@@ -128,7 +128,7 @@ fn on_redis(proof: &mut Proof, bench: &Bench) -> Result<bool> {
     Ok(near)
 }
 
-/// How long the cheapest question takes, on a connection that stands.
+/// Measures `PING` latency on an established connection.
 fn round_trip(port: u16, times: usize) -> Result<Samples> {
     const ASKED: &[u8] = b"PING\r\n";
     const ANSWERED: &[u8] = b"+PONG\r\n";
@@ -162,7 +162,7 @@ fn time(proof: &mut Proof, bench: &Bench, most: Duration) -> Result<bool> {
         Some(seconds) => watch.elapsed() < Duration::from_secs(seconds),
         None => runs < RUNS,
     };
-    // One after the other, and each first as often as second: what else the machine does hits both alike.
+    // Interleave the two and alternate their order, so that background load affects both equally.
     while goes_on(with.len()) {
         if (with.len() as u64 + proof.seed).is_multiple_of(2) {
             with.add(leased()?);

@@ -1,9 +1,9 @@
-//! Durations, and what is told of them: not the mean, which one slow run bends.
+//! Duration percentiles. The mean is not reported because one slow run skews it.
 
 use std::fmt;
 use std::time::Duration;
 
-/// Durations of one kind.
+/// Sorted duration samples.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Samples(Vec<Duration>);
 
@@ -17,7 +17,7 @@ impl Samples {
         self.0.len()
     }
 
-    /// The sample that so many percent are not above.
+    /// Returns the nearest-rank percentile.
     fn percent(&self, percent: usize) -> Duration {
         let rank = (self.0.len() * percent).div_ceil(100).max(1);
         self.0.get(rank - 1).copied().unwrap_or_default()
@@ -35,7 +35,7 @@ impl fmt::Display for Samples {
     }
 }
 
-/// Milliseconds as the tables show them.
+/// Formats a duration in milliseconds.
 pub(super) fn milliseconds(duration: Duration) -> String {
     format!("{:.2}", duration.as_secs_f64() * 1000.0)
 }

@@ -1,4 +1,4 @@
-//! The cases of the proof `wrappers`: a shell script each, the same for every wrapper, that tells what it saw.
+//! The cases of `prove wrappers`. Each is a shell script that runs under every wrapper and reports a verdict.
 
 use std::fs;
 use std::os::unix::process::CommandExt as _;
@@ -11,14 +11,14 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::Result;
 use crate::stopwatch::Stopwatch;
 
-/// No case takes longer.
+/// Timeout per case.
 const LONGEST: Duration = Duration::from_secs(6);
-/// How often a running script is looked at.
+/// Poll interval for a running script.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// What the scripts have in common. `hold` becomes the wrapper that waits and then runs a command, `attempt` one that
-/// gives up soon, `limited` one that waits and bounds the command by its own means, if it has any; all three are defined
-/// for each wrapper.
+/// The prelude of all scripts. Each wrapper defines three functions: `hold` waits for the lock and runs a
+/// command, `attempt` gives up quickly, and `limited` is `hold` with the wrapper's own command timeout, if
+/// any.
 const COMMON: &str = r#"
 say() { echo "$*" >&3; exit 0; }
 alive() { grep -qs ') [^ZX] ' "/proc/$1/stat"; }
@@ -48,7 +48,7 @@ judge() {
 }
 "#;
 
-/// One question.
+/// One test case.
 pub(super) struct Case {
     pub(super) question: &'static str,
     script: &'static str,
@@ -128,7 +128,7 @@ pub(super) const CASES: &[Case] = &[
     },
 ];
 
-/// What a script said.
+/// A script's result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Verdict {
     pub(super) word: &'static str,
@@ -145,7 +145,7 @@ impl Verdict {
 }
 
 impl Case {
-    /// Runs it in a folder of its own, and leaves no process behind.
+    /// Runs the case in its own directory and kills any leftover processes.
     pub(super) fn run(&self, wrapper: &str, mut shell: Command, folder: &Path) -> Result<Verdict> {
         fs::create_dir_all(folder)?;
         let folder = fs::canonicalize(folder)?;
@@ -164,7 +164,7 @@ impl Case {
     }
 }
 
-/// Ends every process that works in a folder, by its id, until there is none.
+/// Kills processes whose working directory is `folder`, by pid, until none remain.
 fn end_all_in(folder: &Path) -> Result<()> {
     let watch = Stopwatch::start();
     while watch.elapsed() < LONGEST {
@@ -175,7 +175,7 @@ fn end_all_in(folder: &Path) -> Result<()> {
             let Some(pid) = pid.and_then(Pid::from_raw) else { continue };
             if fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd.starts_with(folder)) {
                 found = true;
-                // It may have ended meanwhile: just what is wanted.
+                // Ignore errors: the process may have exited already.
                 _ = kill_process(pid, Signal::KILL);
             }
         }
@@ -210,7 +210,7 @@ mod tests {
     fn nothing_is_left_in_the_folder_and_a_silent_script_fails() {
         let folder = tempfile::tempdir().unwrap();
         let mut left = Command::new("sleep").arg("60").current_dir(folder.path()).spawn().unwrap();
-        // A process that has ended works nowhere, also before it is waited for.
+        // An exited process has no working directory, even before it is reaped.
         end_all_in(&fs::canonicalize(folder.path()).unwrap()).unwrap();
         assert!(!left.wait().unwrap().success());
         assert_eq!(Verdict::of("").word, "fails");

@@ -1,4 +1,4 @@
-//! The proof `wrappers`: the same scripts under other programs that hold a lock for a command, and under ours.
+//! `prove wrappers`: runs the same scripts under `leasehold run` and under other lock wrappers.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -10,21 +10,21 @@ use super::{Proof, own_settings};
 use crate::Result;
 use crate::servers::{Need, Server, Tools};
 
-/// How long etcd may take until it answers.
+/// Startup timeout for etcd.
 const READY_WITHIN: Duration = Duration::from_secs(20);
 
 /// A program that holds a lock while a command runs.
 struct Wrapper {
     name: &'static str,
-    /// What must be installed, all of it.
+    /// Required programs.
     needs: &'static [Need],
     /// Waits for the lock; the command follows.
     hold: &'static str,
-    /// Gives up when it is busy, at once or after a second.
+    /// Gives up if the lock is held, immediately or after one second.
     attempt: &'static str,
-    /// As `hold`, with its own limit of a second for the command, if it has one.
+    /// Like `hold`, with the wrapper's own one-second command timeout, if it has one.
     limited: Option<&'static str>,
-    /// What should be known of it beside the verdicts.
+    /// A note to show with the verdicts.
     note: &'static str,
 }
 
@@ -104,7 +104,7 @@ impl Wrapper {
         self.needs.is_empty()
     }
 
-    /// The two functions that the scripts call.
+    /// Returns the shell functions that the scripts call.
     fn functions(&self) -> String {
         let limited = self.limited.unwrap_or(self.hold);
         format!(
@@ -125,7 +125,7 @@ pub(super) fn run(proof: &mut Proof) -> Result<bool> {
     Ok(ours.iter().all(|verdict| verdict.word == "holds"))
 }
 
-/// What became of one case under one wrapper.
+/// Returns the verdict of one case under one wrapper.
 pub(super) fn verdict(proof: &mut Proof, wrapper: &str, case: usize) -> Result<Verdict> {
     let program = proof.build("leasehold-cli", "leasehold")?;
     let (_, columns) = try_out(proof, &program, |one| one.name == wrapper)?;
@@ -133,7 +133,7 @@ pub(super) fn verdict(proof: &mut Proof, wrapper: &str, case: usize) -> Result<V
     verdict.ok_or_else(|| format!("{wrapper} was not run").into())
 }
 
-/// The wrappers that are here, of those that are wanted, and the verdicts on each.
+/// The requested wrappers that are available, and their verdicts.
 type Tried = (Vec<&'static Wrapper>, Vec<Vec<Verdict>>);
 
 fn try_out(proof: &mut Proof, program: &Path, wanted: impl Fn(&Wrapper) -> bool) -> Result<Tried> {
@@ -185,7 +185,7 @@ fn try_out(proof: &mut Proof, program: &Path, wanted: impl Fn(&Wrapper) -> bool)
     Ok((present, columns))
 }
 
-/// Which version of a Debian package is installed.
+/// Returns the installed version of a Debian package.
 fn version(package: &str) -> String {
     let mut query = Command::new("dpkg-query");
     let output = query.args(["--show", "--showformat", "${Version}", package]).output();
@@ -196,7 +196,7 @@ fn version(package: &str) -> String {
     )
 }
 
-/// Starts an etcd of our own, which is quick to notice that somebody is dead.
+/// Starts a private etcd that is tuned to detect dead clients quickly.
 fn etcd(folder: &Path, path: &OsStr) -> Result<Server> {
     let url = |port| format!("http://127.0.0.1:{port}");
     let command = |port, folder: &Path| {
@@ -205,7 +205,7 @@ fn etcd(folder: &Path, path: &OsStr) -> Result<Server> {
         etcd.args(["--heartbeat-interval", "50", "--election-timeout", "500", "--data-dir"]);
         etcd.arg(folder.join("data"));
         etcd.args(["--listen-client-urls", &url(port), "--advertise-client-urls", &url(port)]);
-        // It talks to nobody else; the system chooses this port.
+        // There are no peers, so let the OS choose the port.
         etcd.args(["--listen-peer-urls", "http://127.0.0.1:0"]);
         etcd
     };
@@ -226,14 +226,14 @@ struct Bench {
 }
 
 impl Bench {
-    /// The verdicts on each wrapper. The wrappers are run beside each other, the cases of one after each other.
+    /// Returns each wrapper's verdicts. Wrappers run in parallel, and each runs its cases sequentially.
     fn columns(&self, wrappers: &[&Wrapper]) -> Result<Vec<Vec<Verdict>>> {
         let column = |place: usize, wrapper: &Wrapper| {
             let cases = CASES.iter().enumerate().map(|(number, case)| {
                 let folder = self.folder.join(format!("{place}-{number}"));
                 let mut shell = (self.shell)();
                 shell.env("XDG_STATE_HOME", &folder).env("XDG_CONFIG_HOME", &folder);
-                // An etcd lock is seen from everywhere: its name must not be that of another case.
+                // etcd locks are not scoped to a directory, so each case needs its own lock name.
                 let functions = wrapper.functions().replace("name", &format!("case{number}"));
                 case.run(&functions, shell, &folder).map_err(|error| error.to_string())
             });
@@ -253,7 +253,7 @@ impl Bench {
     }
 }
 
-/// The result as a table in Markdown, and what was seen below it.
+/// Formats the verdicts as a Markdown table, followed by the observations.
 fn table(wrappers: &[&Wrapper], columns: &[Vec<Verdict>]) -> Vec<String> {
     let names: Vec<String> = wrappers.iter().map(|wrapper| format!("`{}`", wrapper.name)).collect();
     let mut lines = vec![

@@ -1,39 +1,39 @@
-//! Clients of other people that tests contend with: pinned, and installed by pip and npm into a folder of ours.
+//! Installs pinned third-party lock clients for contention tests, with pip and npm, under `target`.
 
-use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
-use super::packages::quietly;
+use super::catalog::{PYTHON, REDIS};
+use super::prepend_path;
+use super::system::run;
 use crate::Result;
 
-/// Where their programs and pins are, below the root of the workspace.
-const SOURCES: &str = "crates/harness/foreign";
-/// Beside what is installed: the pins that it was installed from. Tests compare it with the pins of today.
+/// The directory of the client programs and version pins, relative to the workspace root.
+const SOURCES: &str = "testing/harness/foreign";
+/// A file that records the pins of an installation. Tests compare it with the current pins.
 const STAMP: &str = "installed";
 
 /// The clients of one language.
 #[derive(Debug)]
 pub(super) struct Clients {
     names: &'static str,
-    /// Their folder, below the sources and below what is installed.
+    /// The stores whose tests need them.
+    pub(super) stores: &'static [&'static str],
+    /// The subdirectory name, in both the source and the installation directory.
     folder: &'static str,
     /// The file that pins every version, digests included.
     pins: &'static str,
-    /// What must lie beside what is installed, the pins among it.
+    /// Files to copy into the installation directory, including the pins.
     copied: &'static [&'static str],
-    /// Installs what is pinned into the folder in which it is run.
+    /// The command that installs the pinned versions into its working directory.
     install: &'static [&'static str],
 }
 
-/// What a program around Curator is compiled with. When it runs, the first of these names all others that it needs.
-const CURATOR: &str = "/usr/share/java/curator-recipes.jar:/usr/share/java/curator-framework.jar:\
-     /usr/share/java/curator-client.jar";
-
-/// All of them. Those of Rust are dependencies of the harness, and `etcdctl` is a program of its own.
+/// All installable clients. Rust clients are harness dependencies, and `etcdctl` is provided separately.
 pub(super) const CLIENTS: &[Clients] = &[
     Clients {
         names: "redis-py, python-redis-lock, kazoo",
+        stores: PYTHON,
         folder: "python",
         pins: "requirements.txt",
         copied: &["requirements.txt"],
@@ -51,52 +51,69 @@ pub(super) const CLIENTS: &[Clients] = &[
     },
     Clients {
         names: "ioredis, redlock",
+        stores: REDIS,
         folder: "node",
         pins: "package-lock.json",
         copied: &["package.json", "package-lock.json"],
-        install: &["npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"],
+        install: &[
+            "npm",
+            "ci",
+            "--ignore-scripts",
+            "--no-audit",
+            "--no-fund",
+            "--no-update-notifier",
+            "--loglevel=error",
+        ],
     },
     Clients {
         names: "Curator",
+        stores: &["zookeeper"],
         folder: "java",
-        // The library itself is a package of the distribution: what is compiled here is our program around it.
+        // The library is a Debian package. Only our test program is compiled here.
         pins: "WithCurator.java",
         copied: &["WithCurator.java"],
-        install: &["ecj", "-17", "-proc:none", "-classpath", CURATOR, "-d", ".", "WithCurator.java"],
+        install: &[
+            "curator-java",
+            "org.eclipse.jdt.internal.compiler.batch.Main",
+            "-17",
+            "-proc:none",
+            "-nowarn",
+            "-d",
+            ".",
+            "WithCurator.java",
+        ],
     },
 ];
 
 impl Clients {
-    /// Installs them, unless just these are there; says whether there was something to do, or why it failed.
-    pub(super) fn get(
-        &self,
-        root: &Path,
-        target: &Path,
-        bin: &Path,
-    ) -> std::result::Result<Option<String>, String> {
+    /// Installs the clients unless they are up to date. Returns a note if anything was installed.
+    pub(super) fn get(&self, root: &Path, servers: &Path) -> std::result::Result<Option<String>, String> {
         let Self { names, folder, .. } = self;
-        match self.install(&root.join(SOURCES).join(folder), &target.join("servers").join("clients"), bin) {
+        match self.install(&root.join(SOURCES).join(folder), &servers.join("clients"), &servers.join("bin")) {
             Ok(false) => Ok(None),
-            Ok(true) => Ok(Some(format!("{names} are here now"))),
+            Ok(true) => Ok(Some(format!("installed under target: {names}"))),
             Err(error) => Err(format!("{names} (contend with us for locks): {error}")),
         }
     }
 
     fn install(&self, source: &Path, installed: &Path, bin: &Path) -> Result<bool> {
-        let Self { names: _, folder, pins, copied, install } = self;
+        let Self { names: _, stores: _, folder, pins, copied, install } = self;
         let pins = std::fs::read(source.join(pins)).map_err(|error| format!("{pins}: {error}"))?;
         let place = installed.join(folder);
         if std::fs::read(place.join(STAMP)).is_ok_and(|before| before == pins) {
             return Ok(false);
         }
         std::fs::create_dir_all(installed)?;
-        // Beside its place, and moved there when it is whole: a half of it would pass for all of it.
+        // Install into a temporary directory and rename it, so that a partial installation never looks
+        // complete.
         let new = tempfile::Builder::new().prefix(folder).tempdir_in(installed)?;
         for file in *copied {
             std::fs::copy(source.join(file), new.path().join(file))?;
         }
         let (program, words) = install.split_first().ok_or("no installer")?;
-        quietly(Command::new(program).args(words).current_dir(new.path()).env("PATH", path_with(bin)?))?;
+        let mut command = Command::new(program);
+        prepend_path(&mut command, bin)?;
+        run(command.args(words).current_dir(new.path()))?;
         std::fs::write(new.path().join(STAMP), pins)?;
         if place.exists() {
             std::fs::remove_dir_all(&place)?;
@@ -106,17 +123,12 @@ impl Clients {
     }
 }
 
-fn path_with(bin: &Path) -> Result<OsString> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    Ok(std::env::join_paths(std::env::split_paths(&path).chain([PathBuf::from(bin)]))?)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn clients(install: &'static [&'static str]) -> Clients {
-        Clients { names: "x", folder: "tongue", pins: "pins", copied: &["pins"], install }
+        Clients { names: "x", stores: &[], folder: "tongue", pins: "pins", copied: &["pins"], install }
     }
 
     #[test]
@@ -125,7 +137,7 @@ mod tests {
         let source = root.path().join(SOURCES).join("tongue");
         std::fs::create_dir_all(&source).unwrap();
         let clients = clients(&["cp", "pins", "what-came"]);
-        let get = || clients.get(root.path(), target.path(), Path::new("/nowhere"));
+        let get = || clients.get(root.path(), &target.path().join("servers"));
         assert!(get().unwrap_err().starts_with("x (contend"), "no pins");
         let came = target.path().join("servers/clients/tongue/what-came");
         for (pins, does) in [("1", true), ("1", false), ("2", true)] {
@@ -142,7 +154,7 @@ mod tests {
         std::fs::create_dir_all(&source).unwrap();
         std::fs::write(source.join("pins"), "1").unwrap();
         for install in [&["sh", "-c", "echo no network >&2; exit 1"][..], &["no-such-installer"]] {
-            let error = clients(install).get(root.path(), target.path(), Path::new("/nowhere")).unwrap_err();
+            let error = clients(install).get(root.path(), &target.path().join("servers")).unwrap_err();
             assert!(error.contains("x (contend"), "{error}");
             assert_eq!(std::fs::read_dir(target.path().join("servers/clients")).unwrap().count(), 0);
         }
@@ -151,7 +163,7 @@ mod tests {
     #[test]
     fn every_version_is_pinned_by_its_digest_and_no_registry_is_named() {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(SOURCES);
-        // What has no registry has no digest: a package of the distribution is what that says it is.
+        // The Java client is a Debian package, so it has no digests to pin.
         for clients in CLIENTS.iter().filter(|clients| clients.folder != "java") {
             let pins = std::fs::read_to_string(sources.join(clients.folder).join(clients.pins)).unwrap();
             let (entries, digests) = match clients.folder {

@@ -1,20 +1,35 @@
-//! Real servers and tools for tests: where they come from, and who starts and stops them.
+//! Servers and tools for tests. They are unpacked under `target/servers`; nothing is installed on the machine.
+//!
+//! | Directory | Contents |
+//! |---|---|
+//! | `bin` | launchers for the default programs |
+//! | `versions/NAME` | launchers for another version of one server |
+//! | `debian/RELEASE` | private apt state, and the unpacked packages |
+//! | `conda/PACKAGE` | a conda-forge environment |
+//! | `clients` | third-party lock clients |
 
+mod catalog;
 mod clients;
-mod newer;
-mod packages;
-mod quiet;
+mod conda;
+mod debian;
+mod launcher;
 mod supervisor;
+mod system;
 
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
+pub(crate) use catalog::{Need, VERSIONS};
+use catalog::{Origin, PROGRAMS, RELEASE, Source};
 use clients::CLIENTS;
-use newer::NEWER;
-use packages::{NEEDS, Source};
-pub(crate) use packages::{Need, on_path};
+use debian::Debian;
 pub(crate) use supervisor::Server;
+pub(crate) use system::on_path;
 
-/// What tests need beside the toolchain, as far as it could be had.
+use crate::Result;
+
+/// The result of providing programs for tests.
 #[derive(Debug, Default)]
 pub(crate) struct Tools {
     folder: Option<PathBuf>,
@@ -22,92 +37,211 @@ pub(crate) struct Tools {
     notes: Vec<String>,
 }
 
+/// One program to provide.
+#[derive(Debug)]
+struct Request<'a> {
+    name: &'a str,
+    source: Option<Source>,
+    packages: &'a [&'a str],
+    pinned: bool,
+}
+
+impl<'a> Request<'a> {
+    fn of(program: &'a catalog::Program) -> Self {
+        let packages = match program.source {
+            Source::Debian(packages) | Source::Java { packages, .. } => packages,
+            Source::Conda(_) | Source::Path => &[],
+        };
+        Self { name: program.name, source: Some(program.source), packages, pinned: program.pinned }
+    }
+}
+
 impl Tools {
-    /// Looks for everything that tests need, and gets what is not there.
+    /// Provides everything that the default tier needs.
     pub(crate) fn provide(root: &Path, target: &Path) -> Self {
-        let mut tools = Self::these(NEEDS, target);
-        tools.newer(target);
-        for clients in CLIENTS {
-            match clients.get(root, target, &bin(target)) {
-                Ok(note) => tools.notes.extend(note),
-                Err(why) => tools.missing.push(why),
-            }
-        }
-        tools
+        Self::for_stores(root, target, |_| true)
     }
 
-    /// Gets what this distribution does not have yet, and is not there.
-    fn newer(&mut self, target: &Path) {
-        let (downloads, bin) = (target.join("servers").join("newer"), bin(target));
-        for newer in NEWER.iter().filter(|newer| !packages::on_path(newer.tool)) {
-            if newer.is_there(&downloads, &bin) {
-                continue;
-            }
-            match newer.get(&downloads, &bin) {
-                Ok(()) => self.notes.push(format!("{} is here now", newer.tool)),
-                Err(error) => self.missing.push(format!("{} ({}): {error}", newer.tool, newer.uses)),
-            }
-        }
-        self.folder = bin.is_dir().then_some(bin);
+    /// Provides what the tests of one store need. For SQLite nothing is downloaded.
+    pub(crate) fn provide_for(root: &Path, target: &Path, store: &str) -> Self {
+        Self::for_stores(root, target, |stores| {
+            if stores.is_empty() { store != "sqlite" } else { stores.contains(&store) }
+        })
     }
 
-    /// Looks for these, and gets what is not there. All packages come before any server: to upgrade a package
-    /// under a running server would break it half-way.
+    /// Provides these programs. One that is not in the catalog comes from the named Debian package.
     pub(crate) fn these(needs: &[Need], target: &Path) -> Self {
-        let (unpacked, bin) = (unpacked(target), bin(target));
-        let mut tools = Self::default();
-        let is_there = |need: &Need| packages::on_path(need.tool) || bin.join(need.tool).is_file();
-        let absent: Vec<&Need> = needs.iter().filter(|need| !is_there(need)).collect();
-        if !absent.is_empty() {
-            let source = Source::of_this_machine();
-            if let Err(error) = source.get(&absent, &unpacked) {
-                tools.notes.push(format!("packages: {error}"));
-            }
-            for need in absent {
-                let Need { tool, package, uses } = need;
-                if is_there(need) {
-                    tools.notes.push(format!("{tool} is here now, from the package {package}"));
-                } else {
-                    tools.missing.push(format!("{tool} ({uses}): {}", source.why_not(package)));
+        Self::locked(target, |tools, servers| {
+            for need in needs {
+                let known = PROGRAMS.iter().find(|program| program.name == need.tool);
+                let requests = match known {
+                    // With the other programs of its packages, such as `initdb` for `postgres`.
+                    Some(known) if known.pinned => {
+                        let all = PROGRAMS.iter().map(Request::of);
+                        let packages = Request::of(known).packages;
+                        all.filter(|it| {
+                            it.name == need.tool || (!packages.is_empty() && it.packages == packages)
+                        })
+                        .collect()
+                    }
+                    Some(known) => vec![Request::of(known)],
+                    None => {
+                        let packages = std::slice::from_ref(&need.package);
+                        vec![Request { name: need.tool, source: None, packages, pinned: false }]
+                    }
+                };
+                let before = tools.missing.len();
+                tools.obtain(servers, &requests);
+                for missing in &mut tools.missing[before..] {
+                    *missing = format!("{missing} ({} {})", need.tool, need.uses);
                 }
             }
+        })
+    }
+
+    fn for_stores(root: &Path, target: &Path, wanted: impl Fn(&[&str]) -> bool) -> Self {
+        Self::locked(target, |tools, servers| {
+            let programs = PROGRAMS.iter().filter(|program| wanted(program.stores));
+            tools.obtain(servers, &programs.map(Request::of).collect::<Vec<_>>());
+            for clients in CLIENTS.iter().filter(|clients| wanted(clients.stores)) {
+                match clients.get(root, servers) {
+                    Ok(note) => tools.notes.extend(note),
+                    Err(why) => tools.missing.push(why),
+                }
+            }
+        })
+    }
+
+    fn locked(target: &Path, work: impl FnOnce(&mut Self, &Path)) -> Self {
+        let mut tools = Self::default();
+        match lock(target) {
+            Ok((servers, _lock)) => {
+                work(&mut tools, &servers);
+                tools.folder = Some(servers.join("bin"));
+            }
+            Err(error) => tools.missing.push(format!("all servers: {}: {error}", target.display())),
         }
-        tools.folder = bin.is_dir().then_some(bin);
         tools
     }
 
-    /// Where unpacked programs are, beside those of the machine.
+    fn obtain(&mut self, servers: &Path, requests: &[Request<'_>]) {
+        let bin = servers.join("bin");
+        // A launcher from an earlier run is kept up to date, since it may be the reason that the program is on PATH.
+        let needed = |request: &&Request<'_>| {
+            request.pinned || bin.join(request.name).exists() || !on_path(request.name)
+        };
+        let requests: Vec<_> = requests.iter().filter(needed).collect();
+        let mut packages: Vec<&str> = requests.iter().flat_map(|request| request.packages).copied().collect();
+        packages.sort_unstable();
+        packages.dedup();
+        let debian = Debian::new(servers, RELEASE);
+        let on_debian = debian.is_ok();
+        let root = debian.and_then(|debian| debian.provide(&packages).map(|()| debian.root()));
+        for request in requests {
+            let Request { name, source, packages, pinned: _ } = *request;
+            let file = bin.join(name);
+            let root = root
+                .as_ref()
+                .map_err(|error| format!("{error}; it is in the package {}", packages.join(", ")));
+            let provide = || match source {
+                Some(Source::Path) => Err("install it".into()),
+                Some(Source::Conda(packages)) => {
+                    launcher::link(&file, &conda::provide(servers, packages)?.join(name))
+                }
+                Some(Source::Java { jars, .. }) => {
+                    launcher::write(&file, &launcher::java(root?, &bin, &jars.concat())?)
+                }
+                Some(Source::Debian(_)) | None => launcher::write(&file, &launcher::debian(root?, name)?),
+            };
+            match provide() {
+                Ok(()) => {}
+                Err(error) if !on_debian && on_path(name) => {
+                    self.notes.push(format!("using the installed {name}: {error}"))
+                }
+                Err(error) => self.missing.push(format!("{name}: {error}")),
+            }
+        }
+    }
+
+    /// The directory of the launchers.
     pub(crate) fn folder(&self) -> Option<&Path> {
         self.folder.as_deref()
     }
 
-    /// Lets a command find what was brought.
-    pub(crate) fn lend(&self, command: &mut std::process::Command) -> crate::Result<()> {
-        if let Some(folder) = self.folder() {
-            let path = std::env::var_os("PATH").unwrap_or_default();
-            let folders = std::env::split_paths(&path).chain([folder.to_owned()]);
-            command.env("PATH", std::env::join_paths(folders)?);
-        }
-        Ok(())
+    /// Puts the launchers first on a command's `PATH`.
+    pub(crate) fn lend(&self, command: &mut Command) -> Result<()> {
+        self.folder().map_or(Ok(()), |bin| prepend_path(command, bin))
     }
 
-    /// What could not be had, with the reason.
+    /// What could not be provided, each with the reason and what to install.
     pub(crate) fn missing(&self) -> &[String] {
         &self.missing
     }
 
-    /// What was done.
+    /// Returns messages about what was provided.
     pub(crate) fn notes(&self) -> &[String] {
         &self.notes
     }
 }
 
-/// Where packages are unpacked that cannot be installed.
-fn unpacked(target: &Path) -> PathBuf {
-    target.join("servers").join("packages")
+/// Provides one of the [`VERSIONS`], and returns the directory for `LEASEHOLD_TEST_SERVERS`.
+pub(crate) fn provide_version(name: &str, target: &Path) -> Result<PathBuf> {
+    let version = VERSIONS
+        .iter()
+        .find(|version| version.name == name)
+        .ok_or_else(|| format!("unknown version {name}"))?;
+    let (servers, _lock) = lock(target)?;
+    let programs = match version.origin {
+        Origin::Conda(packages) => conda::provide(&servers, packages),
+        Origin::Debian { release, package } => Debian::new(&servers, release)
+            .and_then(|debian| debian.provide_alone(package).map(|()| debian.root().join("usr/bin"))),
+    };
+    let programs = programs.map_err(|error| format!("{name}, for the {} tests: {error}", version.store))?;
+    let directory = servers.join("versions").join(name);
+    fs::create_dir_all(&directory)?;
+    // The harness resolves the link, and finds the server's other programs beside it.
+    let (tested_as, program) = version.program;
+    launcher::link(&directory.join(tested_as), &programs.join(program))?;
+    Ok(directory)
 }
 
-/// Where the programs of unpacked packages are.
-fn bin(target: &Path) -> PathBuf {
-    unpacked(target).join("usr").join("bin")
+/// Returns `target/servers`, and a lock that keeps other threads and processes from changing it.
+fn lock(target: &Path) -> Result<(PathBuf, File)> {
+    let servers = target.join("servers");
+    fs::create_dir_all(servers.join("bin"))?;
+    let lock = File::create(servers.join("lock"))?;
+    lock.lock()?;
+    Ok((servers.canonicalize()?, lock))
+}
+
+fn prepend_path(command: &mut Command, bin: &Path) -> Result<()> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    command
+        .env("PATH", std::env::join_paths([bin.to_owned()].into_iter().chain(std::env::split_paths(&path)))?);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sqlite_downloads_nothing() {
+        let target = tempfile::tempdir().unwrap();
+        let tools = Tools::provide_for(target.path(), target.path(), "sqlite");
+        assert!(tools.missing().is_empty(), "{tools:?}");
+        let entries = fs::read_dir(target.path().join("servers")).unwrap();
+        let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
+        names.sort();
+        assert_eq!(names, ["bin", "lock"]);
+    }
+
+    #[test]
+    fn an_unknown_version_is_an_error() {
+        let target = tempfile::tempdir().unwrap();
+        assert_eq!(
+            provide_version("redis-0", target.path()).unwrap_err().to_string(),
+            "unknown version redis-0"
+        );
+    }
 }

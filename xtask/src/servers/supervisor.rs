@@ -1,4 +1,4 @@
-//! Starts a server for a test, in a folder of its own, and stops it by its process id.
+//! Starts a test server in its own directory, and stops it by process id.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -11,12 +11,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::Result;
 use crate::stopwatch::Stopwatch;
 
-/// How often a starting or stopping server is looked at.
+/// Poll interval while a server starts or stops.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// How long a server may take to end by itself once it was told to.
+/// Grace period after SIGTERM.
 const STOP_WITHIN: Duration = Duration::from_secs(5);
 
-/// A server process of ours. It ends, at the latest, when this is dropped.
+/// A server process, which is stopped on drop.
 #[derive(Debug)]
 pub(crate) struct Server {
     name: String,
@@ -26,8 +26,8 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts what `command` makes of a free port and a folder of its own below `runs`, and waits until `ready`
-    /// says so.
+    /// Starts `command` with a free port and a new directory under `runs`, and waits until `ready` returns
+    /// true.
     pub(crate) fn start(
         name: &str,
         runs: &Path,
@@ -43,7 +43,7 @@ impl Server {
         let mut command = command(port, &folder);
         command.current_dir(&folder).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = command.spawn().map_err(|error| format!("{name}: {error}"))?;
-        // From here on it ends with us, also when it never gets ready.
+        // From here on, dropping `server` stops the process, even if it never becomes ready.
         let mut server = Self { name: name.to_owned(), child, folder, port };
         let watch = Stopwatch::start();
         while !ready(&server) {
@@ -70,7 +70,7 @@ impl Server {
         &self.folder
     }
 
-    /// All that it has said.
+    /// Returns the server's log.
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.folder.join("log")).unwrap_or_default()
     }
@@ -80,7 +80,7 @@ impl Server {
         log.lines().last().unwrap_or("it said nothing").to_owned()
     }
 
-    /// Asks it to end, and ends it when it does not.
+    /// Sends SIGTERM, then kills the server if it does not exit in time.
     pub(crate) fn stop(&mut self) -> Result<()> {
         self.stop_within(STOP_WITHIN)
     }
@@ -89,7 +89,7 @@ impl Server {
         if self.child.try_wait()?.is_some() {
             return Ok(());
         }
-        // By the id of our own child, which cannot be a stranger's before we have waited for it.
+        // The pid cannot be reused until we have reaped the child.
         if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) {
             kill_process(pid, Signal::TERM)?;
         }
@@ -114,8 +114,8 @@ impl Drop for Server {
     }
 }
 
-/// A port that is free now. Somebody else may take it before the server does: then the server says so, and
-/// the test is run again.
+/// Returns a port that is currently free. If another process binds it first, the server fails to start and
+/// the test must be rerun.
 fn free_port() -> Result<u16> {
     Ok(TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port())
 }

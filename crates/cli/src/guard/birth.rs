@@ -1,4 +1,4 @@
-//! How the guard starts the command: the child waits for a last word from `run` before it becomes it.
+//! Starts the command from the guard. The child waits for confirmation from `run` before it calls exec.
 
 use std::ffi::OsString;
 use std::io;
@@ -11,20 +11,26 @@ use rustix::process::Pid;
 use super::link::Link;
 use super::{CANNOT_GO, SIGNALLED, TOO_LATE};
 use crate::sys;
+use crate::terminal::Placement;
 
-/// Starts the command in a group of its own, in the foreground of the terminal if asked, unless it is `before`
-/// already or `run` says no.
+/// Starts the command in the process group given by `placement`. Fails if `before` has passed or `run`
+/// refuses.
 pub(super) fn spawn(
     link: &Link,
     words: &[OsString],
     clock: &Clock,
     before: Option<BootTime>,
-    foreground: bool,
+    placement: Placement,
+    block_sigchld: bool,
     variables: &[(String, Option<String>)],
 ) -> io::Result<Pid> {
     let (program, arguments) = words.split_first().ok_or(io::ErrorKind::NotFound)?;
     let mut command = Command::new(program);
-    command.args(arguments).process_group(0);
+    let group = match placement {
+        Placement::Shared(group) => group.as_raw_nonzero().get(),
+        Placement::Background | Placement::Foreground => 0,
+    };
+    sys::inherit_sigpipe(&mut command).args(arguments).process_group(group);
     for (name, value) in variables {
         match value {
             Some(value) => command.env(name, value),
@@ -32,9 +38,11 @@ pub(super) fn spawn(
         };
     }
     let (link, clock) = (link.again()?, clock.clone());
-    sys::before_exec(&mut command, foreground, move || {
+    sys::before_exec(&mut command, placement == Placement::Foreground, move || {
+        sys::set_blocked(libc::SIGCHLD, block_sigchld);
         let refuse = |number| Err(io::Error::from_raw_os_error(number));
-        // From here on `run` knows the number, and no signal that it hears is lost: it says no, or passes it on.
+        // `run` learns the pid here, so no signal is lost: it either cancels the start or forwards the
+        // signal.
         match link.may_go() {
             Ok(true) => {}
             Ok(false) => return refuse(SIGNALLED),

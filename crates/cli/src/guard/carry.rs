@@ -1,19 +1,22 @@
-//! The lease while `run` is stopped by Ctrl-Z: the guard renews it, with a client of its own for that time only.
+//! The guard's own client, opened only to renew the lease while `run` is stopped by Ctrl-Z, or to release it after `run`
+//! was killed.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use leasehold::Leasehold;
 use leasehold::config::{Config, Overrides};
+use leasehold::{BootTime, Leasehold, LockName, Token};
+use serde_json::json;
 use tokio::runtime::Runtime;
 
 use super::link::Carry;
 use crate::leases::Leases;
+use crate::{books, human};
 
-/// How long giving it back may take.
+/// Timeout for closing the client.
 const CLOSING: Duration = Duration::from_secs(1);
 
-/// A lease that the guard has.
+/// A lease that the guard has taken over.
 pub(super) struct Carried {
     runtime: Runtime,
     client: Leasehold,
@@ -21,14 +24,14 @@ pub(super) struct Carried {
 }
 
 impl Carried {
-    /// Takes it over, if that is done in this time.
-    pub(super) fn take(carry: Carry, most: Duration) -> Option<Self> {
+    /// Takes over the lease, giving up after `most`. `timeout` overrides the store's configured timeout.
+    pub(super) fn take(carry: Carry, timeout: Option<Duration>, most: Duration) -> Option<Self> {
         let Carry { store, config, name, ticket } = carry;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().ok()?;
         let take = async {
             let config = config.map(PathBuf::from);
-            // Read once more rather than sent: whatever names the store may hold a password.
-            let config = Config::load(Overrides { store, config, ..Overrides::default() }).ok()?;
+            // Load the config again instead of receiving it, because the store URL may contain a password.
+            let config = Config::load(Overrides { store, config, timeout, ..Overrides::default() }).ok()?;
             let choice = config.store(Some(&name)).ok()?;
             let client = Leasehold::builder().timeout(choice.timeout.value).open(choice.url).await.ok()?;
             let lease = Leases::resume(&client, &ticket).await.ok()?;
@@ -38,24 +41,46 @@ impl Carried {
         Some(Self { runtime, client, lease })
     }
 
-    /// For how long it still holds.
+    /// Returns the time left on the lease.
     pub(super) fn remaining(&self) -> Duration {
         self.lease.remaining()
     }
 
-    /// Lets go of it, for `run` to take it back.
+    /// Stops renewing without releasing, so that `run` can resume the lease.
     pub(super) fn keep(self) {
         let Self { runtime, client, lease } = self;
         lease.keep();
         let _ = runtime.block_on(async { tokio::time::timeout(CLOSING, client.close()).await });
     }
 
-    /// Gives it back to the store: nothing is left that it protects.
-    pub(super) fn release(self) {
+    /// Releases the lease with the rest of any cooldown. The store's timeout bounds this.
+    pub(super) fn release(self, cooldown: Option<(BootTime, String)>) {
         let Self { runtime, client, lease } = self;
+        let cooldown = cooldown.map(|(until, note)| (until.since(client.clock().now()), note));
+        let (name, token) = (lease.first().name().clone(), lease.token());
         let _ = runtime.block_on(async {
-            let _ = tokio::time::timeout(CLOSING, lease.release()).await;
+            let age = lease_age(&client, &name, token).await;
+            // After a failure the lease expires by itself.
+            let _ = match cooldown.filter(|(left, _)| !left.is_zero()) {
+                Some((left, note)) => lease.release_closed(left, &note).await,
+                None => lease.unused().release().await,
+            };
+            // Record the killed run. It wrote no record itself, and no later run will see it as the holder.
+            if let Some(age) = age {
+                let started_at =
+                    human::utc(client.clock().wall_micros().saturating_sub(human::millis(age) * 1000));
+                let (host, ms) = (&client.owner().host, human::millis(age));
+                let run = json!({"host": host, "token": token.get(), "started_at": started_at, "ms": ms});
+                let _ =
+                    books::event(&client, &name, &json!({"v": 1, "event": "killed", "held_by": run})).await;
+            }
             tokio::time::timeout(CLOSING, client.close()).await
         });
     }
+}
+
+/// Returns how long the lease with this token has been held.
+async fn lease_age(client: &Leasehold, name: &LockName, token: Token) -> Option<Duration> {
+    let holders = client.inspect(name).await.ok()?.holders;
+    holders.iter().find(|holder| holder.token == Some(token)).map(|holder| holder.age)
 }

@@ -1,5 +1,5 @@
-//! A cgroup of its own for the command, where version 2 can be written to: what is in it is killed at one blow,
-//! wherever it went, and whoever its parents are.
+//! A dedicated cgroup for the command, if cgroup v2 is writable.
+//! All its processes can be killed at once, regardless of their process group or parent.
 
 use std::collections::HashSet;
 use std::fs;
@@ -10,23 +10,20 @@ use rustix::process::getpid;
 
 use super::tree::{self, Roots};
 
-/// How often a process is tried that cannot be moved.
+/// Number of attempts to move a process.
 const TRIES: u32 = 20;
-/// What passes between two tries.
+/// Delay between attempts.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// A cgroup below our own.
+/// A child of this process's cgroup.
 #[derive(Debug)]
 pub(super) struct Shelter(PathBuf);
 
 impl Shelter {
-    /// Makes one, where that is allowed.
+    /// Creates the cgroup, if permitted.
     pub(super) fn build() -> Option<Self> {
-        let own = own_cgroup()?;
-        let path = own.join(format!("leasehold-{}", getpid().as_raw_nonzero()));
-        fs::create_dir(&path).ok()?;
-        let shelter = Self(path);
-        // Linux 5.14; without it there is nothing to win.
+        let shelter = Self(create_below(&own_cgroup()?)?);
+        // `cgroup.kill` needs Linux 5.14. The cgroup is useless without it.
         if shelter.0.join("cgroup.kill").exists() {
             return Some(shelter);
         }
@@ -34,8 +31,8 @@ impl Shelter {
         None
     }
 
-    /// Takes in all that there is of the command; what cannot be moved here is found by walking, and then there is
-    /// none.
+    /// Moves all the command's processes in. If one cannot be moved, removes the cgroup and returns `None`,
+    /// so that the guard relies on walking the process tree.
     pub(super) fn take_in_all(self, roots: Roots) -> Option<Self> {
         let mut known = HashSet::new();
         loop {
@@ -50,7 +47,7 @@ impl Shelter {
         }
     }
 
-    /// One that a guard before us made.
+    /// Opens a cgroup that an earlier guard created.
     pub(super) fn at(path: String) -> Self {
         Self(path.into())
     }
@@ -59,12 +56,13 @@ impl Shelter {
         self.0.to_str()
     }
 
-    /// Takes a process in; what that starts from then on is in it, too.
+    /// Moves a process in. Its future children inherit the cgroup.
     fn take_in(&self, pid: i32) -> bool {
         fs::write(self.0.join("cgroup.procs"), pid.to_string()).is_ok()
     }
 
-    /// Takes a process in, or sees it end: one that is about to end cannot be moved any more, and still looks alive.
+    /// Returns `true` once the process is moved in or has exited. An exiting process cannot be moved but
+    /// still looks alive.
     fn has_or_outlives(&self, pid: i32) -> bool {
         for _ in 0..TRIES {
             if self.take_in(pid) || !tree::lives(pid) {
@@ -75,19 +73,19 @@ impl Shelter {
         false
     }
 
-    /// Kills all that is in it.
+    /// Kills every process in the cgroup.
     pub(super) fn kill(&self) {
-        // What it does not reach is found by walking.
+        // The process tree walk finds anything that this misses.
         let _ = fs::write(self.0.join("cgroup.kill"), "1");
     }
 
-    /// Whether nothing in it lives.
+    /// Returns whether the cgroup has no live process.
     pub(super) fn is_empty(&self) -> bool {
         let events = fs::read_to_string(self.0.join("cgroup.events")).unwrap_or_default();
         !events.lines().any(|line| line == "populated 1")
     }
 
-    /// Takes it away; what still lives in it goes where we are.
+    /// Removes the cgroup, moving any remaining processes to its parent.
     pub(super) fn dissolve(&self) {
         if fs::remove_dir(&self.0).is_ok() {
             return;
@@ -102,13 +100,28 @@ impl Shelter {
     }
 }
 
-/// The folder of our own cgroup.
+/// Creates a cgroup with an unused name. One with our pid may be left from a killed guard, or belong to a live guard in
+/// another pid namespace, so it is neither reused nor removed.
+fn create_below(parent: &Path) -> Option<PathBuf> {
+    let pid = getpid().as_raw_nonzero();
+    for number in 0..u16::MAX {
+        let suffix = if number == 0 { String::new() } else { format!("-{number}") };
+        let path = parent.join(format!("leasehold-{pid}{suffix}"));
+        match fs::create_dir(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
+            created => return created.ok().map(|()| path),
+        }
+    }
+    None
+}
+
+/// Returns the directory of this process's cgroup.
 fn own_cgroup() -> Option<PathBuf> {
     let membership = fs::read_to_string("/proc/self/cgroup").ok()?;
     let path = membership.lines().find_map(|line| line.strip_prefix("0::/"))?.to_owned();
     let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
     let folder = mount_point(&mounts)?.join(path);
-    // In a container the path may count from elsewhere than the mount: only where we stand ourselves is ours.
+    // In a container the path may not be relative to the mount, so check that the cgroup lists this process.
     let here = fs::read_to_string(folder.join("cgroup.procs")).ok()?;
     let own = getpid().as_raw_nonzero().to_string();
     here.lines().any(|line| line == own).then_some(folder)
@@ -118,7 +131,7 @@ fn mount_point(mounts: &str) -> Option<PathBuf> {
     mounts.lines().find_map(|line| {
         let (front, back) = line.split_once(" - ")?;
         let is_ours = back.split_whitespace().next() == Some("cgroup2");
-        // A blank in it would be written as an escape, and is in no mount point of a cgroup that there is.
+        // Spaces in the path would be escaped, but cgroup mount points have none in practice.
         is_ours.then(|| front.split_whitespace().nth(4).map(|path| Path::new(path).to_owned()))?
     })
 }
@@ -126,6 +139,14 @@ fn mount_point(mounts: &str) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_leftover_cgroup_with_the_same_pid_does_not_prevent_a_new_one() {
+        let parent = tempfile::tempdir().unwrap();
+        let (leftover, new) = (create_below(parent.path()).unwrap(), create_below(parent.path()).unwrap());
+        assert!(new != leftover && new.is_dir() && leftover.is_dir());
+        assert_eq!(create_below(&parent.path().join("missing")), None);
+    }
 
     #[test]
     fn the_mount_point_is_found() {

@@ -1,4 +1,4 @@
-//! The guard's alarm: a timer that counts while the machine sleeps, and can be polled with the rest.
+//! The guard's timer: a pollable timerfd that keeps counting while the machine is suspended.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -8,7 +8,7 @@ use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
 
-/// Becomes readable at a moment of the boot clock, until it is set anew.
+/// Becomes readable at a given boot-clock time, and stays readable until it is set again.
 #[derive(Debug)]
 pub(super) struct Alarm(OwnedFd);
 
@@ -18,7 +18,7 @@ impl Alarm {
         Ok(Self(timerfd_create(TimerfdClockId::Boottime, flags)?))
     }
 
-    /// Goes off at `at`, or never.
+    /// Sets the timer to `at`, or disarms it.
     pub(super) fn set(&self, at: Option<BootTime>) {
         let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
         let at = at.map(|at| {
@@ -27,7 +27,7 @@ impl Alarm {
             Timespec { tv_sec: nanos / 1_000_000_000, tv_nsec: nanos % 1_000_000_000 }
         });
         let time = Itimerspec { it_interval: zero, it_value: at.unwrap_or(zero) };
-        // A time that is in range cannot fail.
+        // This cannot fail for a time that is in range.
         let _ = timerfd_settime(&self.0, TimerfdTimerFlags::ABSTIME, &time);
     }
 }

@@ -1,12 +1,16 @@
-//! How orders and news are written: a length of two bytes, a letter, and the fields one after the other.
+//! The wire format of guard messages: a two-byte length, a tag letter, then the fields in order.
+
+use std::time::Duration;
 
 use leasehold::BootTime;
+use rustix::process::Pid;
 
-use super::link::{Carry, Deadline, News, Order};
+use super::link::{Carry, Deadline, News, Order, Release};
+use crate::terminal::Placement;
 
-/// The bytes of a frame before those that it counts.
+/// Size of the length prefix.
 pub(super) const HEAD: usize = 2;
-/// More than any frame has.
+/// Upper bound on the size of a frame.
 const MOST: usize = 32 * 1024;
 
 #[derive(Default)]
@@ -39,7 +43,7 @@ impl Packed {
     }
 
     fn text(mut self, value: &str) -> Self {
-        // A frame is far below what would be cut here; see `done`.
+        // Real frames are far below this limit; see `done`.
         let bytes = &value.as_bytes()[..value.len().min(MOST / 2)];
         self.0.extend(u16::try_from(bytes.len()).unwrap_or(0).to_le_bytes());
         self.0.extend(bytes);
@@ -48,6 +52,18 @@ impl Packed {
 
     fn maybe(self, value: Option<&str>) -> Self {
         self.flag(value.is_some()).text(value.unwrap_or_default())
+    }
+
+    fn placement(self, value: Placement) -> Self {
+        self.number(match value {
+            Placement::Background => 0,
+            Placement::Foreground => -1,
+            Placement::Shared(group) => group.as_raw_nonzero().get(),
+        })
+    }
+
+    fn carry(self, Carry { store, config, name, ticket }: &Carry) -> Self {
+        self.maybe(store.as_deref()).maybe(config.as_deref()).text(name).text(ticket)
     }
 
     fn done(mut self) -> Vec<u8> {
@@ -93,13 +109,24 @@ impl<'a> Unpacked<'a> {
         let (there, text) = (self.flag()?, self.text()?);
         Some(there.then_some(text))
     }
+
+    fn placement(&mut self) -> Option<Placement> {
+        Some(match self.number()? {
+            ..0 => Placement::Foreground,
+            group => Pid::from_raw(group).map_or(Placement::Background, Placement::Shared),
+        })
+    }
+
+    fn carry(&mut self) -> Option<Carry> {
+        Some(Carry { store: self.maybe()?, config: self.maybe()?, name: self.text()?, ticket: self.text()? })
+    }
 }
 
 impl Order {
     pub(super) fn packed(&self) -> Vec<u8> {
         match self {
-            Self::Start { deadline, before, foreground, variables } => {
-                let packed = Packed::new(b'S').deadline(*deadline).time(*before).flag(*foreground);
+            Self::Start { deadline, before, placement, variables } => {
+                let packed = Packed::new(b'S').deadline(*deadline).time(*before).placement(*placement);
                 let packed = packed.number(i32::try_from(variables.len()).unwrap_or(0));
                 variables
                     .iter()
@@ -112,9 +139,14 @@ impl Order {
             Self::Beat(deadline) => Packed::new(b'B').deadline(Some(*deadline)),
             Self::Signal(number) => Packed::new(b'N').number(*number),
             Self::Kill => Packed::new(b'K'),
-            Self::Carry(Carry { store, config, name, ticket }) => {
-                Packed::new(b'C').maybe(store.as_deref()).maybe(config.as_deref()).text(name).text(ticket)
-            }
+            Self::Carry(carry) => Packed::new(b'C').carry(carry),
+            Self::HoldSwitch => Packed::new(b'H'),
+            Self::OnDeath(Some(Release { lease, timeout, cooldown })) => Packed::new(b'D')
+                .carry(lease)
+                .number(i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX))
+                .time(cooldown.as_ref().map(|(until, _)| *until))
+                .text(cooldown.as_ref().map_or("", |(_, note)| note)),
+            Self::OnDeath(None) => Packed::new(b'U'),
             Self::Back => Packed::new(b'R'),
             Self::LetGo => Packed::new(b'L'),
         }
@@ -127,7 +159,7 @@ impl Order {
             b'S' => Self::Start {
                 deadline: from.deadline()?,
                 before: from.time()?,
-                foreground: from.flag()?,
+                placement: from.placement()?,
                 variables: (0..from.number()?)
                     .map(|_| Some((from.text()?, from.maybe()?)))
                     .collect::<Option<_>>()?,
@@ -139,12 +171,14 @@ impl Order {
             b'B' => Self::Beat(from.deadline()??),
             b'N' => Self::Signal(from.number()?),
             b'K' => Self::Kill,
-            b'C' => Self::Carry(Carry {
-                store: from.maybe()?,
-                config: from.maybe()?,
-                name: from.text()?,
-                ticket: from.text()?,
-            }),
+            b'C' => Self::Carry(from.carry()?),
+            b'H' => Self::HoldSwitch,
+            b'D' => Self::OnDeath(Some(Release {
+                lease: from.carry()?,
+                timeout: Duration::from_millis(from.number()?.try_into().ok()?),
+                cooldown: from.time()?.zip(Some(from.text()?)),
+            })),
+            b'U' => Self::OnDeath(None),
             b'R' => Self::Back,
             b'L' => Self::LetGo,
             _ => return None,
@@ -158,7 +192,8 @@ impl News {
             Self::Ready { command } => Packed::new(b'r').number(*command),
             Self::Started => Packed::new(b's'),
             Self::Failed(number) => Packed::new(b'f').number(*number),
-            Self::Stopped => Packed::new(b't'),
+            Self::Stopped(signal) => Packed::new(b't').number(*signal),
+            Self::Typed(signal) => Packed::new(b'k').number(*signal),
             Self::Sheltered(path) => Packed::new(b'c').text(path),
             Self::Ended { status, by_guard, left, names } => Packed::new(b'e')
                 .number(*status)
@@ -177,7 +212,8 @@ impl News {
             b'r' => Self::Ready { command: from.number()? },
             b's' => Self::Started,
             b'f' => Self::Failed(from.number()?),
-            b't' => Self::Stopped,
+            b't' => Self::Stopped(from.number()?),
+            b'k' => Self::Typed(from.number()?),
             b'c' => Self::Sheltered(from.text()?),
             b'e' => Self::Ended {
                 status: from.number()?,

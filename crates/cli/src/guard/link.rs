@@ -1,8 +1,9 @@
-//! What `run` and its guard say to each other: small frames over a pair of sockets.
+//! The messages between `run` and its guard, sent as small frames over a socket pair.
 
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
+use std::time::Duration;
 
 use leasehold::BootTime;
 use rustix::net::sockopt::socket_peercred;
@@ -10,102 +11,118 @@ use rustix::process::Pid;
 
 use super::frame::HEAD;
 use crate::pass;
+use crate::terminal::Placement;
 
-/// When the command must be asked to end, and when it must be dead.
+/// When the command gets SIGTERM, and when it gets SIGKILL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Deadline {
-    /// `None` once `run` itself has asked it.
+    /// `None` once `run` has sent SIGTERM itself.
     pub(crate) term: Option<BootTime>,
     pub(crate) kill: BootTime,
 }
 
-/// What it takes to go on with a lease.
+/// What the guard needs to resume a lease.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Carry {
-    /// The flags that name the store.
+    /// The `--store` flag. Together with `--config`, it selects the store.
     pub(crate) store: Option<String>,
     pub(crate) config: Option<String>,
-    /// The lock as it was typed: stores may be chosen by it.
+    /// The lock name as typed, because config rules can select the store by name.
     pub(crate) name: String,
     pub(crate) ticket: String,
 }
 
 impl std::fmt::Debug for Carry {
-    /// Neither the ticket nor a password in the store's URL.
+    /// Omits the ticket and the store URL, which may contain a password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Carry").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
-/// From `run` to its guard.
+/// How the guard releases the lease if `run` is killed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Release {
+    pub(crate) lease: Carry,
+    /// The store's timeout.
+    pub(crate) timeout: Duration,
+    /// `--at-least`: when the cooldown ends, and its note.
+    pub(crate) cooldown: Option<(BootTime, String)>,
+}
+
+/// A message from `run` to its guard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// Start the command, unless it is `before` already; the descriptor that comes with it keeps the lease alive.
+    /// Start the command, unless `before` has passed. The attached descriptor is the liveness fd.
     Start {
         deadline: Option<Deadline>,
         before: Option<BootTime>,
-        /// Whether its group becomes the one in the foreground of the terminal.
-        foreground: bool,
-        /// What is set in its environment, or taken away.
+        placement: Placement,
+        /// Environment variables to set, or to remove if `None`.
         variables: Vec<(String, Option<String>)>,
     },
-    /// The answer to [`News::Ready`]: whether to become the command.
+    /// The response to [`News::Ready`]: whether to exec the command.
     Go(bool),
-    /// Guard a command that another guard started, which was killed.
+    /// Take over a command whose guard was killed.
     Attach { command: i32, deadline: Option<Deadline>, shelter: Option<String> },
-    /// The lease was prolonged: this is the heartbeat.
+    /// The heartbeat: the lease was renewed, and this is the new deadline.
     Beat(Deadline),
-    /// Send this signal to all that the command left behind, if it has ended.
+    /// If the command has exited, send this signal to its leftover processes.
     Signal(i32),
-    /// Kill the tree.
+    /// Kill the process tree.
     Kill,
     /// `run` is about to be stopped by Ctrl-Z: renew the lease meanwhile.
     Carry(Carry),
-    /// `run` goes on: let go of the lease.
+    /// `run` has resumed: stop renewing the lease.
     Back,
-    /// Leave the tree alone from here on.
+    /// Stop guarding the process tree and exit.
     LetGo,
+    /// Hold the descriptor that comes with this order: one end of the kill switch.
+    HoldSwitch,
+    /// Release the lease if `run` is killed; `None` cancels that.
+    OnDeath(Option<Release>),
 }
 
-/// From the guard to its `run`.
+/// A message from the guard to `run`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum News {
-    /// From the child itself, right before it becomes the command.
+    /// Sent by the child itself, just before exec.
     Ready {
         command: i32,
     },
     Started,
-    /// The number of the system's error.
+    /// The start failed with this errno.
     Failed(i32),
-    /// The command was stopped, as by Ctrl-Z.
-    Stopped,
-    /// The command gets a cgroup of its own, this one; without a path, it has none after all.
+    /// The command was stopped by this signal, for example by Ctrl-Z.
+    Stopped(i32),
+    /// The terminal sent this signal to the command's process group.
+    Typed(i32),
+    /// The path of the command's new cgroup. An empty path means that the cgroup was abandoned.
     Sheltered(String),
     Ended {
-        /// As `waitpid` would tell it.
+        /// The raw wait status, as from `waitpid`.
         status: i32,
-        /// The guard stopped it: there was no heartbeat.
+        /// The guard terminated the command because of a missed heartbeat.
         by_guard: bool,
-        /// How many processes it left behind, and some of them by name.
+        /// The number of leftover processes. `names` lists some of them.
         left: u32,
         names: String,
     },
-    /// Nothing is left of what the command left behind.
+    /// All leftover processes have exited.
     Gone,
-    /// The answer to [`Order::Carry`] and [`Order::Back`]: whether the guard had the lease.
+    /// The response to [`Order::Carry`] and [`Order::Back`]: whether the guard had the lease.
     Carried(bool),
 }
 
-/// What can be taken off the front of what was heard.
+/// The result of decoding the start of the receive buffer.
 pub(super) enum Heard {
     News(News),
-    /// The rest of it is still to come.
+    /// The frame is incomplete.
     More,
-    /// It is no frame of ours.
+    /// The frame is invalid.
     Noise,
 }
 
-/// Takes the next news from the front of these bytes.
+/// Removes and decodes the first message in the buffer.
 pub(super) fn next_news(bytes: &mut Vec<u8>) -> Heard {
     let Some(&[low, high]) = bytes.first_chunk::<HEAD>() else { return Heard::More };
     let end = HEAD + usize::from(u16::from_le_bytes([low, high]));
@@ -115,12 +132,13 @@ pub(super) fn next_news(bytes: &mut Vec<u8>) -> Heard {
     news.map_or(Heard::Noise, Heard::News)
 }
 
-/// Sends an order without ever waiting: a guard that does not listen for hundreds of heartbeats is no guard.
+/// Sends an order without blocking. A full socket means hundreds of unread heartbeats, so the guard has
+/// failed.
 pub(super) fn send_order(to: impl AsFd, order: &Order, life: Option<BorrowedFd<'_>>) -> io::Result<()> {
     pass::send(to, &order.packed(), life)
 }
 
-/// The guard's end. It waits for what it reads and writes.
+/// The guard's end of the socket pair. Reads and writes block.
 #[derive(Debug)]
 pub(super) struct Link(UnixStream);
 
@@ -129,12 +147,12 @@ impl Link {
         Self(stream)
     }
 
-    /// The process that made the pair: `run`, also when it is dead.
+    /// Returns the pid of the socket pair's creator. This is `run`, even after it has died.
     pub(super) fn maker(&self) -> Option<Pid> {
         socket_peercred(&self.0).ok().map(|credentials| credentials.pid)
     }
 
-    /// A second one, for the child that becomes the command.
+    /// Duplicates the socket for the child that will exec the command.
     pub(super) fn again(&self) -> io::Result<Self> {
         self.0.try_clone().map(Self)
     }
@@ -143,7 +161,7 @@ impl Link {
         (&self.0).write_all(&news.packed())
     }
 
-    /// The next order, and the descriptor that came with it; `None` once `run` is gone.
+    /// Returns the next order and its attached descriptor, or `None` once `run` is gone.
     pub(super) fn order(&self) -> io::Result<Option<(Order, Option<OwnedFd>)>> {
         let mut head = [0; HEAD];
         let mut life = None;
@@ -162,7 +180,8 @@ impl Link {
         Ok(Some((order, life)))
     }
 
-    /// Says that the child is there and waits for the word to go on. Between fork and exec: it allocates nothing.
+    /// Reports that the child is ready and waits for permission to exec. Runs between fork and exec, so it
+    /// must not allocate.
     pub(super) fn may_go(&self) -> io::Result<bool> {
         let [low, high, ..] = 5_u16.to_le_bytes();
         let pid = rustix::process::getpid().as_raw_nonzero().get().to_le_bytes();
@@ -192,20 +211,35 @@ mod tests {
         let deadline = Deadline { term: Some(at(1)), kill: at(2) };
         let variables = vec![("A".to_owned(), Some("b".to_owned())), ("C".to_owned(), None)];
         let (deadlines, before) = (Some(deadline), Some(at(9)));
+        let lease = Carry {
+            store: Some("sqlite:x".to_owned()),
+            config: None,
+            name: "n".to_owned(),
+            ticket: "{}".to_owned(),
+        };
+        let cooldown = Some((at(5), "at-least 1h".to_owned()));
         let orders = [
-            Order::Start { deadline: deadlines, before, foreground: true, variables },
-            Order::Start { deadline: None, before: None, foreground: false, variables: Vec::new() },
+            Order::Start {
+                deadline: deadlines,
+                before,
+                placement: Placement::Shared(rustix::process::getpid()),
+                variables,
+            },
+            Order::Start {
+                deadline: None,
+                before: None,
+                placement: Placement::Foreground,
+                variables: Vec::new(),
+            },
             Order::Go(true),
             Order::Attach { command: 7, deadline: deadlines, shelter: Some("/x".to_owned()) },
             Order::Beat(Deadline { term: None, kill: at(3) }),
             Order::Signal(15),
             Order::Kill,
-            Order::Carry(Carry {
-                store: Some("sqlite:x".to_owned()),
-                config: None,
-                name: "n".to_owned(),
-                ticket: "{}".to_owned(),
-            }),
+            Order::Carry(lease.clone()),
+            Order::HoldSwitch,
+            Order::OnDeath(Some(Release { lease, timeout: Duration::from_secs(5), cooldown })),
+            Order::OnDeath(None),
             Order::Back,
             Order::LetGo,
         ];
@@ -220,7 +254,8 @@ mod tests {
             News::Ready { command: 4 },
             News::Started,
             News::Failed(2),
-            News::Stopped,
+            News::Stopped(20),
+            News::Typed(2),
             News::Sheltered("/y".to_owned()),
             News::Ended { status: 9, by_guard: true, left: 3, names: "nginx (812)".to_owned() },
             News::Gone,

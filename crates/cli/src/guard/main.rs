@@ -1,7 +1,8 @@
-//! The guard itself: a process between `run` and its command, which outlives `run` if it must, and kills the
-//! command's tree when `run` is gone or was silent until the lease is about to end.
+//! The guard process, which sits between `run` and its command.
 //!
-//! One thread, no runtime and no client: it shall be small, and must not fail for what they may fail for.
+//! It kills the command's process tree when `run` dies, or when `run` sends no heartbeat and the lease is
+//! about to expire. Its main loop has one thread, no async runtime and no store client, so that it stays
+//! small and does not share their failure modes.
 
 mod ends;
 mod kill;
@@ -16,29 +17,31 @@ use std::time::Duration;
 
 use leasehold::{BootTime, Clock, fault};
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::process::{Pid, Signal, getpid, kill_process_group};
+use rustix::process::{Pid, Signal, getpid, setpgid};
 
 use super::birth;
 use super::carry::Carried;
 use super::cgroup::Shelter;
 use super::clockwork::Alarm;
-use super::link::{Deadline, Link, News, Order};
+use super::kill_switch::KillSwitch;
+use super::link::{Deadline, Link, News, Order, Release};
 use super::tree::Roots;
+use crate::terminal::Placement;
 use crate::timetable::Timetable;
 use crate::{exit, sys};
 
-/// A `run` that works sends TERM itself; this long after it should have, the guard does.
+/// A healthy `run` sends SIGTERM itself. The guard sends it only this long after the deadline.
 const FOR_RUN: Duration = Duration::from_millis(100);
-/// The lease's descriptor is passed on above the numbers that scripts use.
+/// The liveness fd is passed at or above this number, clear of the descriptors that scripts use.
 const HIGH: i32 = 100;
-/// A command gets a cgroup of its own once it has lived so long: moving a process there may take 20 ms, which most
-/// commands would feel, and short ones would wait for.
+/// The command gets its own cgroup only after running this long. Moving a process can take 20 ms, which would
+/// noticeably delay short commands.
 const SETTLED: Duration = Duration::from_millis(100);
-/// How often a lease is looked at that the guard renews itself.
+/// How often the guard polls a lease that it is renewing itself.
 const LOOK: Duration = Duration::from_millis(500);
-/// How long taking over a lease may keep the guard from everything else.
+/// Maximum time that taking over a lease may block the guard.
 const MOST_TAKING: Duration = Duration::from_secs(2);
-/// Signals that the guard survives: they are meant for `run`, which passes on what is for the command.
+/// Signals that the guard survives. They are meant for `run`, which forwards them to the command as needed.
 const SURVIVED: [i32; 10] = [
     libc::SIGTERM,
     libc::SIGINT,
@@ -52,26 +55,26 @@ const SURVIVED: [i32; 10] = [
     libc::SIGTTOU,
 ];
 
-/// Guards one command until it has ended or `run` has.
+/// Entry point of the guard process. Guards one command until it or `run` has ended.
 pub(crate) fn main(words: &[OsString]) -> u8 {
     let link = words.get(2).and_then(|word| word.to_str()?.parse().ok()).map(sys::inherited_socket);
     let Some(Ok(link)) = link else {
-        crate::talk::complain("this is for leasehold itself: `leasehold run` starts its guard with it");
+        crate::talk::complain("this flag is internal: `leasehold run` uses it to start its guard process");
         return exit::USAGE;
     };
     let command = words.iter().skip(3).skip_while(|word| *word == OsStr::new("--")).cloned().collect();
     match Guard::new(Link::new(link), command) {
         Ok(guard) => guard.stand(),
-        // `run` sees the end of its link.
+        // `run` sees the socket close.
         Err(_) => exit::BUG,
     }
 }
 
-/// The command that is guarded.
+/// The guarded command.
 #[derive(Debug, Clone, Copy)]
 struct Guarded {
     pid: Pid,
-    /// It is the child of `run` since its first guard was killed: `run` hears of its end.
+    /// The first guard was killed, so the command is a child of `run`, which observes its exit.
     attached: bool,
     ended: bool,
 }
@@ -81,29 +84,33 @@ struct Guard {
     words: Vec<OsString>,
     clock: Clock,
     alarm: Alarm,
-    /// Becomes readable when a child changes.
+    /// Becomes readable on SIGCHLD, Ctrl-C or Ctrl-\.
     changes: UnixStream,
     run: Option<Pid>,
     guarded: Option<Guarded>,
     deadline: Option<Deadline>,
-    /// Kept open as long as the tree may live, and inherited by it.
+    /// The liveness fd. The process tree inherits it, and it stays open while the tree may be alive.
     life: Option<OwnedFd>,
-    /// The lease itself, while `run` is stopped by Ctrl-Z.
+    /// The lease, while `run` is stopped by Ctrl-Z.
     carried: Option<Carried>,
-    /// When the command gets a cgroup of its own.
+    on_death: Option<Release>,
+    switch: KillSwitch,
+    /// The caller had blocked SIGCHLD. The guard needs it, and blocks it again for the command.
+    sigchld_was_blocked: bool,
+    /// When to move the command into its own cgroup.
     settled: Option<BootTime>,
     shelter: Option<Shelter>,
-    /// Nothing is left of the command.
+    /// All the command's processes have exited.
     done: bool,
-    /// TERM was sent for want of a heartbeat, and none has come since.
+    /// SIGTERM was sent after a missed heartbeat, and no heartbeat has arrived since.
     termed: bool,
-    /// TERM was sent for want of a heartbeat, whatever came later.
+    /// SIGTERM was sent after a missed heartbeat at some point.
     asked: bool,
-    /// The tree was killed for want of a heartbeat.
+    /// The process tree was killed after a missed heartbeat.
     killed: bool,
 }
 
-/// Whether to go on.
+/// Whether the main loop continues.
 enum Then {
     GoOn,
     End,
@@ -111,15 +118,20 @@ enum Then {
 
 impl Guard {
     fn new(link: Link, words: Vec<OsString>) -> io::Result<Self> {
-        // Not our parent: if `run` is dead already, that is whoever adopts orphans, and all below it are strangers.
+        // Do not use the parent pid. If `run` is already dead, the parent is a reaper with unrelated
+        // children.
         let run = link.maker();
         rustix::process::set_child_subreaper(Some(getpid()))?;
-        // What `ps` shows; without it, it would be called `exe`.
+        // Otherwise `ps` would show the guard as `exe`.
         let _ = rustix::thread::set_name(c"leasehold-guard");
         let (changes, changed) = UnixStream::pair()?;
         changes.set_nonblocking(true)?;
+        sys::record_senders();
+        for number in sys::KEYBOARD.into_iter().filter(|number| !sys::is_ignored(*number)) {
+            signal_hook::low_level::pipe::register(number, changed.try_clone()?)?;
+        }
         signal_hook::low_level::pipe::register(libc::SIGCHLD, changed)?;
-        // Caught, not ignored: what is ignored would be inherited by the command.
+        // Catch these signals instead of ignoring them, because the command would inherit `SIG_IGN`.
         let nobody_asks = Arc::new(AtomicBool::new(false));
         for number in SURVIVED {
             if !sys::is_ignored(number) {
@@ -137,6 +149,9 @@ impl Guard {
             deadline: None,
             life: None,
             carried: None,
+            on_death: None,
+            switch: KillSwitch::default(),
+            sigchld_was_blocked: sys::set_blocked(libc::SIGCHLD, false),
             settled: None,
             shelter: None,
             done: false,
@@ -159,13 +174,14 @@ impl Guard {
                 break;
             }
         }
+        self.switch.disarm();
         if let Some(shelter) = &self.shelter {
             shelter.dissolve();
         }
         exit::OK
     }
 
-    /// Waits for an order, a change of a child, or the next due moment.
+    /// Waits for an order, a child's state change or the next deadline.
     fn wait(&self) -> (bool, bool) {
         let due = self.deadline.filter(|_| !self.killed).map(|Deadline { term, kill }| {
             term.filter(|_| !self.termed).map_or(kill, |term| term.after(FOR_RUN).min(kill))
@@ -178,39 +194,41 @@ impl Guard {
             PollFd::new(&self.changes, PollFlags::IN),
             PollFd::new(&self.alarm, PollFlags::IN),
         ];
-        // A signal that interrupts it is no news.
+        // An interruption by a signal needs no handling.
         let _ = poll(&mut polled, None);
         let [link, changes, _] = polled.map(|fd| !fd.revents().is_empty());
         (link, changes)
     }
 
-    /// Hears all orders there are before anything is decided: a guard that was frozen finds the heartbeats that
-    /// came meanwhile.
+    /// Processes all pending orders. This comes before the deadline check, so that a guard that was frozen
+    /// sees the heartbeats sent in the meantime.
     fn hear(&mut self) -> Then {
         loop {
             let order = match self.link.order() {
                 Ok(Some(order)) => order,
-                // A frame that cannot be read is as bad as none: `run` is no longer what it was.
+                // Treat an invalid frame like the death of `run`.
                 Ok(None) | Err(_) => {
-                    // Where all has ended and nothing is left, nothing can come back.
+                    // Once every process has exited, there is nothing to kill.
                     if !self.done && !fault!("guard_ignores_end_of_run") {
                         self.kill_tree();
                     }
-                    if let Some(carried) = self.carried.take() {
-                        carried.release();
-                    }
+                    self.release_lease();
                     return Then::End;
                 }
             };
-            let (order, life) = order;
-            if let Some(life) = life {
-                self.life = sys::pass_on(life, HIGH).ok();
+            let (order, descriptor) = order;
+            match descriptor {
+                Some(end) if order == Order::HoldSwitch => self.switch.hold(end),
+                Some(life) => self.life = sys::pass_on(life, HIGH).ok(),
+                None => {}
             }
             match order {
-                Order::Start { deadline, before, foreground, variables } => {
+                Order::Start { deadline, before, placement, variables } => {
                     self.deadline = deadline;
-                    self.start(before, foreground, &variables);
+                    self.start(before, placement, &variables);
                 }
+                Order::HoldSwitch => {}
+                Order::OnDeath(release) => self.on_death = release,
                 Order::Attach { command, deadline, shelter } => {
                     self.deadline = deadline;
                     self.shelter = shelter.map(Shelter::at);
@@ -222,7 +240,7 @@ impl Guard {
                     self.termed = false;
                 }
                 Order::Signal(number) => {
-                    // `run` may not have heard yet that the command has ended, and its group is all that it reached.
+                    // `run` may not know yet that the command has exited, and has only signalled its group.
                     self.look_at_children();
                     let over = self.guarded.is_some_and(|guarded| guarded.ended);
                     if let Some(signal) = Signal::from_named_raw(number).filter(|_| over) {
@@ -231,27 +249,27 @@ impl Guard {
                 }
                 Order::Kill => {
                     self.kill_tree();
-                    // The changes it saw meanwhile are told by nobody else.
+                    // `kill_tree` consumed the SIGCHLD notifications, so report the changes here.
                     self.look_at_children();
                 }
                 Order::Carry(carry) => {
                     let most = self.deadline.map_or(MOST_TAKING, |Deadline { kill, .. }| {
                         kill.before(FOR_RUN).since(self.clock.now()).min(MOST_TAKING)
                     });
-                    self.carried = Carried::take(carry, most);
+                    self.carried = Carried::take(carry, None, most);
                     let _ = self.link.tell(&News::Carried(self.carried.is_some()));
                 }
                 Order::Back => {
                     let carried = self.carried.take();
                     let had = carried.is_some();
-                    // Kept before `run` hears of it: of two that renew, one would release what the other has.
+                    // Stop renewing before responding. With two owners, one could release the other's lease.
                     if let Some(carried) = carried {
                         carried.keep();
                     }
                     let _ = self.link.tell(&News::Carried(had));
                 }
                 Order::LetGo => return Then::End,
-                // Meant for a child that is no longer there.
+                // Meant for a child that no longer exists.
                 Order::Go(_) => {}
             }
             let mut polled = [PollFd::new(&self.link, PollFlags::IN)];
@@ -262,18 +280,29 @@ impl Guard {
         }
     }
 
-    fn start(&mut self, before: Option<BootTime>, foreground: bool, variables: &[(String, Option<String>)]) {
-        let news = match birth::spawn(&self.link, &self.words, &self.clock, before, foreground, variables) {
+    fn start(
+        &mut self,
+        before: Option<BootTime>,
+        placement: Placement,
+        variables: &[(String, Option<String>)],
+    ) {
+        let Self { link, words, clock, sigchld_was_blocked, .. } = &*self;
+        let news = match birth::spawn(link, words, clock, before, placement, *sigchld_was_blocked, variables)
+        {
             Ok(pid) => {
+                if placement == Placement::Foreground {
+                    // Only a member of the foreground group can tell Ctrl-C from `kill -INT`.
+                    let _ = setpgid(None, Some(pid));
+                }
                 self.guarded = Some(Guarded { pid, attached: false, ended: false });
-                // What reads from the command's pipes must see their end when the command ends, not later.
+                // Readers of the command's pipes must see EOF as soon as the command exits.
                 sys::let_go_of_stdio();
                 self.settled = Some(self.clock.now().after(SETTLED));
                 News::Started
             }
             Err(error) => News::Failed(error.raw_os_error().unwrap_or(libc::EIO)),
         };
-        // Of a `run` that is gone the next order tells.
+        // If `run` is gone, the next read detects that.
         let _ = self.link.tell(&news);
     }
 
@@ -302,14 +331,15 @@ impl Guard {
         if term.is_some_and(|term| now >= term.after(FOR_RUN)) && !self.termed {
             (self.termed, self.asked) = (true, true);
             if let Some(Guarded { pid, .. }) = self.guarded.filter(|_| !self.done) {
-                let _ = kill_process_group(pid, Signal::TERM);
-                let _ = kill_process_group(pid, Signal::CONT);
+                self.roots().signal_group(pid, Signal::TERM);
+                self.roots().signal_group(pid, Signal::CONT);
             }
         }
         Then::GoOn
     }
 
-    /// `run` hears of it before anything is in it: a guard that comes after us must know what to kill and take away.
+    /// Creates and fills the cgroup. Sends its path to `run` first, so that a replacement guard can kill and
+    /// remove it.
     fn build_shelter(&self) -> Option<Shelter> {
         let shelter = Shelter::build()?;
         let tell = |path: Option<&str>| self.link.tell(&News::Sheltered(path.unwrap_or_default().to_owned()));

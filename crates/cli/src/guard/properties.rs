@@ -1,13 +1,13 @@
-//! What holds of the frames between `run` and its guard whatever is in them.
+//! Fuzz properties of the frames between `run` and its guard.
 
 use super::frame::HEAD;
 use super::link::{Heard, News, Order, next_news};
 
-/// Longer ones may hold more text than a frame does once it was mended.
+/// Input limit. Longer input could exceed a frame's text limit once invalid UTF-8 is replaced.
 const MOST: usize = 4096;
 
-/// An order or a piece of news that is understood is written as it was meant; and whatever arrives is taken off the front
-/// frame by frame, until the rest of one is missing.
+/// Checks that decoded messages round-trip, and that any input is consumed frame by frame up to an incomplete
+/// frame.
 pub fn frames(input: &[u8]) {
     let input = &input[..input.len().min(MOST)];
     if let Some(order) = Order::unpacked(input) {

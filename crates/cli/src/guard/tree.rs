@@ -1,4 +1,4 @@
-//! The processes of a command, found by walking down from whoever adopts them, and how all of them are killed.
+//! Finds the command's processes by walking `/proc` down from their subreaper, and signals or kills them.
 
 use std::collections::HashSet;
 use std::fs;
@@ -6,17 +6,19 @@ use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
 use rustix::process::{
-    Pid, PidfdFlags, Signal, WaitIdStatus, getpid, kill_process, pidfd_open, pidfd_send_signal,
+    Pid, PidfdFlags, Signal, WaitIdStatus, getpid, kill_process, kill_process_group, pidfd_open,
+    pidfd_send_signal,
 };
 
-/// More rounds than a tree that forks as fast as it can survives: each round stops what it finds.
+/// Maximum number of walks. This is enough for a tree that forks continuously, because each walk stops what
+/// it finds.
 const ROUNDS: usize = 100;
-/// From this walk on, what is found is stopped before it is killed.
+/// From this walk on, processes get SIGSTOP before SIGKILL.
 const GROWS_ON: usize = 4;
-/// So many names are told.
+/// Number of process names to report.
 const NAMES: usize = 3;
 
-/// How a process ended, as `waitpid` would tell it.
+/// Converts a `waitid` result to a raw wait status.
 pub(super) fn status(end: &WaitIdStatus) -> i32 {
     match (end.exit_status(), end.terminating_signal()) {
         (Some(code), _) => (code & 0xff) << 8,
@@ -27,19 +29,20 @@ pub(super) fn status(end: &WaitIdStatus) -> i32 {
 /// Where to look for the processes of a command.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Roots {
-    /// Everything below it belongs to the command; not the process itself.
+    /// All descendants of this process belong to the command. The process itself does not.
     pub(super) below: Option<Pid>,
-    /// Besides: a command that is not below us, with its group.
+    /// A command that is not a descendant of this process. Its process group is included.
     pub(super) command: Option<Pid>,
-    /// Neither this one nor what is below it.
+    /// Excludes this process and its descendants.
     pub(super) except: Option<Pid>,
 }
 
-/// What `/proc/PID/stat` tells.
+/// Fields of `/proc/PID/stat`.
 #[derive(Debug, PartialEq, Eq)]
 struct Stat {
     name: String,
     dead: bool,
+    stopped: bool,
     parent: i32,
     group: i32,
     session: i32,
@@ -51,31 +54,33 @@ impl Stat {
     }
 
     fn parse(text: &str) -> Option<Self> {
-        // The name may hold anything, brackets too.
+        // The name may contain any character, including parentheses.
         let (front, rest) = text.rsplit_once(')')?;
         let name = front.split_once('(')?.1.to_owned();
         let fields: Vec<&str> = rest.split_whitespace().collect();
         let number = |at: usize| fields.get(at)?.parse::<i32>().ok();
-        // A first thread that ended before the others looks like a zombie, and its process is none.
+        // A process whose main thread exited before its other threads looks like a zombie but is alive.
         let dead = matches!(*fields.first()?, "Z" | "X" | "x") && number(17)? <= 1;
-        Some(Self { name, dead, parent: number(1)?, group: number(2)?, session: number(3)? })
+        let stopped = fields.first() == Some(&"T");
+        Some(Self { name, dead, stopped, parent: number(1)?, group: number(2)?, session: number(3)? })
     }
 }
 
-/// The numbers of all processes.
+/// Returns the pids of all processes.
 fn all() -> Vec<i32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
 
-/// The children of a process, those of each of its threads.
+/// Returns the children of all threads of a process.
 pub(super) fn children(pid: i32) -> Vec<i32> {
     let mut found = Vec::new();
     let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     for thread in threads {
         match fs::read_to_string(thread.path().join("children")) {
             Ok(text) => found.extend(text.split_whitespace().filter_map(|pid| pid.parse::<i32>().ok())),
-            // A kernel without that file; a process that ended has no folder either.
+            // The kernel lacks the `children` file. If the thread had exited, its directory would be gone
+            // too.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound && thread.path().exists() => {
                 return all().into_iter().filter(|one| is_child(*one, pid)).collect();
             }
@@ -89,18 +94,29 @@ fn is_child(pid: i32, parent: i32) -> bool {
     Stat::of(pid).is_some_and(|stat| stat.parent == parent)
 }
 
-/// Whether this number is that of a living process.
+/// Returns whether the process exists and is not a zombie.
 pub(super) fn lives(pid: i32) -> bool {
     Stat::of(pid).is_some_and(|stat| !stat.dead)
 }
 
+/// Whether a process is stopped by a signal.
+pub(crate) fn is_stopped(pid: Pid) -> bool {
+    Stat::of(pid.as_raw_nonzero().get()).is_some_and(|stat| stat.stopped)
+}
+
+/// Whether two processes have the same name. Unlike its executable, a zombie's name can still be read.
+pub(super) fn have_same_name(one: Pid, other: Pid) -> bool {
+    let name = |pid: Pid| Stat::of(pid.as_raw_nonzero().get()).map(|stat| stat.name);
+    name(one).is_some_and(|first| Some(first) == name(other))
+}
+
 impl Roots {
-    /// Everything below this process.
+    /// Selects all descendants of this process.
     pub(super) fn own() -> Self {
         Self { below: Some(getpid()), command: None, except: None }
     }
 
-    /// The living processes, parents before their children.
+    /// Returns the live processes, parents before their children.
     pub(super) fn living(self) -> Vec<i32> {
         let Self { below, command, except } = self;
         let raw = |pid: Option<Pid>| pid.map(|pid| pid.as_raw_nonzero().get());
@@ -108,9 +124,9 @@ impl Roots {
         let mut open: Vec<i32> = below.into_iter().flat_map(children).collect();
         if let Some(command) = command {
             open.push(command);
-            // As `/proc` tells it: in a container the session may be of outside and has no number here, which is 0.
+            // Read it from `/proc`. In a container, a session from outside the pid namespace has id 0.
             let session = Stat::of(getpid().as_raw_nonzero().get()).map_or(0, |own| own.session);
-            // A group never spans sessions, so a stranger that got the number later is told by its session.
+            // A group never spans sessions, so the session rules out an unrelated group that reused the id.
             open.extend(all().into_iter().filter(|pid| {
                 Stat::of(*pid).is_some_and(|stat| stat.group == command && stat.session == session)
             }));
@@ -131,7 +147,7 @@ impl Roots {
         living
     }
 
-    /// How many processes live, and the first of them by name: `nginx (812)`.
+    /// Returns the number of live processes and the first few names, such as `nginx (812)`.
     pub(super) fn described(self, without: Option<i32>) -> (u32, String) {
         let mut living = self.living();
         living.retain(|pid| Some(*pid) != without);
@@ -146,28 +162,48 @@ impl Roots {
         (u32::try_from(living.len()).unwrap_or(u32::MAX), names)
     }
 
-    /// Sends a signal to each.
+    /// Sends a signal to every process.
     pub(super) fn signal(self, signal: Signal) {
-        let held: Vec<Target> = self.living().into_iter().filter_map(Target::hold).collect();
+        self.signal_if(signal, |_| true);
+    }
+
+    /// Sends a signal to the command's process group, sparing members that are not of its tree: the caller's processes in
+    /// a shared group, and a guard, which survives everything but SIGKILL.
+    pub(super) fn signal_group(self, command: Pid, signal: Signal) {
+        let group_of = |pid: i32| Stat::of(pid).map(|stat| stat.group);
+        let leader = command.as_raw_nonzero().get();
+        let group = group_of(leader).unwrap_or(leader);
+        let has_guard =
+            || self.except.is_some_and(|guard| group_of(guard.as_raw_nonzero().get()) == Some(group));
+        if group == leader && !(signal == Signal::KILL && has_guard()) {
+            let _ = kill_process_group(command, signal);
+        } else {
+            self.signal_if(signal, |pid| group_of(pid) == Some(group));
+        }
+    }
+
+    fn signal_if(self, signal: Signal, wanted: impl Fn(i32) -> bool) {
+        let held: Vec<Target> =
+            self.living().into_iter().filter(|pid| wanted(*pid)).filter_map(Target::hold).collect();
         let still: HashSet<i32> = self.living().into_iter().collect();
         for target in held.iter().filter(|target| still.contains(&target.number())) {
             target.send(signal);
         }
     }
 
-    /// Kills all that is found, until nothing new is. If something new is found again and again, those of one walk are
-    /// all stopped before the first of them is killed, so none is born again by another. Tells how many there were.
+    /// Kills processes until a walk finds no new ones, and returns their number. If the tree keeps growing,
+    /// stops all processes of a walk before killing any, so that they cannot respawn each other.
     pub(super) fn kill(self) -> usize {
         let mut targets: Vec<Target> = Vec::new();
         let mut held: Vec<Target> = Vec::new();
         for round in 0..ROUNDS {
             let living = self.living();
-            // What was held since the last walk and is found again by this one was not a stranger when it was
-            // held: a number that was given away meanwhile would not be in the tree.
+            // Only signal processes that the next walk finds again after their pidfd was opened. A pid that
+            // an unrelated process had reused would not be in the tree.
             let confirmed: Vec<Target> =
                 held.drain(..).filter(|target| living.contains(&target.number())).collect();
-            // A guard that is killed between STOP and KILL leaves a tree that is stopped, and a lock that is held, for
-            // ever; so only a tree that goes on growing is stopped first.
+            // Only stop a tree that keeps growing. If the guard is killed between SIGSTOP and SIGKILL, the
+            // tree stays stopped and holds the lock forever.
             if round >= GROWS_ON {
                 confirmed.iter().for_each(|target| target.send(Signal::STOP));
             }
@@ -186,7 +222,7 @@ impl Roots {
 /// A process that is about to get a signal.
 struct Target {
     pid: Pid,
-    /// Holds on to the process, not to its number: what gets that number later never gets the signal.
+    /// A pidfd, so that a process that reuses the pid is never signalled.
     exact: Option<OwnedFd>,
 }
 
@@ -205,7 +241,7 @@ impl Target {
     }
 
     fn send(&self, signal: Signal) {
-        // One that has ended, and one of another user, are both out of reach.
+        // Ignore errors: the process has exited or belongs to another user.
         let _ = match &self.exact {
             Some(exact) => pidfd_send_signal(exact, signal),
             None => kill_process(self.pid, signal),
@@ -221,7 +257,8 @@ mod tests {
     fn a_line_of_stat_is_read_whatever_the_name() {
         let rest = "S 7 8 9 0 -1 4194304 1 0 0 0 0 0 0 0 20 0 1 0 5";
         let stat = Stat::parse(&format!("12 (a) (b) {rest}")).unwrap();
-        let expected = Stat { name: "a) (b".to_owned(), dead: false, parent: 7, group: 8, session: 9 };
+        let expected =
+            Stat { name: "a) (b".to_owned(), dead: false, stopped: false, parent: 7, group: 8, session: 9 };
         assert_eq!(stat, expected);
         assert!(Stat::parse(&format!("12 (z) {}", rest.replacen('S', "Z", 1))).unwrap().dead);
         let threads = rest.replacen('S', "Z", 1).replace("20 0 1 0", "20 0 4 0");

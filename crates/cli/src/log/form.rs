@@ -1,4 +1,4 @@
-//! What a message looks like in the journal, in syslog and in a file.
+//! Message formats for the journal, syslog and log files.
 
 use std::fmt::Write as _;
 use std::io;
@@ -9,12 +9,12 @@ use jiff::tz::TimeZone;
 
 use super::Message;
 
-/// By what name this program is found in logs.
+/// The program identifier in logs.
 const WHO: &str = "leasehold";
-/// Of services, as syslog counts.
+/// The syslog facility `daemon`.
 const FACILITY: u8 = 3 << 3;
 
-/// An entry of the journal, as its native protocol writes it.
+/// Encodes an entry in the journal's native protocol.
 pub(super) fn entry<const N: usize>(
     message: Message<'_>,
     about: [(&'static str, Option<String>); N],
@@ -35,7 +35,7 @@ pub(super) fn entry<const N: usize>(
     entry
 }
 
-/// With its length if it has several lines, so that none of them can pass for a field.
+/// Appends a field. A multi-line value is length-prefixed, so that its lines cannot be read as fields.
 fn field(entry: &mut Vec<u8>, key: &str, value: &str) {
     entry.extend_from_slice(key.as_bytes());
     if value.contains('\n') {
@@ -48,7 +48,7 @@ fn field(entry: &mut Vec<u8>, key: &str, value: &str) {
     entry.push(b'\n');
 }
 
-/// An entry that is too long for a datagram: a file in memory that nobody can change any more, as journald wants it.
+/// Returns a sealed memfd with the entry, which journald requires for entries too large for a datagram.
 #[cfg(target_os = "linux")]
 pub(super) fn sealed(entry: &[u8]) -> io::Result<OwnedFd> {
     use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
@@ -65,16 +65,17 @@ pub(super) fn sealed(_: &[u8]) -> io::Result<OwnedFd> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// A message as services write it to syslog (RFC 3164): line by line, since most syslogs escape what is between them.
+/// Formats a message for syslog (RFC 3164), one datagram per line, because most daemons escape newlines.
 pub(super) fn syslog_lines(message: Message<'_>, pid: u32, wall: u64) -> impl Iterator<Item = String> {
     let Message { weight, text, code: _, json: _ } = message;
     let priority = FACILITY | weight as u8;
-    // It knows no zone, and means that of the machine.
+    // The timestamp has no zone and is read as local time.
     let time = moment(wall).to_zoned_datetime(TimeZone::system()).strftime("%b %e %H:%M:%S").to_string();
     text.lines().map(move |line| format!("<{priority}>{time} {WHO}[{pid}]: {line}"))
 }
 
-/// A message as it stands in a file: each line with its time, all of them in one piece; an object with its time as a key.
+/// Formats a message for a single write to a file. Each line gets a timestamp, and a JSON object gets an `at`
+/// key.
 pub(super) fn file_lines(message: Message<'_>, pid: u32, wall: u64) -> String {
     let time = moment(wall).strftime("%Y-%m-%dT%H:%M:%S%.3fZ");
     if let Some(rest) = message.text.strip_prefix('{').filter(|_| message.json) {

@@ -1,4 +1,4 @@
-//! The stand-in itself: it stands in line, and hands the lease over to the process that it stands there for.
+//! The stand-in process: waits in the queue and hands the lease to its parent.
 
 use std::ffi::OsString;
 use std::io;
@@ -16,43 +16,39 @@ use super::{HERE, LEASE, PASSED, TAKEN, TURN};
 use crate::leases::Leases;
 use crate::{exit, hold, pass, sys};
 
-/// How long to wait for an answer before it is looked whether the other one is stopped.
+/// How long to wait for a response before checking whether the parent is stopped.
 const SOON: Duration = Duration::from_millis(100);
-/// How long giving everything back may take.
-const CLOSING: Duration = Duration::from_secs(1);
+/// Timeout for releasing everything and closing the client.
+const CLOSING: Duration = Duration::from_secs(3);
 
-/// Stands in line until the lease is handed over, or nobody wants it any more.
+/// Entry point of the stand-in. Waits until the lease is handed over or the parent cancels.
 pub(crate) fn main(words: &[OsString]) -> u8 {
     let link = words.get(2).and_then(|word| word.to_str()?.parse().ok()).map(sys::inherited_socket);
     let Some(Ok(link)) = link else {
-        crate::talk::complain(
-            "this is for leasehold itself: `leasehold run` starts who stands in line with it",
-        );
+        crate::talk::complain("this flag is internal: `leasehold run` uses it to start its queue helper");
         return exit::USAGE;
     };
-    // What `ps` shows; without it, it would be called `exe`.
+    // Otherwise `ps` would show the process as `exe`.
     let _ = rustix::thread::set_name(c"leasehold-queue");
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
         return exit::BUG;
     };
-    // Whoever started it sees the end of the link, and waits himself.
-    match runtime.block_on(stand(link)) {
-        Ok(()) => exit::OK,
-        Err(_) => exit::BUG,
-    }
+    // On failure, the parent sees the socket close and waits by itself.
+    runtime.block_on(stand(link)).unwrap_or(exit::BUG)
 }
 
-/// What became of a turn.
+/// The result of one grant.
 enum Turn {
-    /// The lease is somebody else's now.
+    /// The parent has the lease.
     Handed,
-    /// Nobody was there to take it.
+    /// The parent did not respond, so the lease was released.
     Passed,
-    /// Nobody wants it any more.
+    /// The parent no longer wants the lease.
     Over,
 }
 
-async fn stand(link: std::os::unix::net::UnixStream) -> io::Result<()> {
+/// Returns the exit code, which is `UNAVAILABLE` if the store did not confirm the cleanup.
+async fn stand(link: std::os::unix::net::UnixStream) -> io::Result<u8> {
     link.set_nonblocking(true)?;
     let mut link = UnixStream::from_std(link)?;
     let length = link.read_u16_le().await?;
@@ -62,11 +58,13 @@ async fn stand(link: std::os::unix::net::UnixStream) -> io::Result<()> {
     let client = open(&question).await.ok_or(io::ErrorKind::InvalidInput)?;
     let ended = take_turns(&client, &question, &mut link).await;
     if matches!(ended, Ok(Turn::Handed)) {
-        // The lease lives by the life of this client, and that goes on with whoever has it now: nothing is closed here.
+        // Do not close the client: the lease is tied to its liveness fd, which the parent now holds.
         std::process::exit(exit::OK.into());
     }
-    let _ = tokio::time::timeout(CLOSING, client.close()).await;
-    ended.map(drop)
+    match client.close_within(CLOSING).await {
+        Err(error) if hold::may_leave_lock(&error) => Ok(exit::UNAVAILABLE),
+        _ => ended.map(|_| exit::OK),
+    }
 }
 
 async fn open(question: &Value) -> Option<Leasehold> {
@@ -76,7 +74,7 @@ async fn open(question: &Value) -> Option<Leasehold> {
         namespace: text(&question["namespace"]),
         timeout: question["timeout"].as_u64().map(Duration::from_nanos),
         config: text(&question["config"]).map(PathBuf::from),
-        // It was looked at already.
+        // The parent has already checked the scope.
         scope: None,
         log: None,
     };
@@ -94,7 +92,7 @@ async fn open(question: &Value) -> Option<Leasehold> {
     builder.timeout(choice.timeout.value).open(choice.url).await.ok()
 }
 
-/// Takes one turn after the other, until one is not in vain.
+/// Rejoins the queue until a handover succeeds or the parent cancels.
 async fn take_turns(client: &Leasehold, question: &Value, link: &mut UnixStream) -> io::Result<Turn> {
     let wrong = || io::Error::from(io::ErrorKind::InvalidData);
     let name = LockName::parse(question["name"].as_str().ok_or_else(wrong)?).map_err(io::Error::other)?;
@@ -114,14 +112,14 @@ async fn take_turns(client: &Leasehold, question: &Value, link: &mut UnixStream)
     loop {
         let lease = tokio::select! {
             biased;
-            // Nothing is said to us now, so this is its end.
+            // The parent sends nothing now, so this means that it closed the socket.
             _ = link.read_u8() => return Ok(Turn::Over),
             lease = wanted.acquire_in(Wait::Forever) => lease.map_err(io::Error::other)?,
         };
         match take_turn(client, lease, for_whom, link).await? {
             Turn::Passed => {
                 link.write_all(&[PASSED]).await?;
-                // The answer to the question of before: it goes on.
+                // The late response to `TURN` shows that the parent has continued.
                 if link.read_u8().await.is_err() {
                     return Ok(Turn::Over);
                 }
@@ -131,7 +129,7 @@ async fn take_turns(client: &Leasehold, question: &Value, link: &mut UnixStream)
     }
 }
 
-/// Hands the lease over if somebody is there; gives it back if not.
+/// Hands over the lease if the parent responds, and releases it otherwise.
 async fn take_turn(
     client: &Leasehold,
     lease: Leases,
@@ -143,11 +141,11 @@ async fn take_turn(
         match tokio::time::timeout(SOON, link.read_u8()).await {
             Ok(Ok(HERE)) => break,
             Ok(_) => {
-                let _ = tokio::time::timeout(CLOSING, lease.unused().release()).await;
+                drop(lease.unused());
                 return Ok(Turn::Over);
             }
             Err(_) if is_stopped(for_whom) || lease.check().is_err() => {
-                let _ = tokio::time::timeout(CLOSING, lease.unused().release()).await;
+                drop(lease.unused());
                 return Ok(Turn::Passed);
             }
             Err(_) => {}
@@ -156,18 +154,19 @@ async fn take_turn(
     let ticket = lease.ticket().await.map_err(io::Error::other)?;
     let length = u16::try_from(ticket.len()).map_err(|_| io::ErrorKind::InvalidData)?;
     let life = client.life().await.map_err(io::Error::other)?;
-    // Kept before anybody hears of it: of two that renew, one would release what the other has.
+    // Stop renewing before sending the ticket. With two owners, one could release the other's lease.
     lease.keep();
     let bytes = [&[LEASE][..], &length.to_le_bytes(), ticket.as_bytes()].concat();
     pass::send(&*link, &bytes, life.as_ref().map(|life| life.as_fd()))?;
-    // Without that word it was not taken. Then it ends with us, or with its ttl.
-    match link.read_u8().await {
-        Ok(TAKEN) => Ok(Turn::Handed),
-        _ => Ok(Turn::Over),
+    if matches!(link.read_u8().await, Ok(TAKEN)) {
+        return Ok(Turn::Handed);
     }
+    // The parent did not take the lease, so release it instead of blocking others for its TTL.
+    drop(Leases::resume(client, &ticket).await.map(Leases::unused));
+    Ok(Turn::Over)
 }
 
-/// Whether a process is stopped, as by Ctrl-Z.
+/// Returns whether a process is stopped, for example by Ctrl-Z.
 fn is_stopped(pid: u32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['T', 't']))

@@ -1,4 +1,4 @@
-//! What became of a command that is watched: whether it was asked to end, killed, or has lost its lease.
+//! The state of a supervised command: whether it was told to stop, was killed or lost its lease.
 
 use std::process::ExitStatus;
 
@@ -7,23 +7,23 @@ use leasehold::BootTime;
 use super::Why;
 use crate::child::Child;
 
-/// What has become of it so far.
+/// The supervisor's state.
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    /// Half of the lease has gone by in silence, and that was said.
+    /// The warning that half the lease has passed without a renewal was printed.
     pub(super) warned: bool,
     pub(super) stopped: Option<(Why, BootTime)>,
-    /// When KILL follows.
+    /// When to send SIGKILL.
     pub(super) kill_at: Option<BootTime>,
     pub(super) killed: bool,
     pub(super) killed_at: Option<BootTime>,
-    /// What cannot be killed is not waited for any more.
+    /// Unkillable processes are no longer waited for.
     pub(super) given_up: bool,
-    /// TERM or INT came once.
+    /// One SIGTERM or SIGINT has already arrived.
     pub(super) asked_before: bool,
     /// The lease is lost.
     pub(super) gone: bool,
-    /// The command has ended; what it left behind has not.
+    /// The command's exit status, while its leftover processes are still running.
     pub(super) ended: Option<ExitStatus>,
 }
 

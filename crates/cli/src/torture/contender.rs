@@ -1,4 +1,4 @@
-//! One who fights: a process of its own, which takes the lock, holds it for a moment and gives it back.
+//! A contender process, which repeatedly acquires the lock, holds it briefly and releases it.
 
 use std::ffi::OsString;
 
@@ -16,13 +16,13 @@ struct Words {
     part: Part,
 }
 
-/// Fights as it is told, in the store that the environment names.
+/// Entry point of a contender. The environment selects the store.
 pub(crate) fn main(words: &[OsString]) -> u8 {
     let Ok(Words { part }) = Words::try_parse_from(&words[1..]) else {
-        crate::talk::complain("this is for leasehold itself: `leasehold torture` starts who fights with it");
+        crate::talk::complain("this flag is internal: `leasehold torture` uses it to start its contenders");
         return exit::USAGE;
     };
-    // What `ps` shows; without it, it would be called `exe`.
+    // Otherwise `ps` would show the process as `exe`.
     let _ = rustix::thread::set_name(c"leasehold-fight");
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
         return exit::BUG;

@@ -1,10 +1,10 @@
-//! What came of a fight, for people and for programs: one line for each promise.
+//! The result of `torture` as text and JSON, with one check per guarantee.
 
 use std::time::Duration;
 
 use leasehold::config::exact;
 use leasehold::{Check, Code, Health};
-use leasehold_conformance::{Report, Violation, check_history};
+use leasehold_history::{Report, Violation, check_history};
 use leasehold_witness::fight::{Fight, Fought};
 use leasehold_witness::handover::after_deaths;
 use serde_json::json;
@@ -12,11 +12,12 @@ use serde_json::json;
 use crate::doctor::{checks_object, checks_text};
 use crate::human::{self, millis, rough};
 
-/// In so many grants, wanted by somebody while another had the lock, two would have met.
+/// Minimum number of contended grants for a conclusive mutual exclusion check.
 const ENOUGH: u64 = 20;
-const WHAT_TO_DO: &str = "leasehold explain LH0212   tells what each store promises, and under which faults";
+const WHAT_TO_DO: &str =
+    "leasehold explain LH0212   lists what each store guarantees, and under which faults";
 
-/// What was found.
+/// The result of the test.
 #[derive(Debug)]
 pub(super) struct Verdict {
     report: Report,
@@ -40,13 +41,13 @@ impl Verdict {
     pub(super) fn text(&self, store: &str, plan: &Fight) -> String {
         let Self { report, kills, freezes, checks } = self;
         let end = if self.is_good() {
-            "all that is promised held\n"
+            "passed: all guarantees held\n"
         } else {
-            "NOT all that is promised was seen to hold\n"
+            "not passed: a check failed or was inconclusive; see above\n"
         };
         format!(
-            "{} · {} · ttl {} · seed {}\n{} processes took the lock {} times; {kills} were killed, {freezes} frozen beyond \
-             their lease\n{}{end}",
+            "{} · {} · ttl {} · seed {}\n{} processes acquired the lock {} times; {kills} were killed, \
+             {freezes} frozen beyond their lease\n{}{end}",
             human::store(store),
             exact(plan.lasting),
             exact(plan.ttl),
@@ -77,38 +78,34 @@ fn checks(report: &Report, latest: Option<Duration>, left: usize, plan: &Fight) 
     let alone = match overlaps {
         0 if report.contended < ENOUGH => Check::unknown(
             "alone",
-            format!("only {} leases were wanted by others meanwhile: that says nothing", report.contended),
-            "let it fight for longer, with --for",
+            format!("only {} leases were contended, too few to judge", report.contended),
+            "run the test for longer with --for",
         ),
-        0 => Check::ok(
-            "alone",
-            format!("never held by two, in {} times that others wanted it", report.contended),
-        ),
-        times => broken("alone", format!("held by two, {times} times")),
+        0 => Check::ok("alone", format!("no overlapping holders in {} contended leases", report.contended)),
+        times => broken("alone", format!("two holders overlapped {times} times")),
     };
     let tokens = match tokens {
-        0 => Check::ok(
-            "tokens",
-            format!("each higher than those before it, {} compared", report.tokens_compared),
-        ),
-        times => broken("tokens", format!("not higher than one before it, {times} times")),
+        0 => Check::ok("tokens", format!("tokens always increased, {} compared", report.tokens_compared)),
+        times => broken("tokens", format!("a token did not increase, {times} times")),
     };
     let line = match others {
-        0 => Check::ok("line", format!("whoever waited had their turn, {} compared", report.turns_compared)),
-        times => broken("line", format!("{times} leases were granted out of turn, twice or after their end")),
+        0 => Check::ok("line", format!("waiters were served in order, {} compared", report.turns_compared)),
+        times => {
+            broken("line", format!("{times} leases were granted out of order, twice, or after they ended"))
+        }
     };
     let death = match latest {
-        None => Check::unknown("death", "no holder was killed", "let it fight for longer, with --for"),
+        None => Check::unknown("death", "no holder was killed", "run the test for longer with --for"),
         Some(latest) if latest > plan.most_after_death() => {
-            broken("death", format!("a killed holder was followed only after {}", rough(latest)))
+            broken("death", format!("takeover from a killed holder was too slow: {}", rough(latest)))
         }
         Some(latest) => {
-            Check::ok("death", format!("a killed holder was followed after {} at the latest", rough(latest)))
+            Check::ok("death", format!("takeover from a killed holder took at most {}", rough(latest)))
         }
     };
     let left = match left {
-        0 => Check::ok("left", "nobody holds it, and nobody waits"),
-        left => broken("left", format!("{left} hold it or wait, and nobody is there")),
+        0 => Check::ok("left", "no holders or waiters remain"),
+        left => broken("left", format!("{left} holders or waiters remain after all processes exited")),
     };
     vec![alone, tokens, line, death, left]
 }

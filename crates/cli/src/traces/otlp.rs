@@ -1,5 +1,5 @@
-//! Sends spans by OTLP, as the variables of OpenTelemetry say. A collector that is away or hangs costs a job nothing but a
-//! moment at its end.
+//! Exports spans over OTLP, configured by the standard OpenTelemetry variables.
+//! An unreachable or hanging collector only delays the exit briefly.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -25,17 +25,17 @@ use tracing_subscriber::layer::SubscriberExt as _;
 
 use crate::talk::Talk;
 
-/// How long the end of a run may wait for a collector.
+/// How long to wait for the collector at exit.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// What says where a span belongs, from process to process.
+/// The variables that propagate trace context between processes.
 const CONTEXT: [&str; 2] = ["TRACEPARENT", "TRACESTATE"];
 
-/// The collector, if one is named and wanted.
+/// Returns the collector's endpoint, if one is set and export is enabled.
 ///
 /// # Errors
 ///
-/// Says why it cannot be had.
+/// Returns the reason if the configured protocol is unsupported.
 fn collector(lookup: impl Fn(&str) -> Option<String>) -> Result<Option<String>, &'static str> {
     let variable = |name: &str| lookup(name).filter(|value| !value.is_empty());
     let of_traces = |of: &str| {
@@ -47,13 +47,13 @@ fn collector(lookup: impl Fn(&str) -> Option<String>) -> Result<Option<String>, 
         .is_none_or(|exporters| exporters.split(',').any(|exporter| exporter.trim() == "otlp"));
     match of_traces("ENDPOINT").filter(|_| by_otlp && !off) {
         Some(_) if of_traces("PROTOCOL").is_some_and(|protocol| protocol != "grpc") => {
-            Err("they are sent by OTEL_EXPORTER_OTLP_PROTOCOL=grpc alone, as a rule to port 4317")
+            Err("only OTEL_EXPORTER_OTLP_PROTOCOL=grpc is supported (usually on port 4317)")
         }
         endpoint => Ok(endpoint),
     }
 }
 
-/// Sends spans, and notes if any were not taken: its caller keeps that to itself.
+/// Wraps the exporter to record failures, which the SDK does not report.
 #[derive(Debug)]
 struct Noting {
     exporter: SpanExporter,
@@ -80,7 +80,7 @@ impl opentelemetry_sdk::trace::SpanExporter for Noting {
     }
 }
 
-/// Spans are sent while it is there.
+/// Exports spans until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Sending {
     provider: SdkTracerProvider,
@@ -101,8 +101,8 @@ impl Sending {
         match provider(&endpoint, Arc::clone(&refused)) {
             Ok(provider) => Some(Self { provider, refused, talk }),
             Err(_) => {
-                // What exactly is wrong may have a password in it.
-                talk.warn("no traces are sent: look at the variables OTEL_EXPORTER_OTLP_..");
+                // Omit the error, which may contain a password.
+                talk.warn("no traces are sent: check the OTEL_EXPORTER_OTLP_* variables");
                 None
             }
         }
@@ -113,20 +113,20 @@ impl Drop for Sending {
     fn drop(&mut self) {
         let late = self.provider.shutdown_with_timeout(PATIENCE).is_err();
         if late || self.refused.load(Ordering::Relaxed) {
-            self.talk.explain("traces were lost: the collector did not take them, or not in time");
+            self.talk.explain("traces were lost: the collector rejected them or did not respond in time");
         }
     }
 }
 
 fn provider(endpoint: &str, refused: Arc<AtomicBool>) -> Result<SdkTracerProvider, Box<dyn Error>> {
-    // Connections need a runtime that goes on when that of the command is blocked or over.
+    // Connections need their own runtime, which keeps running when the main one is blocked or shut down.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
     let work = move || runtime.block_on(std::future::pending::<()>());
     std::thread::Builder::new().name("leasehold-trace".to_owned()).spawn(work)?;
     let _inside = handle.enter();
 
-    // Who is away now is away a second later, and that second would be the job's.
+    // Do not retry. The collector is probably still down, and a retry would delay the job's exit.
     let exporter = SpanExporter::builder().with_tonic().with_retry_policy(RetryPolicy::disabled());
     let exporter = if endpoint.starts_with("https:") {
         exporter.with_tls_config(ClientTlsConfig::new().with_enabled_roots())
@@ -141,7 +141,7 @@ fn provider(endpoint: &str, refused: Arc<AtomicBool>) -> Result<SdkTracerProvide
         .with_batch_exporter(Noting { exporter: exporter.build()?, refused })
         .with_resource(resource.build())
         .build();
-    // Ours alone: those who send spans make some, too.
+    // Export only Leasehold's spans, because the exporter's libraries create spans too.
     let ours = FilterFn::new(|metadata| {
         metadata.is_span() && *metadata.level() <= Level::INFO && metadata.target().starts_with("leasehold")
     });
@@ -155,14 +155,14 @@ fn provider(endpoint: &str, refused: Arc<AtomicBool>) -> Result<SdkTracerProvide
     Ok(provider)
 }
 
-/// Puts a span below the one that whoever started this process has named.
+/// Sets the span's parent from the caller's trace context.
 pub(super) fn put_below_caller(span: &Span) {
     if span.is_disabled() {
         return;
     }
     let variable = |name: &str| Some((name.to_ascii_lowercase(), std::env::var(name).ok()?));
     let carried: HashMap<String, String> = CONTEXT.into_iter().filter_map(variable).collect();
-    // A span that cannot be put there stands alone.
+    // On failure, the span becomes a root span.
     let _ = span.set_parent(TraceContextPropagator::new().extract(&carried));
 }
 

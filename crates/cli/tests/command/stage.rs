@@ -1,53 +1,124 @@
-//! What every test stands on: a place of its own, and waits for conditions instead of sleeps for luck.
+//! Shared test support: an isolated environment per test, and polling for conditions instead of fixed sleeps.
 
+use std::any::Any;
 use std::ffi::OsStr;
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::Duration;
 
 use leasehold::Clock;
+use leasehold_harness::servers::redis::Redis;
+use leasehold_harness::servers::there;
 use tempfile::TempDir;
 
-use crate::store::{AGES_ARE_TOLD_TO, Store};
+use crate::store::{self, Driver, Traits, redis, sqlite};
+use crate::tools::{self, kill_command, poll};
 
 /// The binary under test.
 pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_leasehold");
-/// A condition that does not come true in this time is a failure, however slow the machine.
+/// The longest wait for a condition, however slow the machine is.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A folder with a home and nothing else, a store that is no other place's, and an environment that points there.
+/// Bounds something that must not wait for a lease or a long timeout. It allows for a heavily loaded machine.
+pub(crate) const PROMPTLY: Duration = Duration::from_secs(15);
+
+/// An isolated test environment: an empty home directory, its own store, and variables that point to both.
 pub(crate) struct Place {
-    // Dropped before the folder that it may lie in.
-    pub(crate) store: Store,
+    // Dropped before the directory that may contain it.
+    pub(crate) store: Box<dyn Driver>,
+    pub(crate) traits: &'static Traits,
     folder: TempDir,
 }
 
 impl Place {
-    /// A place whose store is made already, so that no line tells of its making.
+    /// Creates an environment on the selected store, initialized so that no message reports the store's
+    /// creation.
     pub(crate) fn new() -> Self {
-        let place = Self::bare();
-        let output = place.leasehold(["list"]).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        place
+        Self::bare().initialized()
     }
 
-    /// A place without a store.
+    /// Creates an environment on the selected store, without initializing the store.
     pub(crate) fn bare() -> Self {
+        Self::on(store::selected())
+    }
+
+    pub(crate) fn sqlite() -> Self {
+        Self::bare_sqlite().initialized()
+    }
+
+    pub(crate) fn bare_sqlite() -> Self {
+        Self::on(&sqlite::TRAITS)
+    }
+
+    /// Creates an environment on the selected server, or else on Redis. Like the next two functions, it
+    /// returns `None` and reports a skip if the server is not installed.
+    pub(crate) fn any_server() -> Option<Self> {
+        let traits = if store::selected().is_server { store::selected() } else { &redis::TRAITS };
         let folder = tempfile::tempdir().unwrap();
-        Self { store: Store::below(folder.path()), folder }
+        Some(Self { store: traits.try_start(folder.path())?, traits, folder }.initialized())
+    }
+
+    pub(crate) fn redis() -> Option<Self> {
+        Self::redis_with(Redis::default())
+    }
+
+    pub(crate) fn redis_with(settings: Redis) -> Option<Self> {
+        let store = Box::new(redis::Store(there(settings.start())?));
+        Some(Self { store, traits: &redis::TRAITS, folder: tempfile::tempdir().unwrap() })
+    }
+
+    fn on(traits: &'static Traits) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        Self { store: traits.start(folder.path()), traits, folder }
+    }
+
+    fn initialized(self) -> Self {
+        // Creating tables can take longer than the default timeout on a loaded machine.
+        let output = self.leasehold(["list", "--timeout", "60s"]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        self
+    }
+
+    pub(crate) fn redis_store(&self) -> &redis::Store {
+        (&*self.store as &dyn Any).downcast_ref().unwrap()
+    }
+
+    /// Kills the Redis server and starts it again.
+    pub(crate) fn restart_redis(&mut self) {
+        (&mut *self.store as &mut dyn Any).downcast_mut::<redis::Store>().unwrap().0.go_on().unwrap();
+    }
+
+    /// Stops a `leasehold` process outside of a transaction. On SQLite, a stopped transaction would block all
+    /// other writers.
+    pub(crate) fn freeze(&self, pid: u32) {
+        let _blocked = (!self.traits.is_server).then(|| self.store.block());
+        signal(pid, "STOP");
+        until("all its threads have stopped", || {
+            let mut threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
+            threads.all(|thread| {
+                std::fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") T "))
+            })
+        });
+    }
+
+    /// Returns whether a lease's expiry moved by more than the measurement error, which indicates a renewal.
+    pub(crate) fn is_renewed(&self, before: Option<jiff::Timestamp>, now: Option<jiff::Timestamp>) -> bool {
+        let apart = before.zip(now).map(|(before, now)| now.duration_since(before));
+        let least = Duration::from_millis(100) + self.traits.resolution;
+        apart.is_some_and(|apart| apart > jiff::SignedDuration::try_from(least).unwrap())
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
-    /// The URL of its store.
+    /// Returns the store's URL.
     pub(crate) fn url(&self) -> String {
         self.store.url()
     }
 
-    /// `leasehold` with these words: no terminal, nothing of this process's environment.
+    /// Builds a `leasehold` command with these arguments, no terminal and a clean environment.
     pub(crate) fn leasehold<S: AsRef<OsStr>>(&self, words: impl IntoIterator<Item = S>) -> Command {
         let mut command = Command::new(BINARY);
         command.args(words);
@@ -55,27 +126,28 @@ impl Place {
         command
     }
 
-    /// Gives any command the environment of this place.
+    /// Applies this test's environment to a command.
     pub(crate) fn settle(&self, command: &mut Command) {
+        leasehold_harness::signals::reset_for_children();
         command
             .env_clear()
-            .env("PATH", "/usr/local/bin:/usr/bin:/bin")
+            .env("PATH", tools::path())
             .env("HOME", self.folder.path())
-            // Where root has no run directory, sockets lie in the machine's own folder, which is no test's.
+            // Otherwise root's sockets go in a system-wide directory, outside of the test.
             .env("XDG_RUNTIME_DIR", self.folder.path())
             .env("LEASEHOLD_STORE", self.url())
             .current_dir(self.folder.path())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        // A fault is picked for the program under test, too.
+        // Passes the selected mutant on to the binary under test.
         #[cfg(leasehold_faults)]
         if let Some(fault) = std::env::var_os("LEASEHOLD_FAULT") {
             command.env("LEASEHOLD_FAULT", fault);
         }
     }
 
-    /// A shell line to which `$LH` is the binary under test.
+    /// Builds a shell command in which `$LH` is the binary under test.
     pub(crate) fn shell(&self, line: &str) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", line]);
@@ -98,9 +170,10 @@ impl Place {
         std::fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
-    /// Starts `leasehold run demo` with a shell line, and returns once that has said `up` in the file `up`.
+    /// Starts `leasehold run demo` with a shell line. Returns once the shell runs and has set its leading traps.
     pub(crate) fn start(&self, flags: &[&str], shell: &str) -> Running {
-        let script = format!("echo up > up; {shell}");
+        let (traps, rest) = split_traps(shell);
+        let script = format!("{traps} echo up > up; {rest}");
         let words =
             ["run", "demo"].into_iter().chain(flags.iter().copied()).chain(["--", "sh", "-c", &script]);
         let _ = std::fs::remove_file(self.path("up"));
@@ -111,29 +184,29 @@ impl Place {
         running
     }
 
-    /// The JSON of `leasehold status`.
+    /// Returns the JSON output of `leasehold status`.
     pub(crate) fn status(&self, name: &str) -> serde_json::Value {
         let output = self.leasehold(["status", name, "--json"]).output().unwrap();
         serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
     }
 
-    /// When the lease of a name ends unless it is renewed; `None` where nobody holds it.
+    /// Returns when a lock's lease expires unless renewed, or `None` if the lock is not held.
     pub(crate) fn ends(&self, name: &str) -> Option<jiff::Timestamp> {
         self.status(name)["holders"][0]["expires_at"].as_str().map(|time| time.parse().unwrap())
     }
 
-    /// How much of the lease of a name is left.
+    /// Returns the remaining time of a lock's lease.
     pub(crate) fn left(&self, name: &str) -> Duration {
         Duration::from_millis(self.status(name)["holders"][0]["left_ms"].as_u64().unwrap())
     }
 
-    /// Returns once the lease of a name was renewed. Not every store counts that; but the end moves.
+    /// Waits until a lock's lease is renewed. It watches the expiry, because not every store counts renewals.
     pub(crate) fn until_renewed(&self, name: &str) {
         let before = self.ends(name);
         until("it is renewed", || {
             let now = self.ends(name);
             assert!(before.is_some() && now.is_some(), "nobody holds {name}");
-            is_renewed(before, now)
+            self.is_renewed(before, now)
         });
     }
 
@@ -142,15 +215,17 @@ impl Place {
     }
 }
 
-/// Whether a lease that ended at one time ends so much later now that it was renewed: what is left of it is told no
-/// finer than ages are, and read from two clocks.
-pub(crate) fn is_renewed(before: Option<jiff::Timestamp>, now: Option<jiff::Timestamp>) -> bool {
-    let apart = before.zip(now).map(|(before, now)| now.duration_since(before));
-    let least = Duration::from_millis(100) + AGES_ARE_TOLD_TO;
-    apart.is_some_and(|apart| apart > jiff::SignedDuration::try_from(least).unwrap())
+/// Splits a shell line after its leading `trap '..' SIGNAL;` commands, which must run before it reports readiness.
+pub(crate) fn split_traps(line: &str) -> (&str, &str) {
+    let mut rest = line;
+    while let Some(action) = rest.trim_start().strip_prefix("trap '") {
+        rest = action.split_once('\'').and_then(|(_, signals)| signals.split_once(';')).unwrap().1;
+    }
+    assert!(!rest.contains("trap "), "a trap would be set too late: {line}");
+    line.split_at(line.len() - rest.len())
 }
 
-/// A process of a test, killed with it.
+/// A child process that is killed when the test ends.
 pub(crate) struct Running(Option<Child>);
 
 impl Running {
@@ -170,12 +245,12 @@ impl Running {
         self.0.as_mut().unwrap().try_wait().unwrap().is_none()
     }
 
-    /// Its output, once it has ended by itself.
+    /// Waits for the process to exit and returns its output.
     pub(crate) fn output(mut self) -> Output {
         self.0.take().unwrap().wait_with_output().unwrap()
     }
 
-    /// Writes all that there will ever be to its stdin.
+    /// Writes `bytes` to the process's stdin and closes it.
     pub(crate) fn type_in_all(&mut self, bytes: &[u8]) {
         let mut stdin = self.0.as_mut().unwrap().stdin.take().unwrap();
         stdin.write_all(bytes).unwrap();
@@ -187,8 +262,8 @@ impl Running {
         stdin.flush().unwrap();
     }
 
-    /// Types something until it had its effect: what is typed while the terminal changes hands may be thrown away by
-    /// the terminal itself.
+    /// Types `text` repeatedly until the condition holds. The terminal may discard input while its foreground
+    /// process group changes.
     pub(crate) fn type_until(&mut self, text: &str, what: &str, mut holds: impl FnMut() -> bool) {
         let clock = Clock::system();
         let mut typed = clock.now();
@@ -212,7 +287,7 @@ impl Drop for Running {
     }
 }
 
-/// A shell line on a terminal of its own; what is typed comes by `type_in`.
+/// Runs a shell line on a new terminal. Use `type_in` to send input.
 pub(crate) fn on_a_terminal(place: &Place, line: &str) -> Running {
     let mut command = Command::new("script");
     let typescript = place.path("typescript");
@@ -223,22 +298,17 @@ pub(crate) fn on_a_terminal(place: &Place, line: &str) -> Running {
 }
 
 pub(crate) fn signal(pid: u32, name: &str) {
-    let status = Command::new("kill").args(["-s", name, &pid.to_string()]).status().unwrap();
+    let status = kill_command().args(["-s", name, &pid.to_string()]).status().unwrap();
     assert!(status.success(), "kill -s {name} {pid}");
 }
 
-/// Returns once the condition holds.
-pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let clock = Clock::system();
-    let start = clock.now();
-    while !holds() {
-        assert!(clock.now().since(start) < PATIENCE, "in vain: {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+/// Polls until the condition holds.
+pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
+    assert!(poll(PATIENCE, holds), "in vain: {what}");
 }
 
-/// What is said by whoever finds a name taken. Who has it is told if that is found out quickly: on a busy machine it is
-/// asked again.
+/// Repeats a command on a busy lock until its message names the holder. The message omits the holder if the
+/// lookup is slow, as on a loaded machine.
 pub(crate) fn named_the_holder(mut ask: impl FnMut() -> Output) -> Output {
     let mut output = ask();
     until("it is told who has it", || {
@@ -252,10 +322,10 @@ pub(crate) fn named_the_holder(mut ask: impl FnMut() -> Output) -> Output {
     output
 }
 
-/// When something that is typed and had no effect is typed again.
+/// The delay before retyping input that had no effect.
 const AGAIN: Duration = Duration::from_millis(700);
 
-/// How long something took.
+/// Runs `work`, and returns its result and duration.
 pub(crate) fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
     let clock = Clock::system();
     let start = clock.now();
@@ -273,14 +343,4 @@ pub(crate) fn stderr(output: &Output) -> String {
 
 pub(crate) fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
-/// Whether a program of the machine is there; if not, says that a test is skipped for it.
-pub(crate) fn has(program: &str) -> bool {
-    let there =
-        ["/usr/bin", "/bin", "/usr/local/bin"].iter().any(|folder| Path::new(folder).join(program).exists());
-    if !there {
-        eprintln!("skipped: this machine has no {program}");
-    }
-    there
 }

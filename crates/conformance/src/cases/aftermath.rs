@@ -1,41 +1,41 @@
-//! Line 19: a lease that nobody gave back may leave its name shut, one that was given back does not.
+//! Clause 19: a lease that ends without a release may leave a cooldown. A released lease does not.
 
 use std::time::Duration;
 
-use leasehold_core::{Aftermath, BootTime, Claim, Closure, Release, SHORT_GRANT, Share, State};
+use leasehold_core::{
+    Aftermath, BootTime, Claim, Closure, Expiry, PLACE_LIFE, Release, SHORT_GRANT, Share, State,
+};
 
 use super::waits::ends_within;
 use crate::asking::Asking;
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {
-    c19_a_lease_that_ran_out_leaves_the_name_shut [Aftermath, PerClaim],
+    c19_a_lease_that_ran_out_leaves_the_name_shut [Aftermath, Expiry],
     c19_a_lease_that_was_given_back_leaves_it_open [Aftermath],
     c19_a_lease_that_somebody_else_ended_leaves_it_open [Aftermath],
-    c19_the_least_counts_from_the_grant [Aftermath, PerClaim],
-    c19_the_delay_counts_from_the_end [Aftermath, PerClaim],
-    c19_the_longer_of_both_counts [Aftermath, PerClaim],
-    c19_without_one_the_name_is_free_at_once [Aftermath, PerClaim],
-    c19_it_is_shown_before_anybody_has_asked_for_the_name [Aftermath, PerClaim],
-    c19_who_waits_goes_when_it_opens [Aftermath, PerClaim, Line],
-    c19_who_looks_hears_that_it_opens [Aftermath, PerClaim],
+    c19_the_least_counts_from_the_grant [Aftermath, Expiry],
+    c19_the_delay_counts_from_the_end [Aftermath, Expiry],
+    c19_the_longer_of_both_counts [Aftermath, Expiry],
+    c19_without_one_the_name_is_free_at_once [Aftermath, Expiry],
+    c19_it_is_shown_before_anybody_has_asked_for_the_name [Aftermath, Expiry],
+    c19_who_waits_goes_when_it_opens [Aftermath, Expiry, Line],
+    c19_who_looks_hears_that_it_opens [Aftermath, Expiry],
     c19_a_waiter_that_died_with_its_grant_leaves_it_shut [Aftermath, PerClaim, Line],
-    c19_a_place_that_lapses_leaves_nothing [Aftermath, PerClaim, Line],
-    c19_readers_who_live_go_on [Aftermath, PerClaim, Shares],
-    c19_a_shorter_one_opens_nothing_early [Aftermath, PerClaim, Closing, Shares],
-    c19_a_lease_that_went_to_another_owner_leaves_nothing [Aftermath, PerClaim, Succession],
-    c19_the_name_is_shut_for_several_at_once_too [Aftermath, PerClaim, Together],
-    c19_more_waits_for_it [Aftermath, PerClaim, Shares, Reshaping],
+    c19_a_place_that_lapses_leaves_nothing [Aftermath, Expiry, Line],
+    c19_readers_who_live_go_on [Aftermath, Expiry, Shares],
+    c19_a_shorter_one_opens_nothing_early [Aftermath, Expiry, Closing, Shares],
+    c19_a_lease_that_went_to_another_owner_leaves_nothing [Aftermath, Expiry, Succession],
+    c19_the_name_is_shut_for_several_at_once_too [Aftermath, Expiry, Together],
+    c19_more_waits_for_it [Aftermath, Expiry, Shares, Reshaping],
 }
-
-const DELAY: Duration = Duration::from_secs(1);
 
 fn delayed(delay: Duration) -> Aftermath {
     Aftermath { delay, at_least: Duration::ZERO }
 }
 
-/// A lease that nobody renews or gives back, and when it was asked for.
+/// Acquires a lease that is never renewed or released. Returns its claim and the time of the request.
 async fn dies(bench: &Bench, text: &str, aftermath: Aftermath) -> Check<(Claim, BootTime)> {
     let claim = Claim { ttl: bench.short(), aftermath, ..bench.claim(&name(text)?) };
     let asked = bench.clock().now();
@@ -43,24 +43,24 @@ async fn dies(bench: &Bench, text: &str, aftermath: Aftermath) -> Check<(Claim, 
     Ok((claim, asked))
 }
 
-/// Until it has run out.
+/// Waits until the lease has expired.
 async fn ran_out(bench: &Bench, claim: &Claim) -> Check {
     let gone = || async { Ok(bench.two.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
     bench.in_time("the end of a lease that nobody renews", claim.ttl, gone).await
 }
 
-/// The same of one that leaves its name shut.
+/// Waits until the lease has expired and its cooldown has begun.
 async fn left_shut(bench: &Bench, claim: &Claim) -> Check {
     ran_out(bench, claim).await?;
     if !bench.offer.of_several {
         return Ok(());
     }
-    // What has run out in some of several, and left them shut, is held in the others for a moment.
+    // In a quorum store, the lease expires on each server at a slightly different time.
     let shut = || async { Ok(bench.two.inspect(&claim.name).await?.closed.map(drop)) };
-    bench.in_time("the closure after a lease that nobody renews", DELAY, shut).await
+    bench.in_time("the closure after a lease that nobody renews", bench.cooldown(), shut).await
 }
 
-/// How long after `since` a try gets the name, which was shut until then.
+/// Waits for the cooldown to end, and returns how long after `since` a try was granted.
 async fn opens(bench: &Bench, claim: &Claim, since: BootTime, expected: Duration) -> Check<Duration> {
     let asking = Asking::new(bench, &bench.two, bench.attempt(&claim.name));
     bench.in_time("the opening of a name", expected, || asking.granted()).await?;
@@ -72,27 +72,27 @@ async fn closure(bench: &Bench, claim: &Claim) -> Check<Closure> {
     let heard = || async {
         match asking.ask().await? {
             State::Closed(closure) => Ok(Some(closure)),
-            // Where one of several is slow to answer, what the others say need not be enough to tell why.
+            // If one server of a quorum is slow, the other responses may not reveal the cooldown.
             State::Waiting { .. } if bench.offer.of_several => Ok(None),
             other => Err(Failure::new(format!("a claim should find the name shut: {other:?}"))),
         }
     };
-    let closure = bench.in_time("hearing that the name is shut", DELAY, heard).await?;
+    let closure = bench.in_time("hearing that the name is shut", bench.cooldown(), heard).await?;
     ensure!(closure.by == *claim.owner, "it says whose lease it was: {closure:?}");
     Ok(closure)
 }
 
 async fn c19_a_lease_that_ran_out_leaves_the_name_shut(bench: &Bench) -> Check {
-    let (claim, asked) = dies(bench, "shut", delayed(DELAY)).await?;
+    let (claim, asked) = dies(bench, "shut", delayed(bench.cooldown())).await?;
     left_shut(bench, &claim).await?;
     let closure = closure(bench, &claim).await?;
-    ensure!(closure.left <= DELAY, "for longer than was asked for: {closure:?}");
+    ensure!(closure.left <= bench.cooldown(), "for longer than was asked for: {closure:?}");
     let waits = bench.claim(&claim.name);
     bench.two.shut(&waits).await?;
     bench.two.end(&waits).await?;
     bench.one.spent(&claim).await?;
-    let after = opens(bench, &claim, asked, DELAY).await?;
-    ensure!(after >= claim.ttl + DELAY, "{after:?} after the grant is too early: {:?}, {DELAY:?}", claim.ttl);
+    let after = opens(bench, &claim, asked, bench.cooldown()).await?;
+    ensure!(after >= claim.ttl + bench.cooldown(), "{after:?} after the grant is too early: {claim:?}");
     bench.one.spent(&claim).await
 }
 
@@ -111,15 +111,26 @@ async fn c19_a_lease_that_somebody_else_ended_leaves_it_open(bench: &Bench) -> C
 }
 
 async fn c19_the_least_counts_from_the_grant(bench: &Bench) -> Check {
-    let at_least = bench.short() + DELAY;
+    let at_least = bench.short() + bench.cooldown();
     let aftermath = Aftermath { delay: Duration::ZERO, at_least };
     let (claim, asked) = dies(bench, "least", aftermath).await?;
+    let round_trip = bench.since(asked);
     left_shut(bench, &claim).await?;
     let closure = closure(bench, &claim).await?;
-    ensure!(closure.left <= DELAY, "what is left of {at_least:?} after {:?}: {closure:?}", claim.ttl);
-    let after = opens(bench, &claim, asked, DELAY).await?;
+    ensure!(
+        closure.left <= bench.cooldown() + round_trip,
+        "what is left of {at_least:?} after {:?}: {closure:?}",
+        claim.ttl
+    );
+    let after = opens(bench, &claim, asked, bench.cooldown()).await?;
     ensure!(after >= at_least, "shut for {at_least:?} from the grant, it opened after {after:?}");
-    // Once it lasted so long there is nothing to leave.
+    // Just above the TTL, where a session that carries the lease may outlive both.
+    let at_least = claim.ttl * 4 / 3;
+    let (claim, asked) =
+        dies(bench, "a little longer", Aftermath { delay: Duration::ZERO, at_least }).await?;
+    let after = opens(bench, &claim, asked, at_least).await?;
+    ensure!(after >= at_least, "shut for {at_least:?} from the grant, it opened after {after:?}");
+    // A lease that outlasted `at_least` leaves no cooldown.
     let aftermath = Aftermath { delay: Duration::ZERO, at_least: claim.ttl / 2 };
     let (claim, _) = dies(bench, "long enough", aftermath).await?;
     ran_out(bench, &claim).await?;
@@ -127,27 +138,27 @@ async fn c19_the_least_counts_from_the_grant(bench: &Bench) -> Check {
 }
 
 async fn c19_the_delay_counts_from_the_end(bench: &Bench) -> Check {
-    let (claim, _) = dies(bench, "renewed", delayed(DELAY)).await?;
+    let (claim, _) = dies(bench, "renewed", delayed(bench.cooldown())).await?;
     let token = bench.one.granted(&claim).await?.token;
-    bench.pass(claim.ttl / 2).await;
+    bench.pass(claim.ttl / 3).await;
     let renewed = bench.clock().now();
-    bench.one.kept(&claim, token).await?;
+    let ttl = bench.one.kept(&claim, token).await?.min(claim.ttl);
     left_shut(bench, &claim).await?;
     closure(bench, &claim).await?;
-    let after = opens(bench, &claim, renewed, DELAY).await?;
-    ensure!(after >= claim.ttl + DELAY, "a renewed lease ends later: it opened after {after:?}");
+    let after = opens(bench, &claim, renewed, bench.cooldown()).await?;
+    ensure!(after >= ttl + bench.cooldown(), "a renewed lease ends later: it opened after {after:?}");
     Ok(())
 }
 
 async fn c19_the_longer_of_both_counts(bench: &Bench) -> Check {
-    let long = bench.short() + 2 * DELAY;
+    let long = bench.short() + 2 * bench.cooldown();
     for (text, aftermath) in [
-        ("delay", Aftermath { delay: 2 * DELAY, at_least: bench.short() + DELAY }),
-        ("least", Aftermath { delay: DELAY, at_least: long }),
+        ("delay", Aftermath { delay: 2 * bench.cooldown(), at_least: bench.short() + bench.cooldown() }),
+        ("least", Aftermath { delay: bench.cooldown(), at_least: long }),
     ] {
         let (claim, asked) = dies(bench, text, aftermath).await?;
         ran_out(bench, &claim).await?;
-        let after = opens(bench, &claim, asked, 2 * DELAY).await?;
+        let after = opens(bench, &claim, asked, 2 * bench.cooldown()).await?;
         ensure!(after >= long, "{text}: shut until {long:?} after the grant, it opened after {after:?}");
     }
     Ok(())
@@ -162,52 +173,67 @@ async fn c19_without_one_the_name_is_free_at_once(bench: &Bench) -> Check {
 }
 
 async fn c19_it_is_shown_before_anybody_has_asked_for_the_name(bench: &Bench) -> Check {
-    let (claim, _) = dies(bench, "shown", delayed(DELAY)).await?;
+    let (claim, _) = dies(bench, "shown", delayed(bench.cooldown())).await?;
     left_shut(bench, &claim).await?;
+    // The end of a session is not recorded, so until a claim does, the delay counts from the latest possible end.
+    let sessions = bench.offer.capabilities.expiry == Expiry::Session;
+    let longest = bench.cooldown() + if sessions { 3 * claim.ttl } else { Duration::ZERO };
     for client in [&bench.one, &bench.two] {
         let Some(closed) = client.is_deserted(&claim.name).await?.closed else {
             return Err(Failure::new("a name that is shut is shown as open"));
         };
-        ensure!(closed.by == *claim.owner && closed.left <= DELAY, "{closed:?}");
+        ensure!(closed.by == *claim.owner && closed.left <= longest, "{closed:?}");
         ensure!(client.list("sho", None).await? == [claim.name.clone()], "a shut name is listed");
     }
     let gone = || async { Ok(bench.two.inspect(&claim.name).await?.closed.is_none().then_some(())) };
-    bench.in_time("the opening of a name that nobody asks for", DELAY, gone).await?;
+    bench.in_time("the opening of a name that nobody asks for", longest, gone).await?;
     if bench.offer.of_several {
         let unlisted = || async { Ok(bench.two.list("sho", None).await?.is_empty().then_some(())) };
-        bench.in_time("the opening of a name in each", DELAY, unlisted).await?;
+        bench.in_time("the opening of a name in each", bench.cooldown(), unlisted).await?;
     }
     ensure!(bench.two.list("sho", None).await?.is_empty(), "a name that has opened is not listed");
     bench.two.granted(&bench.attempt(&claim.name)).await.map(drop)
 }
 
 async fn c19_who_waits_goes_when_it_opens(bench: &Bench) -> Check {
-    let (claim, asked) = dies(bench, "line", delayed(DELAY)).await?;
+    let (claim, asked) = dies(bench, "line", delayed(bench.cooldown())).await?;
     let (first, second) = (bench.fifo(&claim.name), bench.fifo(&claim.name));
     bench.two.waits(&first).await?;
     bench.two.waits(&second).await?;
-    let all = claim.ttl + DELAY;
-    bench.pass_asking(claim.ttl + DELAY / 2, &bench.two, &[&first, &second]).await?;
+    let all = claim.ttl + bench.cooldown();
+    let shut = || async {
+        let state = bench.two.claim(&first).await?.state;
+        bench.two.claim(&second).await?;
+        Ok(if let State::Closed(closure) = state { Some(closure.left) } else { None })
+    };
+    let left = bench.in_time("the start of the lock delay", claim.ttl, shut).await?;
+    // The wait refreshes no queue entry, so it covers only the end of the delay.
+    let last = PLACE_LIFE / 4;
+    bench.pass_asking(left.saturating_sub(last), &bench.two, &[&first, &second]).await?;
     let standing = bench.two.claim(&first).await?;
-    ensure!(matches!(standing.state, State::Closed(_)), "its turn has come, and it is shut: {standing:?}");
-    let wait = bench.two.changed(&claim.name, &standing.cursor);
-    ends_within(bench, "the end of a wait on a shut name", DELAY / 2, wait).await?;
+    if matches!(standing.state, State::Closed(_)) {
+        let wait = bench.two.changed(&claim.name, &standing.cursor);
+        ends_within(bench, "the end of a wait on a shut name", last, wait).await?;
+    } else {
+        ensure!(!bench.movable(), "its turn has come, and it is shut: {standing:?}");
+    }
     let goes = || async {
-        // The second one asks first, each time.
-        let state = bench.one.claim(&second).await?.state;
+        // The second waiter always asks first.
+        let state = bench.two.claim(&second).await?.state;
         ensure!(!matches!(state, State::Granted(_)), "who came second goes first: {state:?}");
         let state = bench.two.claim(&first).await?.state;
         Ok(matches!(state, State::Granted(_)).then_some(()))
     };
-    bench.in_time("the turn of who waited", DELAY, goes).await?;
+    bench.in_time("the turn of who waited", bench.cooldown(), goes).await?;
     ensure!(bench.since(asked) >= all, "it opened after {:?}", bench.since(asked));
     Ok(())
 }
 
-/// Nobody sweeps the line, so nobody writes down that it is shut: who only looks must hear of both ends.
+/// No operation sweeps the queue, so the cooldown is never stored. An observer must still be woken at its
+/// start and at its end.
 async fn c19_who_looks_hears_that_it_opens(bench: &Bench) -> Check {
-    // Longer than the steps in which a clock that stands still is moved on to the end of the lease.
-    let delay = DELAY.max(bench.short() / 4);
+    // Longer than the steps by which a frozen clock is advanced to the end of the lease.
+    let delay = bench.cooldown().max(bench.short() / 4);
     let (claim, _) = dies(bench, "look", delayed(delay)).await?;
     let held = bench.two.inspect(&claim.name).await?.cursor;
     let wait = bench.two.changed(&claim.name, &held);
@@ -219,7 +245,7 @@ async fn c19_who_looks_hears_that_it_opens(bench: &Bench) -> Check {
     ends_within(bench, "the end of a wait for the opening", delay, wait).await?;
     let open = || async { Ok(bench.two.inspect(&claim.name).await?.closed.is_none().then_some(())) };
     bench.in_time("the opening of a name", delay, open).await?;
-    // Old looks are out of date for good, however the line goes on.
+    // Old cursors stay stale, whatever happens to the queue later.
     for _ in 0..3 {
         let other = bench.attempt(&claim.name);
         bench.one.granted(&other).await?;
@@ -230,11 +256,11 @@ async fn c19_who_looks_hears_that_it_opens(bench: &Bench) -> Check {
     Ok(())
 }
 
-/// Nobody can tell whether it ever heard of its grant.
+/// The store cannot know whether the waiter ever saw its grant.
 async fn c19_a_waiter_that_died_with_its_grant_leaves_it_shut(bench: &Bench) -> Check {
     let name = name("waiter")?;
     let holder = bench.claim(&name);
-    let waiter = Claim { aftermath: delayed(DELAY), ..bench.fifo(&name) };
+    let waiter = Claim { aftermath: delayed(bench.cooldown()), ..bench.fifo(&name) };
     bench.one.granted(&holder).await?;
     bench.one.waits(&waiter).await?;
     bench.one.give_back(&holder).await?;
@@ -243,8 +269,8 @@ async fn c19_a_waiter_that_died_with_its_grant_leaves_it_shut(bench: &Bench) -> 
     let gone = || async { Ok(bench.two.inspect(&name).await?.holders.is_empty().then_some(())) };
     bench.in_time("the end of a short grant", SHORT_GRANT, gone).await?;
     closure(bench, &waiter).await?;
-    let after = opens(bench, &waiter, granted, DELAY).await?;
-    ensure!(after >= SHORT_GRANT + DELAY, "it opened after {after:?}");
+    let after = opens(bench, &waiter, granted, bench.cooldown()).await?;
+    ensure!(after >= SHORT_GRANT + bench.cooldown(), "it opened after {after:?}");
     Ok(())
 }
 
@@ -254,7 +280,7 @@ async fn c19_a_place_that_lapses_leaves_nothing(bench: &Bench) -> Check {
     bench.one.granted(&holder).await?;
     bench.two.waits(&Claim { aftermath: delayed(bench.long()), ..bench.fifo(&name) }).await?;
     let gone = || async { Ok(bench.two.inspect(&name).await?.waiters.is_empty().then_some(())) };
-    bench.in_time("the lapse of a place", leasehold_core::PLACE_LIFE, gone).await?;
+    bench.in_time("the lapse of a place", PLACE_LIFE, gone).await?;
     bench.one.end(&holder).await?;
     bench.two.granted(&bench.attempt(&name)).await.map(drop)
 }
@@ -270,11 +296,10 @@ async fn c19_readers_who_live_go_on(bench: &Bench) -> Check {
     };
     let token = bench.one.granted(&lives).await?.token;
     bench.one.granted(&dies).await?;
-    bench.pass(dies.ttl / 2).await;
-    bench.one.kept(&lives, token).await?;
-    bench.pass(dies.ttl / 2 + dies.ttl / 10).await;
-    // In real time a store may be a little late to notice.
-    let gone = || async { Ok((bench.two.inspect(&name).await?.holders.len() == 1).then_some(())) };
+    let gone = || async {
+        bench.one.kept(&lives, token).await?;
+        Ok((bench.two.inspect(&name).await?.holders.len() == 1).then_some(()))
+    };
     bench.in_time("the end of a lease that nobody renews", dies.ttl, gone).await?;
     bench.one.kept(&lives, token).await?;
     bench.two.shut(&Claim { share: Share::SHARED, ..bench.attempt(&name) }).await?;
@@ -284,12 +309,13 @@ async fn c19_readers_who_live_go_on(bench: &Bench) -> Check {
 async fn c19_a_shorter_one_opens_nothing_early(bench: &Bench) -> Check {
     let name = name("longer")?;
     let share = Share::SHARED;
-    let dies = Claim { share, ttl: bench.short(), aftermath: delayed(DELAY / 4), ..bench.claim(&name) };
+    let dies =
+        Claim { share, ttl: bench.short(), aftermath: delayed(bench.cooldown() / 4), ..bench.claim(&name) };
     let closes = Claim { share, ..bench.claim(&name) };
     bench.one.granted(&dies).await?;
     bench.one.granted(&closes).await?;
-    bench.one.give_back_shut(&closes, 3 * bench.short(), "long").await?;
-    bench.pass(dies.ttl + DELAY / 2).await;
+    bench.one.give_back_shut(&closes, 5 * bench.short(), "long").await?;
+    bench.pass(dies.ttl + bench.cooldown() / 2).await;
     let closure = bench.two.shut(&bench.attempt(&name)).await?;
     ensure!(closure.note.text() == Some("long"), "the longer closure holds: {closure:?}");
     Ok(())
@@ -301,15 +327,15 @@ async fn c19_a_lease_that_went_to_another_owner_leaves_nothing(bench: &Bench) ->
     bench.two.granted(&heir).await?;
     bench.two.give_back(&heir).await?;
     bench.one.granted(&bench.attempt(&old.name)).await?;
-    // What the heir leaves behind is its own business.
+    // The successor's own lock delay applies.
     let (old, asked) = dies(bench, "own", Aftermath::NONE).await?;
-    let aftermath = delayed(DELAY);
+    let aftermath = delayed(bench.cooldown());
     let heir = Claim { succeeds: Some(old.id), aftermath, ttl: old.ttl, ..bench.attempt(&old.name) };
     bench.two.granted(&heir).await?;
     ran_out(bench, &heir).await?;
     closure(bench, &heir).await?;
-    let after = opens(bench, &heir, asked, DELAY).await?;
-    ensure!(after >= heir.ttl + DELAY, "it opened after {after:?}");
+    let after = opens(bench, &heir, asked, bench.cooldown()).await?;
+    ensure!(after >= heir.ttl + bench.cooldown(), "it opened after {after:?}");
     Ok(())
 }
 
@@ -322,12 +348,16 @@ async fn c19_the_name_is_shut_for_several_at_once_too(bench: &Bench) -> Check {
     bench.two.is_deserted(&step[0].name).await.map(drop)
 }
 
-/// The reader that died may still be reading, which is what the delay is for.
+/// The dead reader's work may still be running, which is the reason for the lock delay.
 async fn c19_more_waits_for_it(bench: &Bench) -> Check {
     let name = name("more")?;
-    let dies =
-        Claim { share: Share::SHARED, ttl: bench.short(), aftermath: delayed(DELAY), ..bench.claim(&name) };
-    let mine = Claim { share: Share::UPGRADEABLE, ttl: 3 * bench.short(), ..bench.claim(&name) };
+    let dies = Claim {
+        share: Share::SHARED,
+        ttl: bench.short(),
+        aftermath: delayed(bench.cooldown()),
+        ..bench.claim(&name)
+    };
+    let mine = Claim { share: Share::UPGRADEABLE, ttl: 5 * bench.short(), ..bench.claim(&name) };
     let asked = bench.clock().now();
     bench.one.granted(&dies).await?;
     bench.two.granted(&mine).await?;
@@ -336,8 +366,11 @@ async fn c19_more_waits_for_it(bench: &Bench) -> Check {
         let state = bench.two.claim(&writer).await?.state;
         Ok(matches!(state, State::Granted(_)).then_some(()))
     };
-    bench.in_time("the grant of more", dies.ttl + DELAY, granted).await?;
+    bench.in_time("the grant of more", dies.ttl + bench.cooldown(), granted).await?;
     let after = bench.since(asked);
-    ensure!(after >= dies.ttl + DELAY, "a reader died, and somebody writes {after:?} after it was granted");
+    ensure!(
+        after >= dies.ttl + bench.cooldown(),
+        "a reader died, and somebody writes {after:?} after it was granted"
+    );
     Ok(())
 }

@@ -1,13 +1,13 @@
-//! Line 10: expiry is judged by the store's clock alone.
+//! Clause 10: only the store's clock decides expiry.
 
 use leasehold_core::{Claim, State};
 
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::{Check, ensure};
 
 super::cases! {
-    c10_a_step_of_the_wall_clock_ends_no_lease [Stepping, PerClaim],
-    c10_a_step_of_the_wall_clock_prolongs_no_lease [Stepping, PerClaim],
+    c10_a_step_of_the_wall_clock_ends_no_lease [Stepping, Expiry],
+    c10_a_step_of_the_wall_clock_prolongs_no_lease [Stepping, Expiry],
     c10_two_clients_see_the_same_time_left [PerClaim],
     c10_the_clock_of_the_store_goes_on [],
 }
@@ -45,7 +45,7 @@ async fn c10_two_clients_see_the_same_time_left(bench: &Bench) -> Check {
         let (Some(one), Some(two)) = (one.holders.first(), two.holders.first()) else {
             return Err(crate::Failure::new("a lease is not shown to both"));
         };
-        // Whole milliseconds, and the time between the two looks.
+        // Allow for millisecond rounding and the time between the two reads.
         let apart = one.left.abs_diff(two.left);
         let most = took + std::time::Duration::from_millis(2);
         let same = apart <= most || bench.offer.of_several;

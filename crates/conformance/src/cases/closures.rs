@@ -1,12 +1,12 @@
-//! Lines 13 and 14: a name that is kept shut lets nobody in until it opens by itself; and different sizes of one
-//! name are refused.
+//! Clauses 13 and 14: a cooldown blocks all claims until it expires, and conflicting permit counts on one
+//! lock are rejected.
 
 use std::time::Duration;
 
 use leasehold_core::{Claim, Leave, Note, Release, Share, State};
 
 use crate::asking::Asking;
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {
@@ -23,8 +23,6 @@ super::cases! {
     c14_another_number_is_refused_while_somebody_waits [Shares, Line],
     c14_another_number_is_fine_once_all_have_left [Shares],
 }
-
-const SHUT: Duration = Duration::from_secs(1);
 
 async fn shuts(bench: &Bench, text: &str, lasting: Duration) -> Check<Claim> {
     let claim = bench.claim(&name(text)?);
@@ -56,62 +54,62 @@ async fn c13_a_shut_name_lets_nobody_in(bench: &Bench) -> Check {
 
 async fn opens(bench: &Bench, claim: &Claim) -> Check {
     let asking = Asking::new(bench, &bench.two, claim.clone());
-    bench.in_time("the opening of a name", SHUT, || asking.granted()).await.map(drop)
+    bench.in_time("the opening of a name", bench.cooldown(), || asking.granted()).await.map(drop)
 }
 
 async fn c13_a_shut_name_opens_by_itself(bench: &Bench) -> Check {
     let closed = bench.clock().now();
-    let shut = shuts(bench, "shut", SHUT).await?;
+    let shut = shuts(bench, "shut", bench.cooldown()).await?;
     opens(bench, &bench.attempt(&shut.name)).await?;
     let after = bench.since(closed);
-    ensure!(after >= SHUT, "shut for {SHUT:?}, it opened after {after:?}");
+    ensure!(after >= bench.cooldown(), "shut for {:?}, it opened after {after:?}", bench.cooldown());
     Ok(())
 }
 
 async fn c13_who_waits_hears_that_it_opens(bench: &Bench) -> Check {
-    let shut = shuts(bench, "shut", SHUT).await?;
+    let shut = shuts(bench, "shut", bench.cooldown()).await?;
     let waiter = bench.fifo(&shut.name);
     let standing = bench.two.claim(&waiter).await?;
     ensure!(matches!(standing.state, State::Closed(_)), "it is shut: {standing:?}");
     let waits = bench.two.changed(&shut.name, &standing.cursor);
-    super::waits::ends_within(bench, "the end of a wait on a shut name", SHUT, waits).await?;
+    super::waits::ends_within(bench, "the end of a wait on a shut name", bench.cooldown(), waits).await?;
     opens(bench, &waiter).await
 }
 
 async fn c13_who_came_first_goes_first_when_it_opens(bench: &Bench) -> Check {
-    let shut = shuts(bench, "shut", SHUT).await?;
+    let shut = shuts(bench, "shut", bench.cooldown()).await?;
     let (first, second) = (bench.fifo(&shut.name), bench.fifo(&shut.name));
     bench.one.shut(&first).await?;
     bench.one.shut(&second).await?;
     let opens = || async {
-        // The second one asks first, each time.
-        let second = bench.two.claim(&second).await?.state;
+        // The second waiter always asks first.
+        let second = bench.peer().claim(&second).await?.state;
         ensure!(!matches!(second, State::Granted(_)), "who came second goes first: {second:?}");
-        let first = bench.two.claim(&first).await?.state;
+        let first = bench.peer().claim(&first).await?.state;
         Ok(matches!(first, State::Granted(_)).then_some(()))
     };
-    bench.in_time("the opening of a name", SHUT, opens).await
+    bench.in_time("the opening of a name", bench.cooldown(), opens).await
 }
 
 async fn c13_a_try_on_a_shut_name_leaves_nothing(bench: &Bench) -> Check {
-    let shut = shuts(bench, "shut", SHUT).await?;
+    let shut = shuts(bench, "shut", bench.long()).await?;
     bench.one.shut(&bench.attempt(&shut.name)).await?;
     bench.one.is_deserted(&shut.name).await?;
     Ok(())
 }
 
 async fn c13_a_closure_is_shown(bench: &Bench) -> Check {
-    let shut = shuts(bench, "shut", SHUT).await?;
+    let shut = shuts(bench, "shut", bench.cooldown()).await?;
     let Some(closure) = bench.two.is_deserted(&shut.name).await?.closed else {
         return Err(Failure::new("a closure is not shown"));
     };
-    ensure!(closure.by == *shut.owner && closure.left <= SHUT, "{closure:?}");
+    ensure!(closure.by == *shut.owner && closure.left <= bench.cooldown(), "{closure:?}");
     ensure!(bench.two.list("sh", None).await? == [shut.name.clone()], "a shut name is listed");
     let gone = || async { Ok(bench.two.inspect(&shut.name).await?.closed.is_none().then_some(())) };
-    bench.in_time("the opening of a name", SHUT, gone).await?;
+    bench.in_time("the opening of a name", bench.cooldown(), gone).await?;
     if bench.offer.of_several {
         let unlisted = || async { Ok(bench.two.list("sh", None).await?.is_empty().then_some(())) };
-        bench.in_time("the opening of a name in each", SHUT, unlisted).await?;
+        bench.in_time("the opening of a name in each", bench.cooldown(), unlisted).await?;
     }
     ensure!(bench.two.list("sh", None).await?.is_empty(), "a name that has opened is not listed");
     Ok(())
@@ -144,8 +142,8 @@ async fn c13_a_shorter_closure_opens_nothing_early(bench: &Bench) -> Check {
     bench.one.granted(&long).await?;
     bench.one.granted(&short).await?;
     bench.one.give_back_shut(&long, bench.long(), "long").await?;
-    bench.one.give_back_shut(&short, SHUT / 10, "short").await?;
-    bench.pass(SHUT / 5).await;
+    bench.one.give_back_shut(&short, bench.cooldown() / 10, "short").await?;
+    bench.pass(bench.cooldown() / 5).await;
     let closure = bench.two.shut(&bench.attempt(&name)).await?;
     ensure!(closure.note.text() == Some("long"), "the longer closure holds: {closure:?}");
     Ok(())

@@ -1,5 +1,5 @@
-//! Line 11: every future may be dropped at any await, and every reply may be lost; what was left is found and
-//! released by its id.
+//! Clause 11: any future may be dropped at any await and any response may be lost. Whatever remains can be
+//! released by id.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use leasehold_core::{
     Claim, Effect, Error, Leave, LockName, Note, Op, Release, Renew, Renewal, State, Store,
 };
 
-use crate::bench::{Bench, name};
 use crate::chaos::{Chaos, Mishap};
 use crate::client::Client;
+use crate::fixture::{Bench, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
@@ -27,10 +27,10 @@ super::cases! {
     c11_a_claim_in_time_is_executed [],
 }
 
-/// Beyond any number of polls that a call to a store takes; one that takes more is given up at this one.
+/// More polls than any store call should need. Testing stops here for a call that needs more.
 const MOST_POLLS: usize = 40;
 
-/// Runs `round` with 0, 1, 2 .. polls until it says that the call came to its end.
+/// Runs `round` with 0, 1, 2, ... polls until it reports that the call completed.
 pub(super) async fn at_every_poll(mut round: impl AsyncFnMut(usize) -> Check<bool>) -> Check {
     for polls in 0..MOST_POLLS {
         let finished =
@@ -42,7 +42,7 @@ pub(super) async fn at_every_poll(mut round: impl AsyncFnMut(usize) -> Check<boo
     Ok(())
 }
 
-/// Gives up a claim as every program does: by its id, until the store has acknowledged it. Then nothing is left.
+/// Abandons a claim by releasing its id, as a client does, and checks that it can no longer be granted.
 async fn give_up(bench: &Bench, claim: &Claim) -> Check {
     let ended = bench.one.end(claim).await?;
     let state = bench.one.claim(claim).await?.state;
@@ -143,7 +143,7 @@ async fn c11_a_closing_release_dropped_at_any_poll_can_be_repeated(bench: &Bench
     .await
 }
 
-/// The first client, with mishaps.
+/// Returns the first client wrapped for fault injection.
 pub(super) fn chaos(bench: &Bench) -> (std::sync::Arc<Chaos>, Client) {
     let chaos = std::sync::Arc::new(Chaos::calm(bench.one.store(), bench.clock().clone()));
     let client = Client(std::sync::Arc::clone(&chaos) as std::sync::Arc<dyn Store>);
@@ -213,7 +213,7 @@ async fn c11_a_claim_overtaken_by_its_own_release_is_never_granted(bench: &Bench
     for claim in claims {
         let ended = bench.one.end(&claim).await?;
         ensure!(ended == Release::NotHeld, "it was never stated: {ended:?}");
-        // It comes later by another way, as from a connection that was slow.
+        // The claim arrives later by another route, as it would over a slow connection.
         bench.two.spent(&claim).await?;
         bench.pass(Duration::from_millis(10)).await;
         bench.two.spent(&claim).await?;
@@ -231,7 +231,7 @@ async fn c11_a_late_claim_is_not_executed(bench: &Bench) -> Check {
     let name = name("late")?;
     let not_after = server_time(bench, &name).await?;
     if not_after.is_none() {
-        // A store that does not tell its time is never given a limit by it.
+        // A store that does not report its time is never sent a deadline.
         return Ok(());
     }
     bench.pass(Duration::from_millis(50)).await;

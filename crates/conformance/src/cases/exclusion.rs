@@ -1,8 +1,8 @@
-//! Line 3: never two admitted against the rule, and nobody overtakes who stands in the line too.
+//! Clause 3: conflicting claims are never held together, and no waiter overtakes an earlier one.
 
 use leasehold_core::{Claim, LONG_WAIT, Share};
 
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::{Check, ensure};
 
 super::cases! {
@@ -32,7 +32,7 @@ async fn c03_one_holder_at_a_time(bench: &Bench) -> Check {
 }
 
 async fn c03_names_do_not_exclude_each_other(bench: &Bench) -> Check {
-    // Names that stores have mixed up before: case, prefixes, blanks, patterns, and two spellings of one word.
+    // Names that stores tend to confuse: case, prefixes, spaces, wildcards and Unicode equivalents.
     let names =
         ["a", "A", "a ", "ab", "a:b", "a/b", "a%", "a_", "a*", "{a}", "a}b", "\u{e9}", "e\u{301}", "ß", "ss"];
     for text in names {
@@ -87,7 +87,7 @@ async fn c03_permits_and_readers_exclude_a_writer(bench: &Bench) -> Check {
     let permit = Claim { share: Share::permits(1, 3)?, ..bench.attempt(&name) };
     bench.one.granted(&permit).await?;
     bench.two.waits(&bench.attempt(&name)).await?;
-    // A reader counts as one of the three while a permit is held: the tightest limit of all holds.
+    // While a permit is held, a reader counts as one of the three, because the tightest limit applies.
     let reader = || Claim { share: Share::SHARED, ..bench.attempt(&name) };
     bench.two.granted(&reader()).await?;
     bench.two.granted(&reader()).await?;
@@ -104,7 +104,7 @@ async fn c03_no_reader_passes_a_waiting_writer(bench: &Bench) -> Check {
     bench.one.granted(&first).await?;
     bench.one.waits(&writer).await?;
     bench.two.waits(&second).await?;
-    // Nor by asking again, once it stands in the line.
+    // Repeating the claim once it is queued does not overtake either.
     bench.two.waits(&second).await?;
     bench.one.give_back(&first).await?;
     bench.two.waits(&second).await?;
@@ -141,9 +141,11 @@ async fn c03_the_line_is_served_in_order_of_arrival(bench: &Bench) -> Check {
     let mut before = &holder;
     for at in 0..line.len() {
         bench.one.give_back(before).await?;
-        // Those behind ask first, and are not served.
+        // Later waiters ask first, and must not be granted.
         for later in line[at + 1..].iter().rev() {
             bench.two.waits(later).await?;
+            // On ZooKeeper only its own client refreshes an entry, which would otherwise expire 2 s into the case.
+            bench.one.waits(later).await?;
         }
         bench.one.granted(&line[at]).await?;
         before = &line[at];

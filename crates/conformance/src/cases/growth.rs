@@ -1,10 +1,11 @@
-//! Line 17, a lease that wants more: it waits for the other holders, ahead of everybody else, and holds meanwhile.
+//! Clause 17, upgrades: an upgrade waits for the other holders, goes ahead of all waiters, and keeps its
+//! lease meanwhile.
 
 use leasehold_core::{Claim, PLACE_LIFE, Share, State, Turn};
 
 use super::reshaping::{changed, holds, reader};
 use super::waits::{ends_within, wakes};
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {
@@ -15,7 +16,7 @@ super::cases! {
     c17_who_waits_for_more_holds_meanwhile [Reshaping, Shares],
     c17_the_wait_for_more_ends_with_a_release [Reshaping, Shares],
     c17_the_wait_for_more_ends_with_a_step_down [Reshaping, Shares],
-    c17_the_wait_for_more_ends_when_the_lease_in_the_way_runs_out [Reshaping, Shares, PerClaim],
+    c17_the_wait_for_more_ends_when_the_lease_in_the_way_runs_out [Reshaping, Shares, Expiry],
     c17_a_newcomer_stands_back_for_a_wish [Reshaping, Shares],
     c17_a_wish_goes_before_the_line [Reshaping, Shares, Line],
     c17_a_wish_given_up_lets_the_others_go [Reshaping, Shares, Line],
@@ -25,7 +26,8 @@ super::cases! {
     c17_more_waits_until_a_shut_name_opens [Reshaping, Shares, Closing],
 }
 
-/// An upgradeable reader on the second client, which wants to write, and a plain one on the first in its way.
+/// An upgradeable reader on the second client that wants to write, and a plain reader on the first that
+/// blocks it.
 struct InTheWay {
     plain: Claim,
     upgradeable: Claim,
@@ -161,7 +163,7 @@ async fn c17_a_newcomer_stands_back_for_a_wish(bench: &Bench) -> Check {
     bench.two.granted(&writer).await.map(drop)
 }
 
-/// Whoever waits in the line may be waiting for this very lease.
+/// Queued waiters may be waiting for this very lease, so the upgrade must not wait for them.
 async fn c17_a_wish_goes_before_the_line(bench: &Bench) -> Check {
     let InTheWay { plain, writer, .. } = in_the_way(bench, "rw").await?;
     let (first, second) =
@@ -199,7 +201,7 @@ async fn c17_a_wish_given_up_lets_the_others_go(bench: &Bench) -> Check {
     };
     wakes(bench, &waiter, &cursor, gives_up).await?;
     bench.two.granted(&waiter).await?;
-    // Once more, and the wish stands again.
+    // Requesting the upgrade again makes it pending again.
     bench.one.waits(&changed(&given_up, Share::EXCLUSIVE)).await?;
     bench.two.waits(&reader(bench, "rw")?).await.map(drop)
 }
@@ -239,9 +241,9 @@ async fn c17_a_try_for_more_leaves_no_wish(bench: &Bench) -> Check {
     let other = reader(bench, "rw")?;
     bench.one.granted(&other).await?;
     bench.one.give_back(&other).await?;
-    // It may be waited on all the same.
+    // The cursor of a failed try can still be waited on.
     bench.soon("a wait on what had changed before", bench.two.changed(&plain.name, &cursor)).await??;
-    // What is stated last counts: a try takes the wish back that stood.
+    // The latest request wins, so a try cancels a pending upgrade.
     let wish = changed(&writer, Share::EXCLUSIVE);
     bench.two.waits(&wish).await?;
     let last = Claim { turn: Turn::Now, ..changed(&wish, Share::EXCLUSIVE) };
@@ -250,7 +252,7 @@ async fn c17_a_try_for_more_leaves_no_wish(bench: &Bench) -> Check {
     Ok(())
 }
 
-/// A reader that closed the name, or died, may still be at it: to write is to begin anew.
+/// A reader that left a cooldown, or died, may still be working. An upgrade starts new work, so it must wait.
 async fn c17_more_waits_until_a_shut_name_opens(bench: &Bench) -> Check {
     const SHUT: std::time::Duration = std::time::Duration::from_secs(1);
     let InTheWay { plain, upgradeable, writer } = in_the_way(bench, "rw").await?;

@@ -1,22 +1,20 @@
-//! Line 1: idempotent in the id.
+//! Clause 1: claims are idempotent in their id.
 
-use std::time::Duration;
+use leasehold_core::{Claim, PLACE_LIFE, Release, SHORT_GRANT};
 
-use leasehold_core::{Claim, Release, SHORT_GRANT};
-
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::{Check, ensure};
 
 super::cases! {
     c01_a_claim_asked_again_repeats_its_grant [],
     c01_a_claim_asked_again_by_another_client_is_the_same_claim [],
-    c01_a_repeat_prolongs_nothing [PerClaim],
-    c01_a_repeated_run_is_the_same_run [Counter],
+    c01_a_repeat_prolongs_nothing [Expiry],
+    c01_a_repeated_run_is_the_same_run [],
     c01_a_waiter_asked_again_keeps_its_place [Line],
-    c01_a_waiter_whose_place_is_gone_takes_a_new_one_at_the_end [Line, PerClaim],
+    c01_a_waiter_whose_place_is_gone_takes_a_new_one_at_the_end [Line, Expiry],
     c01_a_released_id_is_spent [],
     c01_a_withdrawn_id_is_spent [Line],
-    c01_an_expired_id_is_spent [PerClaim],
+    c01_an_expired_id_is_spent [Expiry],
     c01_an_id_whose_short_grant_ran_out_is_spent [Line, PerClaim],
 }
 
@@ -52,16 +50,17 @@ async fn c01_a_repeat_prolongs_nothing(bench: &Bench) -> Check {
     let claim = Claim { ttl, ..bench.claim(&name("repeat")?) };
     let asked = bench.clock().now();
     let first = bench.one.granted(&claim).await?;
-    // A repeat at each tenth of the ttl, until the store says that it is over.
+    let round_trip = bench.since(asked);
+    // Repeat the claim at short intervals until the store stops granting it.
     let spent = || async {
         let before = bench.clock().now();
         let state = bench.one.claim(&claim).await?.state;
         let leasehold_core::State::Granted(again) = state else { return Ok(Some(bench.since(asked))) };
         let end = bench.since(asked).saturating_sub(bench.since(before)) + again.ttl;
         ensure!(again.token == first.token, "a repeat got another token: {again:?} after {first:?}");
-        // What a repeat promises, counted from when it was asked, may not go beyond the first promise, but for
-        // the way there and back of the first request.
-        let latest = first.ttl + if bench.offer.of_several { ttl / 5 } else { ttl / 10 };
+        // A repeat's expiry, counted from its request, must not exceed the first grant's, apart from the
+        // first request's round trip.
+        let latest = first.ttl + round_trip + if bench.offer.of_several { ttl / 5 } else { ttl / 10 };
         ensure!(
             end <= latest,
             "a repeat prolonged the lease: it ends after {end:?} instead of {:?}",
@@ -108,8 +107,13 @@ async fn c01_a_waiter_whose_place_is_gone_takes_a_new_one_at_the_end(bench: &Ben
     bench.one.granted(&holder).await?;
     bench.one.waits(&early).await?;
     bench.one.waits(&late).await?;
-    // Only the late one goes on asking.
-    bench.pass_asking(Duration::from_secs(3), &bench.two, &[&late]).await?;
+    // Only the later waiter keeps refreshing.
+    let lapsed = || async {
+        bench.peer().waits(&late).await?;
+        let waiters = bench.two.inspect(&name).await?.waiters;
+        Ok(waiters.iter().all(|entry| entry.id != early.id).then_some(()))
+    };
+    bench.in_time("the expiry of a queue entry", PLACE_LIFE, lapsed).await?;
     bench.one.waits(&early).await?;
     let waiters = bench.one.inspect(&name).await?.waiters;
     let order: Vec<_> = waiters.iter().map(|entry| entry.id).collect();
@@ -125,7 +129,7 @@ async fn c01_a_released_id_is_spent(bench: &Bench) -> Check {
     bench.one.granted(&claim).await?;
     bench.one.give_back(&claim).await?;
     bench.one.spent(&claim).await?;
-    bench.two.spent(&claim).await?;
+    bench.peer().spent(&claim).await?;
     let ended = bench.one.end(&claim).await?;
     ensure!(ended == Release::NotHeld, "releasing twice is releasing once: {ended:?}");
     bench.one.is_deserted(&claim.name).await?;
@@ -139,7 +143,7 @@ async fn c01_a_withdrawn_id_is_spent(bench: &Bench) -> Check {
     bench.one.waits(&waiter).await?;
     let ended = bench.one.end(&waiter).await?;
     ensure!(ended == Release::Withdrawn, "a place is withdrawn, not released: {ended:?}");
-    bench.two.spent(&waiter).await?;
+    bench.peer().spent(&waiter).await?;
     bench.one.give_back(&holder).await?;
     bench.one.spent(&waiter).await
 }
@@ -151,7 +155,7 @@ async fn c01_an_expired_id_is_spent(bench: &Bench) -> Check {
     let gone = || async { Ok(bench.one.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
     bench.in_time("the end of a lease that nobody renews", ttl, gone).await?;
     bench.one.spent(&claim).await?;
-    // Nor when somebody else had it meanwhile.
+    // The id stays spent after another claim has held the lock.
     let other = bench.claim(&claim.name);
     bench.two.granted(&other).await?;
     bench.one.spent(&claim).await?;

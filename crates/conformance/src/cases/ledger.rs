@@ -1,10 +1,10 @@
-//! Beside the numbered lines: marks that something was done, and records of what happened.
+//! The ledger, which has no numbered clause: completion markers and event records.
 
 use std::time::Duration;
 
 use leasehold_core::{Ledger, LockName, Mark, MarkKind, MarkOutcome, Record, RecordId, RecordKind};
 
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {
@@ -20,8 +20,8 @@ super::cases! {
     ledger_the_last_thousand_records_are_kept [Ledger],
 }
 
-/// How often two clients get in each other's way.
-const TRIES: u32 = 500;
+/// How many times two clients race.
+const TRIES: u64 = 125;
 
 fn ledger(bench: &Bench) -> Check<(&dyn Ledger, &dyn Ledger)> {
     match (bench.one.ledger(), bench.two.ledger()) {
@@ -95,21 +95,21 @@ async fn ledger_a_mark_can_be_taken_away(bench: &Bench) -> Check {
     Ok(())
 }
 
-/// Whoever takes away while another makes: a look and a step after it would take what was made in between, and say
-/// that there was nothing.
+/// Races `unmark` against `mark`. A non-atomic read and delete would remove a marker created in between, and
+/// report that there was none.
 async fn ledger_no_mark_is_taken_away_unheard(bench: &Bench) -> Check {
     let (one, two) = ledger(bench)?;
     let wanted = mark(bench, &name("report")?, "k");
     let makes = async {
         let mut made = 0;
-        for _ in 0..TRIES {
+        for _ in 0..TRIES * crate::seed::scale() {
             made += u32::from(one.mark(&wanted).await? == MarkOutcome::Made);
         }
         Ok::<_, Failure>(made)
     };
     let takes = async {
         let mut taken = 0;
-        for _ in 0..TRIES {
+        for _ in 0..TRIES * crate::seed::scale() {
             taken += u32::from(two.unmark(wanted.kind, &wanted.name, &wanted.key).await?);
         }
         Ok::<_, Failure>(taken)

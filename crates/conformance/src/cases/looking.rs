@@ -1,18 +1,18 @@
-//! Line 15: looking changes nothing; and what is seen is so.
+//! Clause 15: `inspect` and `list` change nothing, and report accurately.
 
 use std::time::Duration;
 
 use leasehold_core::{Claim, Expiry, LockName, Note, PLACE_LIFE, Renew, Renewal, Tenure};
 
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {
     c15_looking_leaves_no_trace [],
-    c15_looking_refreshes_no_place [Line, PerClaim],
+    c15_looking_refreshes_no_place [Line, Expiry],
     c15_holders_and_waiters_are_shown_as_they_are [Line],
     c15_a_renewal_may_change_tenure_and_note [],
-    c15_what_has_run_out_is_not_shown [PerClaim],
+    c15_what_has_run_out_is_not_shown [Expiry],
     c15_names_are_listed_in_order_by_prefix_and_by_page [],
     close_gives_nothing_back [Second],
 }
@@ -31,7 +31,7 @@ async fn c15_looking_leaves_no_trace(bench: &Bench) -> Check {
         bench.two.list("", None).await?;
         let again = bench.two.inspect(&name).await?;
         ensure!(again.holders.len() == 1 && again.holders[0].id == claim.id, "{again:?}");
-        // Of several stores sometimes one is heard, sometimes another.
+        // In a quorum store, different servers may respond each time.
         let same = bench.offer.of_several || again.cursor == before.cursor;
         ensure!(same, "looking moved the line: {again:?} after {before:?}");
     }
@@ -66,7 +66,7 @@ async fn c15_holders_and_waiters_are_shown_as_they_are(bench: &Bench) -> Check {
     }
     ensure!(shown.token == Some(token) && waits.token.is_none(), "{snapshot:?}");
     ensure!((shown.tenure, waits.tenure) == (1, 0), "the first tenure, and none: {snapshot:?}");
-    // A place that lives with a session lives as long as that.
+    // A queue entry that is tied to a session lasts as long as the session.
     let place = if bench.offer.capabilities.expiry == Expiry::Session { waiter.ttl } else { PLACE_LIFE };
     ensure!(shown.left <= holder.ttl && waits.left <= place, "{snapshot:?}");
     Ok(())
@@ -75,7 +75,7 @@ async fn c15_holders_and_waiters_are_shown_as_they_are(bench: &Bench) -> Check {
 async fn c15_a_renewal_may_change_tenure_and_note(bench: &Bench) -> Check {
     let claim = Claim { tokens: 3, ..bench.claim(&name("tenures")?) };
     let grant = bench.one.granted(&claim).await?;
-    // The second tenure has the second token of the run, if there is a run.
+    // The second tenure uses the second token of the range, if a range was granted.
     let Some(token) = grant.token.after(grant.tokens.min(2) - 1) else {
         return Err(Failure::new("a run beyond the scale of tokens"));
     };

@@ -1,22 +1,22 @@
-//! Line 9: a dead or frozen waiter costs the others at most 2 s, whatever the ttl.
+//! Clause 9: a dead or frozen waiter delays others by at most 2 s, whatever its TTL.
 
 use std::time::Duration;
 
 use leasehold_core::{Claim, PLACE_LIFE, SHORT_GRANT, State};
 
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::{Check, ensure};
 
 super::cases! {
-    c09_an_unrefreshed_place_lapses [Line, PerClaim],
-    c09_a_refreshed_place_stays [Line, PerClaim],
-    c09_a_dead_waiter_costs_two_seconds [Line, PerClaim],
-    c09_many_dead_waiters_cost_no_more_than_one [Line, PerClaim],
+    c09_an_unrefreshed_place_lapses [Line, Expiry],
+    c09_a_refreshed_place_stays [Line, Expiry],
+    c09_a_dead_waiter_costs_two_seconds [Line, Expiry],
+    c09_many_dead_waiters_cost_no_more_than_one [Line, Expiry],
     c09_a_grant_to_who_waited_is_short [Line, PerClaim],
     c09_a_waiter_that_died_with_its_grant_costs_its_short_ttl [Line, PerClaim],
     c09_a_short_grant_is_long_once_it_is_renewed [Line, PerClaim],
     c09_a_short_ttl_is_not_lengthened_by_a_wait [Line, PerClaim],
-    c09_the_line_keeps_its_order_when_places_lapse [Line, PerClaim],
+    c09_the_line_keeps_its_order_when_places_lapse [Line, Expiry],
     c09_a_grant_without_a_wait_is_whole [],
 }
 
@@ -50,7 +50,8 @@ async fn c09_a_refreshed_place_stays(bench: &Bench) -> Check {
     Ok(())
 }
 
-/// The next in line gets its turn although those before it died: in the life of a place, not in their ttl.
+/// Checks that `next` is granted although the claims ahead of it died, within `expected` rather than their
+/// TTL.
 async fn turn_comes(bench: &Bench, next: &Claim, expected: Duration) -> Check {
     let turn = || async {
         let state = bench.two.claim(next).await?.state;
@@ -81,7 +82,7 @@ async fn c09_many_dead_waiters_cost_no_more_than_one(bench: &Bench) -> Check {
     turn_comes(bench, &next, PLACE_LIFE).await
 }
 
-/// A waiter that has just got its turn.
+/// Returns a waiter that has just been granted the lock.
 async fn served(bench: &Bench, ttl: Duration) -> Check<(Claim, leasehold_core::Grant)> {
     let name = name("served")?;
     let (holder, waiter) = (bench.claim(&name), Claim { ttl, ..bench.fifo(&name) });
@@ -105,7 +106,9 @@ async fn c09_a_waiter_that_died_with_its_grant_costs_its_short_ttl(bench: &Bench
 
 async fn c09_a_short_grant_is_long_once_it_is_renewed(bench: &Bench) -> Check {
     let (waiter, grant) = served(bench, bench.long()).await?;
-    bench.pass(SHORT_GRANT / 3).await;
+    if bench.movable() {
+        bench.pass(SHORT_GRANT / 3).await;
+    }
     let ttl = bench.one.kept(&waiter, grant.token).await?;
     ensure!(ttl > SHORT_GRANT, "a renewal gives what was asked for: {ttl:?}");
     bench.pass(2 * SHORT_GRANT).await;
@@ -128,16 +131,22 @@ async fn c09_the_line_keeps_its_order_when_places_lapse(bench: &Bench) -> Check 
     for claim in &line {
         bench.one.waits(claim).await?;
     }
-    // Every second one dies.
+    // Every other waiter dies.
     let alive = [&line[1], &line[3], &line[5]];
-    bench.pass_asking(PLACE_LIFE + PLACE_LIFE / 4, &bench.two, &alive).await?;
+    let lapsed = || async {
+        for claim in alive {
+            bench.peer().waits(claim).await?;
+        }
+        Ok((bench.one.inspect(&name).await?.waiters.len() <= alive.len()).then_some(()))
+    };
+    bench.in_time("the expiry of the dead waiters' entries", PLACE_LIFE, lapsed).await?;
     let waiters = bench.one.inspect(&name).await?.waiters;
     let order: Vec<_> = waiters.iter().map(|entry| entry.id).collect();
     ensure!(order == alive.map(|claim| claim.id), "the others keep their order: {waiters:?}");
     let mut before = &holder;
     for claim in alive {
         bench.one.give_back(before).await?;
-        bench.two.granted(claim).await?;
+        bench.peer().granted(claim).await?;
         before = claim;
     }
     Ok(())

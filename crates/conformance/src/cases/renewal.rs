@@ -1,31 +1,32 @@
-//! Lines 7, 8 and 12: how long a grant holds, what a renewal answers for, and that only the owner has a say.
+//! Clauses 7, 8 and 12: how long a grant lasts, what a renewal guarantees, and that only a claim's own id
+//! affects it.
 
 use leasehold_core::{Claim, Leave, Release, Renew, Renewal, Token};
 
 use crate::asking::Asking;
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {
-    c07_a_grant_holds_from_when_it_was_asked_for [PerClaim],
-    c07_a_renewed_lease_holds_from_when_the_renewal_was_asked_for [PerClaim],
-    c07_a_repeat_says_what_is_left [PerClaim],
-    c08_a_renewal_keeps_a_lease [PerClaim],
+    c07_a_grant_holds_from_when_it_was_asked_for [Expiry],
+    c07_a_renewed_lease_holds_from_when_the_renewal_was_asked_for [Expiry],
+    c07_a_repeat_says_what_is_left [Expiry],
+    c08_a_renewal_keeps_a_lease [Expiry],
     c08_a_renewal_of_what_was_released_is_lost [],
-    c08_a_renewal_of_what_expired_is_lost [PerClaim],
-    c08_a_renewal_of_what_somebody_else_has_now_is_lost [PerClaim],
+    c08_a_renewal_of_what_expired_is_lost [Expiry],
+    c08_a_renewal_of_what_somebody_else_has_now_is_lost [Expiry],
     c08_a_renewal_of_a_waiter_is_lost_and_keeps_its_place [Line],
     c08_a_renewal_never_creates [],
-    c08_a_renewal_of_one_claim_prolongs_no_other [PerClaim],
+    c08_a_renewal_of_one_claim_prolongs_no_other [Expiry],
     c08_a_batch_is_answered_in_its_order [],
     c08_an_empty_batch_has_no_answers [],
     c12_nobody_else_releases_a_lease [],
     c12_nobody_else_renews_a_lease [],
-    c12_a_release_of_what_ran_out_does_not_end_the_next_lease [PerClaim],
+    c12_a_release_of_what_ran_out_does_not_end_the_next_lease [Expiry],
     c12_a_release_names_its_own_lock_only [],
 }
 
-/// Demands that nobody gets the name before `asked + ttl`, and that somebody does in time.
+/// Checks that no other claim is granted before `asked + ttl`, and that one is granted soon after.
 async fn holds(
     bench: &Bench,
     holder: &Claim,
@@ -77,7 +78,7 @@ async fn c08_a_renewal_keeps_a_lease(bench: &Bench) -> Check {
     }
     let holders = bench.two.inspect(&claim.name).await?.holders;
     let Some(entry) = holders.first() else { return Err(Failure::new("a renewed lease is not shown")) };
-    // A store that prolongs a lease without writing counts none.
+    // A store that renews without writing reports zero.
     let counted = [0, renewals].contains(&entry.renewals);
     ensure!(counted, "{renewals} renewals are shown as {}", entry.renewals);
     ensure!(entry.renewed.is_zero() || !bench.movable(), "it was renewed just now: {entry:?}");
@@ -154,17 +155,17 @@ async fn c08_a_renewal_never_creates(bench: &Bench) -> Check {
 }
 
 async fn c08_a_renewal_of_one_claim_prolongs_no_other(bench: &Bench) -> Check {
-    // Of one owner, through one client: a store that renews a session would keep both.
+    // Same owner and same client, so a store that only renewed the session would keep both.
     let ttl = bench.short();
     let renewed = Claim { ttl, ..bench.claim(&name("one")?) };
     let left = Claim { ttl, owner: renewed.owner.clone(), ..bench.claim(&name("other")?) };
     let token = bench.one.granted(&renewed).await?.token;
     let lost = bench.one.granted(&left).await?.token;
-    let asked = bench.clock().now();
-    while bench.since(asked) <= ttl + ttl / 10 {
-        bench.pass(ttl / 5).await;
+    let gone = || async {
         bench.one.kept(&renewed, token).await?;
-    }
+        Ok(bench.two.inspect(&left.name).await?.holders.is_empty().then_some(()))
+    };
+    bench.in_time("the end of the lease that is not renewed", ttl, gone).await?;
     let answer = bench.one.prolong(&left, lost).await?;
     ensure!(answer == Renewal::Lost, "a claim that nobody renewed was kept by the renewal of another");
     bench.two.granted(&bench.attempt(&left.name)).await?;
@@ -203,7 +204,7 @@ async fn c08_an_empty_batch_has_no_answers(bench: &Bench) -> Check {
 async fn c12_nobody_else_releases_a_lease(bench: &Bench) -> Check {
     let holder = bench.claim(&name("mine")?);
     let token = bench.one.granted(&holder).await?.token;
-    // Even with the same owner: it is the id that counts.
+    // Use the same owner, because only the id may count.
     let stranger = Claim { owner: holder.owner.clone(), ..bench.claim(&holder.name) };
     for client in [&bench.one, &bench.two] {
         let ended = client.release(&holder.name, stranger.id, Leave::Open).await?;

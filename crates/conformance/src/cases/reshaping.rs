@@ -1,13 +1,13 @@
-//! Line 17, what holds of every change of a share: less at once, which changes are refused, and that the last
-//! statement counts.
+//! Clause 17, mode conversions in general: downgrades are immediate, some conversions are rejected, and the
+//! latest request wins.
 
 use leasehold_core::{Claim, Code, Op, Renewal, Share, State};
 
 use super::drops::{at_every_poll, chaos, unknown};
 use super::waits::wakes;
-use crate::bench::{Bench, name};
 use crate::chaos::Mishap;
 use crate::client::Client;
+use crate::fixture::{Bench, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
@@ -25,12 +25,12 @@ super::cases! {
     c17_a_change_dropped_at_any_poll_can_be_taken_back [Reshaping, Shares],
 }
 
-/// The next change of a claim's share.
+/// Returns the claim's next conversion request, to `share`.
 pub(super) fn changed(claim: &Claim, share: Share) -> Claim {
     Claim { share, reshape: claim.reshape + 1, ..claim.clone() }
 }
 
-/// A claim of this share, granted.
+/// Acquires a claim in the given mode.
 pub(super) async fn holds(client: &Client, bench: &Bench, text: &str, share: Share) -> Check<Claim> {
     let claim = Claim { share, ..bench.claim(&name(text)?) };
     client.granted(&claim).await?;
@@ -69,7 +69,7 @@ async fn c17_a_step_down_lets_readers_in_and_no_writer(bench: &Bench) -> Check {
     wakes(bench, &waiter, &cursor, async { bench.one.granted(&less).await.map(drop) }).await?;
     bench.two.waits(&next).await?;
     bench.two.granted(&waiter).await?;
-    // And where it changed before the wait.
+    // Also test a downgrade that happens before the wait starts.
     let again = holds(&bench.one, bench, "before", Share::EXCLUSIVE).await?;
     let waiter = Claim { share: Share::SHARED, ..bench.fifo(&again.name) };
     let cursor = bench.two.waits(&waiter).await?;
@@ -105,7 +105,7 @@ async fn c17_upgradeable_readers_exclude_each_other_and_no_plain_one(bench: &Ben
 
 async fn c17_a_plain_reader_cannot_grow(bench: &Bench) -> Check {
     let plain = holds(&bench.one, bench, "rw", Share::SHARED).await?;
-    // Not even alone: whoever tries it out alone would rely on it.
+    // Rejected even for a sole reader, or code that was tested without contention would rely on it.
     for more in [Share::EXCLUSIVE, Share::UPGRADEABLE] {
         let error = bench.one.refused(&changed(&plain, more)).await?;
         ensure!(error.to_string().contains("shared"), "it says what it is: {error}");
@@ -136,7 +136,7 @@ async fn c17_a_share_stays_a_part_of_the_same_whole(bench: &Bench) -> Check {
     for _ in 0..5 {
         bench.two.granted(&reader(bench, "rw")?).await?;
     }
-    // Two of three are fewer than half of all, and too many beside five others.
+    // Two of three permits is a smaller take than an upgradeable read, but does not fit beside five readers.
     bench.one.refused(&changed(&upgradeable, Share::permits(2, 3)?)).await?;
     let three = holds(&bench.one, bench, "permits", Share::permits(3, 3)?).await?;
     let error = bench.one.refused(&changed(&three, Share::permits(1, 5)?)).await?;
@@ -148,7 +148,7 @@ async fn c17_who_waits_keeps_its_share(bench: &Bench) -> Check {
     let holder = holds(&bench.one, bench, "rw", Share::SHARED).await?;
     let waiter = bench.fifo(&holder.name);
     bench.two.waits(&waiter).await?;
-    // It would be granted as a reader, and stand there as the writer.
+    // Otherwise it would be granted as a reader but stored as a writer.
     bench.two.refused(&changed(&waiter, Share::SHARED)).await?;
     bench.two.refused(&Claim { share: Share::SHARED, ..waiter.clone() }).await?;
     bench.two.waits(&waiter).await?;
@@ -157,7 +157,7 @@ async fn c17_who_waits_keeps_its_share(bench: &Bench) -> Check {
     bench.one.waits(&reader(bench, "rw")?).await.map(drop)
 }
 
-/// A statement that is not executed, since a later one was.
+/// Checks that a request is rejected because a later one has already been executed.
 async fn outdated(client: &Client, claim: &Claim) -> Check {
     match client.claim(claim).await {
         Err(error) if !error.outcome_unknown() => Ok(()),
@@ -165,7 +165,7 @@ async fn outdated(client: &Client, claim: &Claim) -> Check {
     }
 }
 
-/// The first request, sent once more because its reply was late, arrives when everything has changed.
+/// A retry of the first request, sent because its response was late, arrives after the conversion.
 async fn c17_an_old_statement_makes_no_writer_a_reader(bench: &Bench) -> Check {
     let upgradeable = holds(&bench.one, bench, "rw", Share::UPGRADEABLE).await?;
     let writer = changed(&upgradeable, Share::EXCLUSIVE);
@@ -185,7 +185,7 @@ async fn c17_an_old_statement_brings_no_wish_back(bench: &Bench) -> Check {
     let other = reader(bench, "rw")?;
     bench.two.granted(&other).await?;
     let writer = changed(&upgradeable, Share::EXCLUSIVE);
-    // A wish that was given up before it arrived.
+    // The upgrade is cancelled before its request arrives.
     let given_up = changed(&writer, Share::UPGRADEABLE);
     bench.one.granted(&given_up).await?;
     outdated(&bench.one, &writer).await?;

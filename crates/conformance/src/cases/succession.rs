@@ -1,12 +1,12 @@
-//! Line 18: a lease goes to another owner without ever being free.
+//! Clause 18: a lease passes to a successor without the lock ever being free.
 
 use leasehold_core::{Claim, Op, Owner, Release, Renewal, Share, State, Turn};
 
 use super::drops::{at_every_poll, chaos, unknown};
 use super::reshaping::{changed, holds, reader};
 use super::waits::wakes;
-use crate::bench::{Bench, name};
 use crate::chaos::Mishap;
+use crate::fixture::{Bench, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
@@ -26,7 +26,7 @@ super::cases! {
     c18_dropped_at_any_poll_one_of_the_two_holds [Succession],
 }
 
-/// A claim of somebody else that takes over from this one.
+/// Returns another owner's claim that succeeds `old`.
 fn heir(bench: &Bench, old: &Claim) -> Claim {
     let owner = Owner { host: "elsewhere".to_owned(), ..Owner::clone(&bench.claim(&old.name).owner) }.into();
     Claim { succeeds: Some(old.id), share: old.share, owner, ..bench.attempt(&old.name) }
@@ -55,7 +55,7 @@ async fn c18_the_name_is_never_free_in_between(bench: &Bench) -> Check {
     let waiter = bench.fifo(&old.name);
     bench.one.waits(&waiter).await?;
     let new = heir(bench, &old);
-    // Nobody who waits is passed by: the lease was not to be had.
+    // This overtakes no waiter, because the lock was never available.
     bench.two.granted(&new).await?;
     bench.one.waits(&waiter).await?;
     bench.one.waits(&bench.attempt(&old.name)).await?;
@@ -101,7 +101,7 @@ async fn c18_asked_again_it_is_the_same_claim(bench: &Bench) -> Check {
 
 async fn c18_of_what_holds_nothing_there_is_nothing_to_take_over(bench: &Bench) -> Check {
     let old = bench.claim(&name("heir")?);
-    // Never stated, given back, and somebody else's.
+    // Three predecessors that hold nothing: never claimed, released, and replaced by another holder.
     bench.two.spent(&heir(bench, &old)).await?;
     bench.one.granted(&old).await?;
     bench.one.give_back(&old).await?;
@@ -117,7 +117,7 @@ async fn c18_of_what_holds_nothing_there_is_nothing_to_take_over(bench: &Bench) 
     bench.one.give_back(&other).await
 }
 
-/// Otherwise the same request, arriving once more, would take what nobody behind it renews.
+/// Otherwise a delayed duplicate of the request would take over a lease that no client renews.
 async fn c18_what_was_spent_takes_nothing_over_later(bench: &Bench) -> Check {
     let name = name("heir")?;
     let (holder, old) = (bench.claim(&name), bench.fifo(&name));
@@ -166,7 +166,7 @@ async fn c18_a_late_heir_takes_nothing_over(bench: &Bench) -> Check {
     bench.one.granted(&old).await?;
     let not_after = bench.one.inspect(&old.name).await?.server_time;
     if not_after.is_none() {
-        // A store that does not tell its time is never given a limit by it.
+        // A store that does not report its time is never sent a deadline.
         return Ok(());
     }
     bench.pass(std::time::Duration::from_millis(50)).await;
@@ -179,7 +179,8 @@ async fn c18_the_share_goes_over_as_it_is(bench: &Bench) -> Check {
     let old = holds(&bench.one, bench, "heir", Share::SHARED).await?;
     let other = reader(bench, "heir")?;
     bench.one.granted(&other).await?;
-    // Asked again after a lost reply it would be a change of share, so it is none by the way.
+    // A successor cannot change the mode, because its retry after a lost response would look like a
+    // conversion.
     bench.two.refused(&Claim { share: Share::EXCLUSIVE, ..heir(bench, &old) }).await?;
     let new = heir(bench, &old);
     bench.two.granted(&new).await?;
@@ -201,7 +202,7 @@ async fn c18_a_wish_does_not_go_over(bench: &Bench) -> Check {
     let held_back = reader(bench, "heir")?;
     bench.two.granted(&held_back).await?;
     bench.one.spent(&wish).await?;
-    // It wants more on its own account, if it does.
+    // The successor can request its own upgrade.
     bench.one.waits(&changed(&new, Share::EXCLUSIVE)).await?;
     bench.two.give_back(&held_back).await?;
     bench.one.give_back(&plain).await?;
@@ -237,7 +238,7 @@ async fn c18_dropped_at_any_poll_one_of_the_two_holds(bench: &Bench) -> Check {
         let ended = [bench.one.end(&new).await?, bench.one.end(&old).await?];
         let held = ended.iter().filter(|ended| **ended == Release::Released).count();
         ensure!(held == 1, "exactly one of the two held: {ended:?}");
-        // What was given up is not granted when it comes after all.
+        // An abandoned claim must not be granted if it arrives late.
         match bench.one.claim(&new).await?.state {
             State::Spent => {}
             other => return Err(Failure::new(format!("what was given up: {other:?}"))),

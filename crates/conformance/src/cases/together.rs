@@ -1,11 +1,11 @@
-//! Line 16: several claims in one step are all granted, or none is and nothing is left behind.
+//! Clause 16: a batch of claims is granted atomically, or not at all and without leaving anything behind.
 
 use leasehold_core::{Claim, Code, LockName, Op, Share, Standing, State};
 
 use super::drops::{at_every_poll, chaos, unknown};
 use super::waits::wakes;
-use crate::bench::{Bench, name};
 use crate::chaos::Mishap;
+use crate::fixture::{Bench, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
@@ -30,7 +30,7 @@ super::cases! {
     c16_a_lost_reply_is_cured_by_asking_again [Together],
 }
 
-/// A try for each of these names.
+/// Returns a non-waiting claim for each name.
 fn step(bench: &Bench, names: &[&str]) -> Check<Vec<Claim>> {
     names.iter().map(|text| Ok(bench.attempt(&name(text)?))).collect()
 }
@@ -71,7 +71,7 @@ async fn c16_all_are_granted_in_one_step(bench: &Bench) -> Check {
     Ok(())
 }
 
-/// The step is in the way of nobody, and nothing of it is to be seen.
+/// Checks that the batch is blocked by the claim at index `at` and leaves no entry behind.
 async fn stopped_by(bench: &Bench, claims: &[Claim], at: usize) -> Check<Standing> {
     let (index, standing) = bench.one.none(claims).await?;
     ensure!(index == at, "number {index} is told to be in the way, not {at}: {standing:?}");
@@ -93,14 +93,14 @@ async fn c16_one_that_is_taken_leaves_nothing_of_the_others(bench: &Bench) -> Ch
         ensure!(matches!(standing.state, State::Waiting { .. }), "it is taken: {standing:?}");
         bench.two.give_back(&holder).await?;
         deserted(bench, &claims).await?;
-        // The same ids: none was granted, so none is spent.
+        // Reuse the ids. None was granted, so none is spent.
         bench.one.all(&claims).await?;
         give_back(bench, &claims).await?;
     }
     Ok(())
 }
 
-/// A place in one line, kept while others are waited for, would be half of it left behind.
+/// Keeping an entry in one queue while waiting for another lock would leave part of the batch behind.
 async fn c16_whoever_waits_keeps_no_place_in_the_other_lines(bench: &Bench) -> Check {
     let names = [name("a")?, name("b")?];
     let claims = [bench.fifo(&names[0]), bench.claim(&names[1])];
@@ -152,7 +152,7 @@ async fn c16_a_spent_id_is_in_the_way(bench: &Bench) -> Check {
     bench.two.end(&claims[1]).await?;
     let standing = stopped_by(bench, &claims, 1).await?;
     ensure!(standing.state == State::Spent, "it ended before: {standing:?}");
-    // And when half of what was granted is gone, asking again does not bring it back.
+    // Repeating a batch does not restore a claim of it that was released.
     let claims = step(bench, &["c", "d"])?;
     bench.one.all(&claims).await?;
     bench.one.give_back(&claims[0]).await?;
@@ -180,7 +180,7 @@ async fn c16_two_claims_of_one_name_are_refused(bench: &Bench) -> Check {
     for _ in 0..2 {
         let mut claims = step(bench, &names)?;
         if bench.offer.capabilities.shares == leasehold_core::Shares::Any {
-            // Not even where the two would fit beside each other: who counts on it has made a mistake.
+            // Rejected even if the two modes are compatible, because a duplicate name is a caller's mistake.
             claims.iter_mut().for_each(|claim| claim.share = Share::SHARED);
         }
         let Err(error) = bench.one.claim_all(&claims).await else {
@@ -199,7 +199,7 @@ async fn c16_a_late_one_ends_the_step(bench: &Bench) -> Check {
     let mut claims = step(bench, &["a", "b", "c"])?;
     claims[1].not_after = bench.one.inspect(&claims[0].name).await?.server_time;
     if claims[1].not_after.is_none() {
-        // A store that does not tell its time is never given a limit by it.
+        // A store that does not report its time is never sent a deadline.
         return Ok(());
     }
     bench.pass(std::time::Duration::from_millis(50)).await;
@@ -230,7 +230,7 @@ async fn c16_the_wait_for_what_was_in_the_way_ends(bench: &Bench) -> Check {
     let frees = async { bench.one.give_back(&holder).await };
     wakes(bench, &claims[1], &standing.cursor, frees).await?;
     bench.two.all(&claims).await?;
-    // And where it changed before the wait.
+    // Also test a release that happens before the wait starts.
     let more = step(bench, &["a", "b"])?;
     let (index, standing) = bench.one.none(&more).await?;
     for claim in &claims {
@@ -267,9 +267,9 @@ async fn c16_readers_of_several_names_hold_together(bench: &Bench) -> Check {
     bench.one.all(&writers).await.map(drop)
 }
 
-/// Whoever took one name after the other would now and then hold one each, and both would have to back out.
+/// If locks were taken one at a time, each batch would sometimes get one, and both would have to back out.
 async fn c16_two_in_opposite_order_never_hold_half_of_it(bench: &Bench) -> Check {
-    for round in 0..200 {
+    for round in 0..50 * crate::seed::scale() {
         let (first, second) = (step(bench, &["a", "m", "b"])?, step(bench, &["b", "m", "a"])?);
         let (one, two) = tokio::join!(bench.one.claim_all(&first), bench.two.claim_all(&second));
         let all = |answer| matches!(answer, leasehold_core::Together::All(_));

@@ -1,20 +1,20 @@
-//! Line 4: tokens of a name rise strictly with each grant.
+//! Clause 4: a lock's tokens strictly increase with each grant.
 
 use leasehold_core::{Claim, Share, State, Token};
 
 use crate::asking::Asking;
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {
     c04_tokens_rise_across_releases [],
-    c04_tokens_rise_across_expiry [PerClaim],
+    c04_tokens_rise_across_expiry [Expiry],
     c04_tokens_rise_across_an_emptied_line [Line],
     c04_tokens_rise_among_holders_together [Shares],
     c04_tokens_rise_although_the_wall_clock_steps_back [Counter, Stepping],
     c04_tokens_are_above_what_the_client_has_seen [Counter],
     c04_a_client_gone_mad_does_not_use_up_the_scale [Counter],
-    c04_the_token_after_a_run_is_above_all_of_it [Counter],
+    c04_the_token_after_a_run_is_above_all_of_it [],
     c04_a_proposal_is_granted_only_above_the_counter [Counter],
     c04_a_holder_may_raise_its_proposal [Counter],
     c04_a_proposal_far_ahead_of_the_clock_is_refused [Counter],
@@ -59,7 +59,7 @@ async fn c04_tokens_rise_across_an_emptied_line(bench: &Bench) -> Check {
     let second = rises(first, bench.two.granted(&waiter).await?.token)?;
     bench.two.give_back(&waiter).await?;
     bench.one.is_deserted(&name).await?;
-    // Long enough that a store which forgets idle names has forgotten this one.
+    // Long enough for a store that drops idle locks to drop this one.
     if bench.movable() {
         bench.pass(std::time::Duration::from_secs(3600)).await;
     }
@@ -99,7 +99,7 @@ async fn c04_tokens_are_above_what_the_client_has_seen(bench: &Bench) -> Check {
     let claim = bench.attempt(&name);
     let first = bench.one.granted(&claim).await?.token;
     bench.one.give_back(&claim).await?;
-    // An hour ahead, as after a failover to a copy whose clock is behind.
+    // An hour ahead, as after a failover to a replica whose clock is behind.
     let seen = Token::new(first.get() + 3_600_000_000);
     let claim = Claim { seen, ..bench.attempt(&name) };
     let second = bench.one.granted(&claim).await?.token;
@@ -124,7 +124,7 @@ async fn c04_the_token_after_a_run_is_above_all_of_it(bench: &Bench) -> Check {
     let name = name("tokens")?;
     let mut last: Option<Token> = None;
     for _ in 0..4 {
-        // A store grants a run only while its counter is not ahead of its clock.
+        // A store grants a token range only while its counter is not ahead of its clock.
         bench.pass(std::time::Duration::from_millis(1)).await;
         let claim = Claim { tokens: 50, ..bench.attempt(&name) };
         let grant = bench.one.granted(&claim).await?;
@@ -138,11 +138,11 @@ async fn c04_the_token_after_a_run_is_above_all_of_it(bench: &Bench) -> Check {
     Ok(())
 }
 
-/// A token near the store's clock that was proposed for the name and granted.
+/// Proposes a token close to the store's clock, and returns it once granted.
 async fn near(bench: &Bench, name: &leasehold_core::LockName) -> Check<Token> {
-    // Some stores have one counter for all names.
+    // Some stores share one counter among all locks.
     bench.pass(std::time::Duration::from_millis(1)).await;
-    let other = bench.attempt(&crate::bench::name("clock")?);
+    let other = bench.attempt(&crate::fixture::name("clock")?);
     let clock = bench.one.granted(&other).await?.token;
     bench.one.give_back(&other).await?;
     let claim = Claim { proposed: after(clock, 1)?, ..bench.attempt(name) };

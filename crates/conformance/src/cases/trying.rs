@@ -1,9 +1,9 @@
-//! Line 2: a claim that may not wait leaves nothing behind when it is not granted.
+//! Clause 2: a non-waiting claim leaves nothing behind if it is not granted.
 
 use leasehold_core::{Claim, State};
 
 use crate::asking::Asking;
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::{Check, ensure};
 
 super::cases! {
@@ -54,7 +54,7 @@ async fn c02_a_try_may_be_tried_again(bench: &Bench) -> Check {
     bench.one.granted(&holder).await?;
     bench.two.waits(&attempt).await?;
     bench.one.give_back(&holder).await?;
-    // The same id: it was never granted, so it is not spent.
+    // Reuse the id. It was never granted, so it is not spent.
     let grant = Asking::new(bench, &bench.two, attempt).gets().await?;
     let other = Claim { turn: leasehold_core::Turn::Now, ..bench.claim(&name) };
     let state = bench.one.claim(&other).await?.state;

@@ -1,11 +1,11 @@
-//! Lines 5 and 6: waits have no gap, and end by themselves when what is in the way may have run out.
+//! Clauses 5 and 6: waits miss no change, and end on their own when a blocking entry may have expired.
 
 use std::time::Duration;
 
 use leasehold_core::{Claim, Leave, PLACE_LIFE, Share, State};
 
 use crate::asking::Asking;
-use crate::bench::{Bench, name};
+use crate::fixture::{Bench, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {
@@ -21,11 +21,11 @@ super::cases! {
     c05_a_dropped_wait_misses_nothing [Line],
     c05_a_line_moves_without_any_time_passing [Line, Push],
     c05_nobody_is_woken_for_nothing [Line, Push],
-    c06_a_wait_ends_when_the_lease_ahead_runs_out [Line, PerClaim],
-    c06_a_try_hears_that_the_lease_ran_out [PerClaim],
-    c06_a_wait_ends_when_the_place_ahead_lapses [Shares, Line, PerClaim],
-    c06_a_holder_hears_that_its_lease_ran_out [PerClaim],
-    c06_who_looks_hears_of_an_expiry [PerClaim],
+    c06_a_wait_ends_when_the_lease_ahead_runs_out [Line, Expiry],
+    c06_a_try_hears_that_the_lease_ran_out [Expiry],
+    c06_a_wait_ends_when_the_place_ahead_lapses [Shares, Line, Expiry],
+    c06_a_holder_hears_that_its_lease_ran_out [Expiry],
+    c06_who_looks_hears_of_an_expiry [Expiry],
     c06_a_wait_ends_when_the_own_place_lapses [Line, PerClaim],
 }
 
@@ -50,7 +50,7 @@ async fn c05_a_release_during_the_wait_ends_it(bench: &Bench) -> Check {
     Ok(())
 }
 
-/// Waits on the second client, lets `happens` happen while it waits, and demands that the wait then ends.
+/// Starts a wait on the second client, runs `happens` meanwhile, and checks that the wait ends.
 pub(super) async fn wakes(
     bench: &Bench,
     waiter: &Claim,
@@ -59,7 +59,7 @@ pub(super) async fn wakes(
 ) -> Check {
     let waits = async { Ok::<_, Failure>(bench.two.changed(&waiter.name, cursor).await?) };
     let happens = async {
-        // The wait is polled first; these let a store's own tasks get going too.
+        // The wait is polled first. Yield so that the store's background tasks start too.
         for _ in 0..20 {
             tokio::task::yield_now().await;
         }
@@ -112,7 +112,7 @@ async fn c05_a_holder_hears_that_its_claim_is_gone(bench: &Bench) -> Check {
     let claim = bench.claim(&name("hold")?);
     let cursor = bench.two.claim(&claim).await?.cursor;
     wakes(bench, &claim, &cursor, async { bench.one.give_back(&claim).await }).await?;
-    // And when it was gone before.
+    // A wait that starts after the claim is gone must end too.
     bench.soon("a wait on a claim that is gone", bench.two.changed(&claim.name, &cursor)).await??;
     Ok(())
 }
@@ -136,8 +136,8 @@ async fn c05_who_looks_hears_of_a_change(bench: &Bench) -> Check {
     wakes(bench, &claim, &held, async { bench.one.give_back(&claim).await }).await?;
     for old in [empty.clone(), held] {
         let wait = bench.two.changed(&name, &old);
-        // Empty as it is again, the first may rightly be waited on for ever. Of a store made of several sometimes one is
-        // heard, sometimes another, so that two looks at the same are not equal.
+        // The queue is empty again, so a wait on the first cursor may block forever. In a quorum store,
+        // different servers may respond each time, so two cursors for the same state can differ.
         let now = if bench.offer.of_several { empty.clone() } else { bench.two.inspect(&name).await?.cursor };
         if old != now {
             bench.soon("a wait on an old look", wait).await??;
@@ -146,8 +146,8 @@ async fn c05_who_looks_hears_of_a_change(bench: &Bench) -> Check {
     Ok(())
 }
 
-/// Versions of lines that are dropped when they are empty and made anew must not meet: a wait on an old one would
-/// never end.
+/// A queue that is dropped when empty and later recreated must not reuse a version, or a wait on an old
+/// cursor would never end.
 async fn c05_a_look_at_a_name_that_was_forgotten_is_out_of_date(bench: &Bench) -> Check {
     let name = name("forgotten")?;
     for steps in 0..6 {
@@ -182,7 +182,7 @@ async fn c05_a_dropped_wait_misses_nothing(bench: &Bench) -> Check {
     Ok(())
 }
 
-/// Claims and waits until granted, and says how often it claimed.
+/// Claims and waits until granted. Returns the number of claim requests.
 async fn acquires(bench: &Bench, claim: &Claim) -> Check<u32> {
     for asked in 1..1000 {
         let standing = bench.two.claim(claim).await?;
@@ -205,13 +205,14 @@ async fn c05_a_line_moves_without_any_time_passing(bench: &Bench) -> Check {
     bench.soon("the turn of everybody in a line", line).await?.into_iter().collect()
 }
 
-/// A waiter asks "is it my turn?", not "did anything move?": with the latter, everybody in a line of n is woken
-/// n times, which is how queues on top of stores come to cost more the longer they are.
+/// A waiter must wake when it can be granted, not on every change. Otherwise each of n waiters is woken n
+/// times, a thundering herd whose cost grows with the queue.
 async fn c05_nobody_is_woken_for_nothing(bench: &Bench) -> Check {
     const WAITERS: u32 = 16;
     let name = name("line")?;
     let holder = bench.fifo(&name);
     bench.one.granted(&holder).await?;
+    let begun = bench.clock().now();
     let line: Vec<Claim> = (0..WAITERS).map(|_| bench.fifo(&name)).collect();
     for claim in &line {
         bench.two.waits(claim).await?;
@@ -226,12 +227,18 @@ async fn c05_nobody_is_woken_for_nothing(bench: &Bench) -> Check {
     let (asked, started) = bench.soon("the turn of everybody", async { tokio::join!(line, starts) }).await?;
     started?;
     let asked: u32 = asked.into_iter().sum::<Check<u32>>()?;
-    // Two for each, and as much again for a store that wakes too early now and then.
-    ensure!(asked <= 4 * WAITERS, "{WAITERS} waiters asked {asked} times: they are woken for nothing");
+    // Allow two requests per waiter, and two more for occasional spurious wake-ups. In real time, each waiter
+    // also asks again whenever its queue entry is about to expire.
+    let refreshes = u32::try_from(bench.since(begun).as_millis() / PLACE_LIFE.as_millis())?;
+    ensure!(
+        asked <= (4 + refreshes) * WAITERS,
+        "{WAITERS} waiters asked {asked} times: they are woken for nothing"
+    );
     Ok(())
 }
 
-/// Waits while time passes in small steps, until the wait ends; fails beyond the limit of what it may take.
+/// Advances time in small steps until the wait ends. Fails if it does not end within the limit for
+/// `expected`.
 pub(super) async fn ends_within(
     bench: &Bench,
     what: &str,
@@ -240,7 +247,7 @@ pub(super) async fn ends_within(
 ) -> Check {
     let mut waits = std::pin::pin!(waits);
     let limit = bench.limit(expected);
-    // The wait must be told of the last step too, so the passing of time does not end the race by itself.
+    // Stay pending after the last step, so that the wait can still react to it.
     let passes = async {
         while bench.clock().now() < limit {
             bench.step(expected).await;
@@ -260,7 +267,7 @@ pub(super) async fn ends_within(
 
 async fn c06_a_wait_ends_when_the_lease_ahead_runs_out(bench: &Bench) -> Check {
     let name = name("expiry")?;
-    // Within the life of the waiter's own place, so that it is the lease which ends the wait.
+    // Shorter than the waiter TTL, so that it is the lease's expiry that ends the wait.
     let ttl = bench.short().min(PLACE_LIFE * 3 / 4).max(*bench.offer.capabilities.ttl.start());
     let holder = Claim { ttl, ..bench.claim(&name) };
     let waiter = bench.fifo(&name);
@@ -271,7 +278,7 @@ async fn c06_a_wait_ends_when_the_lease_ahead_runs_out(bench: &Bench) -> Check {
     acquires_within(bench, &waiter, ttl).await
 }
 
-/// The wait may end a little early, but the turn must come.
+/// Checks that the waiter is granted in time. It retries, because its wait may have ended slightly early.
 async fn acquires_within(bench: &Bench, waiter: &Claim, expected: Duration) -> Check {
     let asking = Asking::new(bench, &bench.two, waiter.clone());
     bench.in_time("a turn", expected, || asking.granted()).await.map(drop)
@@ -315,7 +322,7 @@ async fn c06_who_looks_hears_of_an_expiry(bench: &Bench) -> Check {
     let cursor = bench.two.inspect(&claim.name).await?.cursor;
     let wait = bench.two.changed(&claim.name, &cursor);
     ends_within(bench, "the end of a watcher's wait", ttl, wait).await?;
-    // After that it rests: who looks again and waits again does not run in circles.
+    // The lock is now idle, so a loop of inspect and wait must block instead of spinning.
     let gone = || async { Ok(bench.two.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
     bench.in_time("the end of a lease", ttl, gone).await?;
     let mut looks = 0;

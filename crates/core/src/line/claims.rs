@@ -1,6 +1,7 @@
-//! How claims are judged, prolonged and ended.
+//! Granting, renewing and releasing claims.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{
     Held, LONG_WAIT, Line, Member, Moment, Overruled, PLACE_LIFE, SHORT_GRANT, Shut, TOMBSTONE_LIFE,
@@ -11,11 +12,12 @@ use crate::{
 };
 
 impl Line {
-    /// Judges a claim. The line must have been [swept](Self::sweep) at this moment.
+    /// Grants, queues or refreshes a claim. The queue must have been [swept](Self::sweep) at the same time
+    /// `at`.
     ///
     /// # Errors
     ///
-    /// When the claim is not judged at all; nothing has changed then.
+    /// Fails if the claim is rejected. Nothing has changed in that case.
     pub fn claim(
         &mut self,
         at: Moment,
@@ -68,6 +70,35 @@ impl Line {
         self.grant(at, claim, mine, counter, life)
     }
 
+    /// Like [`claim`](Self::claim), but a queue entry or a new grant lasts at least `allowance`. No grant exceeds the
+    /// claim's TTL, and a repeated grant is not extended.
+    ///
+    /// # Errors
+    ///
+    /// As [`claim`](Self::claim).
+    pub fn claim_with_allowance(
+        &mut self,
+        at: Moment,
+        claim: &Claim,
+        allowance: Duration,
+        counter: &mut Counter,
+        life: Option<Arc<str>>,
+    ) -> Result<State, Overruled> {
+        let held = self.members.iter().any(|member| member.id == claim.id && member.held.is_some());
+        let mut state = self.claim(at, claim, counter, life)?;
+        if let Some(member) = self.members.iter_mut().find(|member| member.id == claim.id && !held) {
+            let lifetime = match &mut state {
+                State::Granted(grant) => {
+                    grant.ttl = grant.ttl.max(allowance.min(claim.ttl));
+                    grant.ttl
+                }
+                _ => allowance,
+            };
+            member.until = member.until.max(at.boot.after(lifetime));
+        }
+        Ok(state)
+    }
+
     fn grant(
         &mut self,
         at: Moment,
@@ -80,7 +111,7 @@ impl Line {
             Minted::Run(token, tokens) => (token, tokens),
             Minted::Refused(state) => return Ok(state),
         };
-        // Only a claim that has waited may have died while nobody looked.
+        // Only a claim that has waited may belong to a process that died unnoticed.
         let waited = mine.is_some() && !crate::fault!("grant_never_short");
         let ttl = if waited { claim.ttl.min(SHORT_GRANT) } else { claim.ttl };
         let index = mine.unwrap_or_else(|| self.push(at.boot, claim, life));
@@ -93,7 +124,7 @@ impl Line {
         Ok(State::Granted(Grant { token, tokens, ttl }))
     }
 
-    /// The grant again, with what is left of it; or, for a quorum node, a raise of its token.
+    /// Repeats the grant with its remaining time. On a quorum node, raises the token to the proposed one.
     pub(super) fn repeat(&mut self, at: Moment, index: usize, claim: &Claim, counter: &mut Counter) -> State {
         let member = &mut self.members[index];
         let Some(held) = &mut member.held else { return State::Spent };
@@ -158,7 +189,8 @@ impl Line {
         self.members.len() - 1
     }
 
-    /// Whether the member at `other` is ahead of the one at `index`: every holder is, and who came earlier.
+    /// Returns whether the entry at `other` is ahead of the one at `index`: it holds the lock or arrived
+    /// earlier.
     pub(super) fn is_ahead(&self, other: usize, index: usize) -> bool {
         let holds = self.members[other].held.is_some();
         if crate::fault!("rule_ignores_line") {
@@ -172,7 +204,7 @@ impl Line {
         members.filter(|(other, _)| self.is_ahead(*other, index)).map(|(_, member)| member.claims()).collect()
     }
 
-    /// What a claim that does not stand in the line yet has to fit beside.
+    /// Returns the shares that a claim must leave room for if it is not yet queued.
     fn ahead_of_newcomer(&self, now: BootTime, turn: Turn) -> Vec<Share> {
         let counts = |member: &&Member| {
             let long = now.since(member.since) >= LONG_WAIT;
@@ -182,14 +214,14 @@ impl Line {
         self.members.iter().filter(counts).map(Member::claims).collect()
     }
 
-    /// When the first of those ahead may run out.
+    /// Returns the earliest expiry among the entries ahead.
     pub(super) fn first_to_lapse(&self, mine: Option<usize>) -> Option<BootTime> {
         let index = mine.unwrap_or(self.members.len());
         let members = self.members.iter().enumerate();
         members.filter(|(other, _)| self.is_ahead(*other, index)).map(|(_, member)| member.until).min()
     }
 
-    /// Prolongs a claim that holds. The line must have been [swept](Self::sweep) at this moment.
+    /// Renews a held claim. The queue must have been [swept](Self::sweep) at the same time `at`.
     pub fn renew(&mut self, at: Moment, id: ClaimId, tenure: &Tenure) -> Renewal {
         let now = at.boot;
         let member = self.members.iter_mut().find(|member| member.id == id);
@@ -207,13 +239,13 @@ impl Line {
         *note = tenure.note.clone();
         held.renewals = held.renewals.saturating_add(1);
         held.tenure = tenure.count;
-        // One that was sent before the lease grew knows the old token only.
+        // A renewal sent before an upgrade still carries the old token.
         held.token = held.token.max(tenure.token);
         Renewal::Kept { ttl: *ttl, server_time: Some(at.wall) }
     }
 
-    /// What a renewal by "set with a ttl" does to a lease that is gone: only a [planted fault](mod@crate::fault)
-    /// comes here.
+    /// Recreates a lease that is gone, as a renewal implemented by "set with a TTL" would. Only a
+    /// [mutant](mod@crate::fault) calls this.
     fn forge(&mut self, at: Moment, id: ClaimId, tenure: &Tenure) -> Renewal {
         let now = at.boot;
         self.members.push(Member {
@@ -244,7 +276,7 @@ impl Line {
         Renewal::Kept { ttl: TOMBSTONE_LIFE, server_time: Some(at.wall) }
     }
 
-    /// Ends a claim, whether it holds, waits or is unknown. The line must have been [swept](Self::sweep).
+    /// Ends a claim, whether it is held, waiting or unknown. The queue must have been [swept](Self::sweep).
     pub fn release(&mut self, now: BootTime, id: ClaimId, leave: Leave) -> Release {
         let mine = |member: &Member| {
             member.id == id || (crate::fault!("release_ignores_id") && member.held.is_some())
@@ -265,17 +297,25 @@ impl Line {
         }
         Release::Released
     }
+
+    /// Ends the cooldown if `by` started it, and returns whether it did. The queue must have been
+    /// [swept](Self::sweep).
+    pub fn end_cooldown(&mut self, by: &Owner) -> bool {
+        let ended = self.shut.take_if(|shut| shut.by.id() == by.id()).is_some();
+        self.version += u64::from(ended);
+        ended
+    }
 }
 
-/// What a new tenure gets.
+/// The result of allocating tokens for a new tenure.
 pub(super) enum Minted {
-    /// The first of so many tokens.
+    /// The first token and the number of tokens.
     Run(Token, u32),
-    /// None, since the proposed one is not above the counter.
+    /// The counter refused the proposed token.
     Refused(State),
 }
 
-/// The tokens of a new tenure.
+/// Allocates the tokens for a new tenure.
 pub(super) fn mint(
     at: Moment,
     claim: &Claim,

@@ -1,22 +1,24 @@
-//! What has run out at a moment, whether somebody has swept the line since or not.
+//! Expiry of leases, queue entries and cooldowns, whether or not the queue has been swept.
 
 use super::{Line, Member, Ruling, Shut, TOMBSTONE_LIFE};
 use crate::{BootTime, Note};
 
 impl Line {
-    /// For stores whose clock is a wall clock, before all else, also before a mere look. If the line was `written` at a
-    /// moment that is still to come, the clock has stepped back since, and all that the line is dated by goes back with
-    /// it, `written` included: every lease, place and closure has as much left as it had then.
+    /// Compensates for a backward step of the clock. Stores that use a wall clock call this before every
+    /// operation, including reads.
     ///
-    /// So nothing outlasts its time by the width of a step, but at most by the time between the two writes that the step
-    /// fell between; and nothing ends early.
+    /// If the queue was `written` at a time that is now in the future, the clock has stepped back. All
+    /// timestamps, including `written`, then move back by the difference, so each lease, queue entry and
+    /// cooldown keeps the time that it had left. Nothing ends early. Nothing is extended by the size of the
+    /// step, only by at most the time between the writes before and after it.
     ///
-    /// `written` is kept beside the line and set by whatever changes it. A step that leaves a claim which was stated,
-    /// granted or renewed right then need not: that claim says when it was. What changed here is written back in any case,
-    /// or the same step back would be taken off again by whoever comes next.
+    /// The store keeps `written` alongside the queue and updates it on every change. It may skip that when
+    /// the operation leaves a claim that was just submitted, granted or renewed, because the claim records
+    /// the time. Changes made by this method must always be written back, or the next operation would
+    /// subtract the same step again.
     pub fn rewind(&mut self, written: &mut BootTime, now: BootTime) {
         let Self { members, shut, tombstones: _, version: _ } = self;
-        // Ended ids are remembered for longer, which hurts nobody: there may be a hundred thousand.
+        // Tombstones are not adjusted: keeping them longer is harmless, and there may be a hundred thousand.
         let by = members.iter().map(|member| member.renewed).fold(*written, BootTime::max).since(now);
         for Member { since, until, renewed, held, .. } in members {
             let held = held.iter_mut().map(|held| &mut held.since);
@@ -30,7 +32,8 @@ impl Line {
         *written = now.min(*written);
     }
 
-    /// Drops what has run out, and whose process `is_dead`. Every other step starts with this one.
+    /// Removes what has expired, and the entries for which `is_dead` is true. Call this before every other
+    /// operation.
     pub fn sweep(&mut self, now: BootTime, is_dead: impl Fn(&Member) -> bool) {
         self.version = self.version_once_swept(now, &is_dead);
         self.shut = self.shut_once_swept(now, &is_dead);
@@ -38,8 +41,9 @@ impl Line {
         self.members.retain(|member| {
             let goes = member.is_over(now, &is_dead);
             if goes && member.held.is_some() {
-                // Long enough for a claimant that retries within its ttl to hear that the id is spent; from its end,
-                // whenever that is noticed, since a store may drop by itself what has run out.
+                // Keep the tombstone long enough for a client that retries within its TTL to learn that the
+                // id is spent. Count from the end of the lease, not from this sweep, because a store may drop
+                // expired data by itself.
                 ended.push((member.id, member.until.min(now).after(member.ttl + TOMBSTONE_LIFE)));
             }
             !goes
@@ -50,19 +54,19 @@ impl Line {
         self.tombstones.sweep(now);
     }
 
-    /// The version once what has run out is swept. Looking sweeps nothing: by the bare version, who looked at
-    /// a line with a dead holder would be told of that same expiry again and again.
+    /// Returns the version that the queue would have after a sweep. Reads do not sweep, so with the stored
+    /// version a client watching a dead holder would be notified of the same expiry repeatedly.
     pub(super) fn version_at(&self, now: BootTime) -> u64 {
         self.version_once_swept(now, &|_| false)
     }
 
-    /// What keeps the name shut, once what has run out is swept.
+    /// Returns the cooldown that would be in effect after a sweep.
     pub(super) fn shut_at(&self, now: BootTime) -> Option<Shut> {
         self.shut_once_swept(now, &|_| false)
     }
 
-    /// One step more for each claim that goes, and for each closure that is over, also one that nobody has written
-    /// down: so it only rises as time goes on, and says the same before a sweep as after.
+    /// Adds one for each expired claim and each ended cooldown, including cooldowns that were never stored.
+    /// The result only increases with time, and is the same before and after a sweep.
     fn version_once_swept(&self, now: BootTime, is_dead: &impl Fn(&Member) -> bool) -> u64 {
         let over = self.members.iter().filter(|member| member.is_over(now, is_dead));
         let left = over.clone().filter_map(|member| member.shuts_until(now, is_dead));
@@ -81,7 +85,7 @@ impl Line {
         closures.filter(|shut| shut.until > now).reduce(Shut::longer)
     }
 
-    /// When something runs out next.
+    /// Returns the next time that a lease, queue entry or cooldown expires.
     pub(super) fn next_lapse(&self, now: BootTime) -> Ruling {
         let lapsed = |member: &&Member| member.until <= now;
         let left =
@@ -98,10 +102,10 @@ impl Member {
         (self.until <= now && lapses) || is_dead(self)
     }
 
-    /// Until when the name stays shut after it, which is over by now and was not given back.
+    /// Returns the end of the lock delay for this entry, which has ended without a release.
     fn shuts_until(&self, now: BootTime, is_dead: &impl Fn(&Self) -> bool) -> Option<BootTime> {
         let held = self.held.as_ref().filter(|_| !crate::fault!("no_aftermath"))?;
-        // What is anchored holds beyond its end, for as long as anybody saw: it is over since it is seen to be.
+        // An anchored lease may have outlasted its TTL, so it ends when its holder is found dead.
         let end = if self.anchored && is_dead(self) { now } else { self.until.min(now) };
         let until = end.after(self.aftermath.delay).max(held.since.after(self.aftermath.at_least));
         (until > end).then_some(until)
@@ -151,18 +155,19 @@ mod tests {
         let mut untouched = line.clone();
         let mut written = START;
         untouched.rewind(&mut written, START.after(TTL / 2));
-        assert_eq!(untouched, line, "a clock that went on is no matter");
+        assert_eq!(untouched, line, "a clock that moves forward must change nothing");
 
         let hour_before = START.before(HOUR);
         line.rewind(&mut written, hour_before);
-        // Whoever comes next finds nothing to be taken off.
+        // The next operation finds no step to compensate for.
         line.rewind(&mut written, hour_before.after(TTL / 2));
         assert_eq!(line.members[0].until, hour_before.after(TTL));
         line.sweep(hour_before.after(TTL), |_| false);
         assert!(line.members.is_empty());
     }
 
-    /// A step that is shorter than the lease is old leaves its own date in the past; whoever waits has written since.
+    /// A step smaller than the lease's age leaves the lease's own timestamp in the past. The waiter's later
+    /// write reveals the step.
     #[test]
     fn nor_by_a_small_step_while_somebody_waits() {
         let mut line = Line::default();
@@ -170,7 +175,7 @@ mod tests {
         let asked = START.after(TTL / 2);
         claim(&mut line, 2, asked);
         let stepped = asked.before(TTL / 3);
-        // A claim says itself when it was stated.
+        // The claim records when it was submitted.
         line.rewind(&mut BootTime::default(), stepped);
         assert_eq!(line.members[0].until, stepped.after(TTL / 2), "half of it was left");
         assert_eq!(line.members[1].renewed, stepped);

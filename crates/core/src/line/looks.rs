@@ -1,10 +1,10 @@
-//! A line as people look at it.
+//! Snapshots of a queue.
 
 use super::{Line, Member, Moment, Shut, Watch};
 use crate::{BootTime, Closure, Entry, LockName, Snapshot};
 
 impl Line {
-    /// The line as people look at it, without what has run out.
+    /// Returns a snapshot of the queue without its expired entries.
     #[must_use]
     pub fn snapshot(&self, at: Moment, name: &LockName) -> Snapshot {
         let now = at.boot;
@@ -14,7 +14,7 @@ impl Line {
             name: name.clone(),
             holders: holders.into_iter().map(|member| member.entry(now)).collect(),
             waiters: waiters.into_iter().map(|member| member.entry(now)).collect(),
-            // Nobody may have swept since a lease ran out that leaves the name shut.
+            // An expired lease may have started a lock delay that no sweep has stored yet.
             closed: self.shut_at(now).map(|shut| shut.closure(now)),
             cursor: Watch::Any(self.version_at(now)).cursor(),
             server_time: Some(at.wall),

@@ -1,73 +1,76 @@
-//! Why a claim is not judged at all, and what its owner is told.
+//! Reasons for rejecting a claim, and their error messages.
 
 use crate::{Claim, Code, ConfigError, Error, LockName, Op, Share, StoreError, StoreErrorKind};
 
-/// Why a claim was not even judged.
+/// The reason why a claim was rejected instead of granted or queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Overruled {
-    /// It came after its time: it was given up long ago.
+    /// The claim arrived after its deadline, so its client has abandoned it.
     Late,
-    /// Its owner has changed its share since this was stated.
+    /// The owner has changed the claim's share since this request was sent.
     Outdated,
-    /// Somebody else thinks that there are a different number of permits.
+    /// Another claim on the lock uses a different number of permits.
     Disagrees {
-        /// What the other claims.
+        /// The other claim's share.
         theirs: Share,
     },
-    /// It holds, and wants more beside others of its kind: two of them would wait for each other.
+    /// The holder asked to upgrade a share that several claims can hold. Two such upgrades would deadlock.
     CannotGrow {
-        /// What it holds.
+        /// The held share.
         held: Share,
     },
-    /// It takes part of another whole than it says: a mutex does not become one of three permits.
+    /// The holder asked for a share with a different limit. A mutex cannot become one of three permits.
     OtherKind {
-        /// What it holds.
+        /// The held share.
         held: Share,
     },
-    /// What waits, or takes a lease over, cannot change its share by the way.
+    /// A claim cannot change its share while it waits or takes over a lease.
     OtherShare {
-        /// What it stands there with.
+        /// The share that the queue has for the claim.
         stands: Share,
     },
-    /// Another claim of the same step is for this name too.
+    /// Another claim in the same batch has the same name.
     NamedTwice,
-    /// The tokens are used up.
+    /// The token range is exhausted.
     NoTokenLeft,
 }
 
 impl Overruled {
-    /// The error for the claimant.
+    /// Converts the rejection into the error for the caller.
     #[must_use]
     pub fn into_error(self, store: &str, claim: &Claim) -> Error {
         let Claim { name, share: mine, .. } = claim;
         let error = |kind, message: &str| StoreError::new(kind, Op::Claim, store).about(name).saying(message);
         let wrong = |message: String, help: &str| Error::from(ConfigError::new(message).help(help));
         match self {
-            Self::Late => error(StoreErrorKind::Unavailable, "the claim came too late to be judged").into(),
+            Self::Late => {
+                error(StoreErrorKind::Unavailable, "the request arrived too late to be processed").into()
+            }
             Self::Outdated => {
-                error(StoreErrorKind::Unavailable, "its share was changed since this was stated").into()
+                error(StoreErrorKind::Unavailable, "a later request has changed the lock mode").into()
             }
             Self::Disagrees { theirs } => ConfigError::new(format!(
-                "{name}: {mine} permits here, {theirs} elsewhere: one name has one number of permits"
+                "{name}: {mine} permits here, {theirs} elsewhere: all clients must use the same number of \
+                 permits"
             ))
             .code(Code::DISAGREES)
-            .help("give every user of the name the same number, or wait until the others have ended")
+            .help("use the same number in every client, or wait until the others have released the lock")
             .into(),
             Self::CannotGrow { held } => wrong(
                 format!(
-                    "{name}: a lease that is {held} cannot become {mine}: two such would wait for each other"
+                    "{name}: a lease that is {held} cannot become {mine}: two such upgrades would deadlock"
                 ),
-                "take it upgradeable, or give it back and ask anew",
+                "acquire it as upgradeable, or release it and acquire it again",
             ),
             Self::OtherKind { held } => wrong(
                 format!(
-                    "{name}: a lease that is {held} cannot become {mine}: they are not parts of one whole"
+                    "{name}: a lease that is {held} cannot become {mine}: the lock modes are incompatible"
                 ),
-                "give it back and ask anew",
+                "release it and acquire it again",
             ),
             Self::OtherShare { stands } => wrong(
-                format!("{name}: the claim stands there as {stands}, and cannot become {mine}"),
-                "state the share that it stands there with; more or less can be asked for once it holds",
+                format!("{name}: the claim is registered as {stands} and cannot become {mine}"),
+                "request the original lock mode; it can be changed once the lock is held",
             ),
             Self::NamedTwice => named_twice(name).into(),
             Self::NoTokenLeft => {
@@ -77,8 +80,8 @@ impl Overruled {
     }
 }
 
-/// What somebody is told who wants a name twice in one step: he would wait for himself.
+/// Returns the error for a batch that names one lock twice, and so would wait for itself.
 pub(crate) fn named_twice(name: &LockName) -> ConfigError {
-    ConfigError::new(format!("{name}: it is claimed twice in one step"))
-        .help("claim each name once; several shares of one name are one larger share")
+    ConfigError::new(format!("{name}: the lock is requested twice in one batch"))
+        .help("request each lock once; to take several permits, ask for them in one claim")
 }

@@ -1,11 +1,11 @@
-//! How a lease changes what it takes: a reader becomes the writer, a writer a reader.
+//! Converting a held lease to another share: upgrades and downgrades.
 
 use super::claims::{Minted, mint};
 use super::{Line, Member, Moment, Overruled};
 use crate::{BootTime, Claim, Counter, Grant, Share, State, Turn, Verdict, admit};
 
 impl Line {
-    /// Judges a claim that holds already: a repeat, or a change of its share.
+    /// Handles a claim that already holds the lock: a repeat or a conversion.
     pub(super) fn restate(
         &mut self,
         at: Moment,
@@ -15,14 +15,15 @@ impl Line {
     ) -> Result<State, Overruled> {
         let member = &mut self.members[index];
         let held = member.share;
-        // A first statement that was under way for long would make the writer of today a reader behind his back.
+        // Otherwise a delayed earlier request could downgrade the current writer without its knowledge.
         if claim.reshape < member.reshape && !crate::fault!("old_statement_counts") {
             return Err(Overruled::Outdated);
         }
         if held.disagrees(claim.share) {
             return Err(Overruled::Disagrees { theirs: held });
         }
-        // Less of another whole may be too much for the others: two of three permits beside five readers.
+        // A smaller amount under a different limit may still conflict, such as two of three permits alongside
+        // five readers.
         if held.of() != claim.share.of() {
             return Err(Overruled::OtherKind { held });
         }
@@ -33,7 +34,7 @@ impl Line {
             return self.grow(at, index, claim, counter);
         }
         member.reshape = claim.reshape;
-        // The wish for more is given up: whoever stood back for it may go.
+        // Cancel any pending upgrade, which may unblock the waiters behind it.
         let gave_up = member.wanted.take().is_some();
         if gave_up || claim.share != held {
             member.share = claim.share;
@@ -42,7 +43,8 @@ impl Line {
         Ok(self.repeat(at, index, claim, counter))
     }
 
-    /// Waits for the other holders alone: whoever waits in line may be waiting for this very lease.
+    /// Upgrades a lease. Waits only for the other holders, because queued waiters may be waiting for this
+    /// lease.
     fn grow(
         &mut self,
         at: Moment,
@@ -52,7 +54,8 @@ impl Line {
     ) -> Result<State, Overruled> {
         let others = self.other_holders(index, |_| true);
         let in_the_way = if let Some(shut) = &self.shut {
-            // A reader that died may still be reading; to write is to begin anew.
+            // A reader that is presumed dead may still be reading, so an upgrade waits like a new
+            // acquisition.
             Some(State::Closed(shut.closure(at.boot)))
         } else if admit(&others, claim.share) != Verdict::Admit {
             let retry_after = self.first_holder_to_lapse(index).map(|until| until.since(at.boot));
@@ -61,7 +64,7 @@ impl Line {
             None
         };
         if let Some(state) = in_the_way {
-            // A try leaves no wish, nor the one before it: what was stated last counts.
+            // A try leaves no pending upgrade, and cancels an earlier one: the latest request wins.
             let wanted = (claim.turn != Turn::Now).then_some(claim.share);
             let member = &mut self.members[index];
             member.reshape = claim.reshape;
@@ -70,7 +73,7 @@ impl Line {
             }
             return Ok(state);
         }
-        // Who wrote under the old token before may be a reader that was paused: writes begin a tenure of their own.
+        // Writes get a new token, so that they are fenced from a reader that was paused under an older one.
         let token = match mint(at, claim, 1, counter)? {
             Minted::Run(token, _) => token,
             Minted::Refused(state) => return Ok(state),
@@ -85,7 +88,7 @@ impl Line {
         Ok(State::Granted(Grant { token, tokens: 1, ttl }))
     }
 
-    /// The shares of those who hold besides this one.
+    /// Returns the shares of the other holders for which `counts` is true.
     pub(super) fn other_holders(&self, index: usize, counts: impl Fn(&Member) -> bool) -> Vec<Share> {
         let members = self.members.iter().enumerate();
         let others = members.filter(|(other, member)| *other != index && member.held.is_some());

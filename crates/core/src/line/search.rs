@@ -1,4 +1,4 @@
-//! Every short story of a few claims on one line, and many long ones at random, held to what must always be so.
+//! Checks the queue's invariants on every short scenario with three claims, and on many long random ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +13,17 @@ const TTL: Duration = Duration::from_secs(5);
 const DELAY: Duration = Duration::from_secs(3);
 const SHARES: [Share; 3] = [Share::SHARED, Share::UPGRADEABLE, Share::EXCLUSIVE];
 const TURNS: [Turn; 3] = [Turn::Now, Turn::Any, Turn::Fifo];
-/// Claims that a story is about: number 2 leaves its name shut if it ends uncleanly.
+/// The number of claims in a scenario. Claim 2 has a lock delay.
 const CLAIMS: usize = 3;
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
-    /// A claim is stated, with this share.
+    /// Submits a claim with this share.
     State(usize, Share, Turn),
-    /// A claim is stated again as it was before its last change.
+    /// Resends a claim as it was before its last share change.
     Old(usize),
     Release(usize),
-    /// Its lease goes to a new claim, which takes its number.
+    /// Passes the claim's lease to a new claim, which takes over its index.
     Succeed(usize),
     Pass(Duration),
 }
@@ -58,7 +58,7 @@ fn claim(id: u128, number: usize) -> Claim {
     }
 }
 
-/// A line, and what its owners know.
+/// A scenario: a queue and the state of its clients.
 #[derive(Clone)]
 struct Story {
     line: Line,
@@ -108,9 +108,9 @@ impl Story {
                     let old = Claim { share, reshape, ..claim.clone() };
                     let before = self.held(&old);
                     self.state(&old);
-                    // What holds no longer may have been forgotten, and is then a claim like any other.
+                    // A claim that no longer holds may have been forgotten, and then counts as a new claim.
                     let same = before.is_none() || self.held(&old) == before;
-                    assert!(same, "an old statement changes nothing: {:?}", self.told);
+                    assert!(same, "a stale request must change nothing: {:?}", self.told);
                 }
             }
             Step::Release(number) => {
@@ -141,67 +141,77 @@ impl Story {
         let answer = self.line.claim(at, claim, &mut self.counter, None);
         let told = &self.told;
         match &answer {
-            Err(_) => assert_eq!(self.line, before, "what is not judged changes nothing: {told:?}"),
+            Err(_) => assert_eq!(self.line, before, "a rejected request must change nothing: {told:?}"),
             Ok(State::Granted(grant)) => {
                 let is_new = held.is_none_or(|(_, token)| token != grant.token);
                 assert!(!is_new || self.highest < Some(grant.token), "tokens rise: {told:?}");
                 self.highest = self.highest.max(grant.token.after(grant.tokens - 1));
                 assert_eq!(self.held(claim), Some((claim.share, grant.token)), "{told:?}");
                 let mut mine = self.line.members.iter().filter(|member| member.id == claim.id);
-                assert!(mine.all(|member| member.wanted.is_none()), "it has what it wants: {told:?}");
+                assert!(
+                    mine.all(|member| member.wanted.is_none()),
+                    "a granted claim must have no pending upgrade: {told:?}"
+                );
                 let fits = claim.succeeds.is_some() || held.is_some() || {
                     let others =
                         self.line.members.iter().filter(|other| other.id != claim.id && other.held.is_some());
                     let others: Vec<Share> = others.map(super::Member::claims).collect();
                     admit(&others, claim.share) == Verdict::Admit
                 };
-                assert!(fits, "a newcomer stands back for a wish: {told:?}");
+                assert!(fits, "a new claim must wait behind a pending upgrade: {told:?}");
                 assert!(
                     before.shut.is_none() || held.is_some() || claim.succeeds.is_some(),
                     "shut: {told:?}"
                 );
             }
             Ok(_) => {
-                assert_eq!(self.held(claim), held, "a lease ends by no statement: {told:?}");
+                assert_eq!(self.held(claim), held, "a claim request must not end a lease: {told:?}");
                 let stands = self.line.members.iter().any(|member| {
                     member.id == claim.id && (member.held.is_none() || member.wanted.is_some())
                 });
                 let stood =
                     before.members.iter().any(|member| member.id == claim.id && member.held.is_none());
-                assert!(claim.turn != Turn::Now || !stands || stood, "a try leaves nothing: {told:?}");
+                assert!(
+                    claim.turn != Turn::Now || !stands || stood,
+                    "a failed try must leave no entry: {told:?}"
+                );
             }
         }
-        // Asking again changes nothing, and has the same answer.
+        // Repeating the request changes nothing and gets the same response.
         let (line, counter) = (self.line.clone(), self.counter);
         let again = self.line.claim(at, claim, &mut self.counter, None);
         assert_eq!((self.counter, &again), (counter, &answer), "{told:?}");
         assert_eq!(self.line, line, "{told:?}");
     }
 
-    /// What must be so at any time, once the line is swept.
+    /// Asserts the invariants of a swept queue.
     fn check(&self) {
         let (line, told) = (&self.line, &self.told);
         let holders: Vec<_> = line.members.iter().filter(|member| member.held.is_some()).collect();
         let taken: u64 = holders.iter().map(|member| u64::from(member.share.take())).sum();
-        assert!(holders.iter().all(|member| taken <= u64::from(member.share.of())), "the rule: {told:?}");
+        assert!(
+            holders.iter().all(|member| taken <= u64::from(member.share.of())),
+            "holders must not exceed the limit: {told:?}"
+        );
         let wishes: Vec<_> = line.members.iter().filter(|member| member.wanted.is_some()).collect();
-        assert!(wishes.len() <= 1, "two would wait for each other: {told:?}");
+        assert!(wishes.len() <= 1, "two pending upgrades would deadlock: {told:?}");
         assert!(
             wishes.iter().all(|member| member.held.is_some() && member.claims().take() > member.share.take()),
             "{told:?}"
         );
-        // Whoever is woken finds that its turn has come, and whose turn has come is woken.
+        // A waiter is woken if and only if it is its turn.
         let woken: Vec<ClaimId> = line.ready().map(|member| member.id).collect();
         for member in line.members.iter().filter(|member| member.held.is_none() || member.wanted.is_some()) {
             let ready = line.rule(self.now, Watch::Turn(member.id)) == Ruling::Ready;
             assert_eq!(ready, woken.contains(&member.id), "{member:?} of {line:?}: {told:?}");
         }
-        // Of those who wait, somebody can go, or something in the way runs out by itself.
+        // Either a waiter can proceed, or it is blocked by something that will expire.
         let stuck = woken.is_empty() && holders.is_empty() && line.shut.is_none();
-        assert!(!stuck || line.members.is_empty(), "nobody can go: {told:?}");
+        assert!(!stuck || line.members.is_empty(), "no waiter can proceed: {told:?}");
     }
 
-    /// Lets time pass in small steps: who looks sees what a sweep would make of it, and hears of each change.
+    /// Advances time in small steps. Checks that a snapshot is the same before and after a sweep, and that
+    /// its cursor changes exactly when its content does.
     fn pass(&mut self, by: Duration) {
         let name = LockName::parse("a").unwrap();
         let end = self.now.after(by);
@@ -218,7 +228,12 @@ impl Story {
             assert_eq!(seen, look(&swept, self.at()), "before a sweep and after: {:?}", self.told);
             let ids = |seen: &[crate::Entry]| seen.iter().map(|entry| entry.id).collect::<Vec<_>>();
             let moved = (ids(&seen.0), seen.1, &seen.2) != (ids(&last.0), last.1, &last.2);
-            assert_eq!(moved, seen.3 != last.3, "a look is out of date when it is: {:?}", self.told);
+            assert_eq!(
+                moved,
+                seen.3 != last.3,
+                "the cursor must change exactly when the snapshot does: {:?}",
+                self.told
+            );
             last = seen;
         }
     }
@@ -240,13 +255,13 @@ fn search(story: &Story, depth: usize, count: &mut u64) {
 fn every_short_story_of_three_claims_keeps_the_law() {
     let mut count = 0;
     search(&Story::new(), 3, &mut count);
-    println!("{count} stories");
+    println!("{count} scenarios");
 }
 
 #[test]
 fn many_long_stories_keep_the_law() {
     let steps = steps();
-    // A generator of its own: the same stories each time, and no crate more.
+    // An inline xorshift generator gives the same scenarios on each run without another dependency.
     let mut dice: u64 = 0x9e37_79b9_7f4a_7c15;
     let mut roll = |sides: usize| {
         dice ^= dice << 13;

@@ -1,4 +1,4 @@
-//! How a lease goes to another owner without ever being free.
+//! Passing a lease to another owner without the lock becoming free.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use super::{Held, Line, Member, Moment, Overruled, TOMBSTONE_LIFE};
 use crate::{Claim, ClaimId, Counter, Grant, State};
 
 impl Line {
-    /// Puts a claim, which may have waited so far, into the place of one that holds.
+    /// Replaces the holder `old` with `claim`, which may have been waiting.
     pub(super) fn succeed(
         &mut self,
         at: Moment,
@@ -20,12 +20,13 @@ impl Line {
         let held = self.members.iter().find(|member| holds(member));
         let Some((stands, place, old_ttl)) = held.map(|member| (member.share, member.place, member.ttl))
         else {
-            // Final: the same statement, arriving once more, must not take what somebody gets under the old id later.
+            // The result is final: a duplicate of this request must not take over a later grant to the old
+            // id.
             self.withdraw(claim.id);
             self.bury(claim.id, at.boot.after(TOMBSTONE_LIFE));
             return Ok(State::Spent);
         };
-        // Otherwise asking again, when the reply was lost, would change the share.
+        // Otherwise a retry after a lost response would change the share.
         if stands != claim.share {
             return Err(Overruled::OtherShare { stands });
         }
@@ -83,7 +84,7 @@ impl Line {
         Ok(State::Granted(Grant { token, tokens, ttl }))
     }
 
-    /// Takes a place in line back, if there is one.
+    /// Removes the queue entry with this id, if there is one.
     fn withdraw(&mut self, id: ClaimId) {
         let before = self.members.len();
         self.members.retain(|member| member.id != id);

@@ -1,4 +1,4 @@
-//! How several claims are judged as one: all or none.
+//! Atomic batches of claims: all are granted, or none.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -6,27 +6,27 @@ use std::sync::Arc;
 use super::{Line, Member, Moment, Overruled, Shut};
 use crate::{BootTime, Claim, ClaimId, Counter, LockName, State, Turn};
 
-/// What several claims came to.
+/// The result of a batch of claims.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Joint {
-    /// All of them hold.
+    /// All claims are granted.
     All(Vec<State>),
-    /// None of them does by this step, and the lines are as they were.
+    /// This request granted no claim, and the queues are unchanged.
     None {
-        /// The first that was in the way.
+        /// The index of the first claim that was blocked.
         index: usize,
-        /// Where it stands.
+        /// That claim's state.
         state: State,
     },
 }
 
 impl Line {
-    /// Judges several claims, each with the line of its name, as one. The lines must have been
-    /// [swept](Self::sweep) at this moment.
+    /// Grants all claims or none, each on the queue paired with it. The queues must have been
+    /// [swept](Self::sweep) at the same time `at`.
     ///
     /// # Errors
     ///
-    /// When one of them is not judged at all, by its place; nothing has changed then.
+    /// Returns the index of a rejected claim and the reason. Nothing has changed in that case.
     pub fn claim_all(
         at: Moment,
         pairs: &mut [(Self, &Claim)],
@@ -41,7 +41,7 @@ impl Line {
         let mut states = Vec::with_capacity(pairs.len());
         let mut failed = None;
         for (index, (line, claim)) in pairs.iter_mut().enumerate() {
-            // Whatever their turn: a place in one line, kept while others are waited for, is half of it left behind.
+            // Ignore the queue policy: an entry left in one queue would be a partial result.
             let now = Claim { turn: Turn::Now, ..(*claim).clone() };
             match line.claim(at, &now, counter, life.cloned()) {
                 Ok(state @ State::Granted(_)) => states.push(state),
@@ -63,13 +63,15 @@ impl Line {
     }
 }
 
-/// The first claim, by its place, whose name an earlier one has too: as one step they would exclude each other.
+/// Returns the index of the first name that repeats an earlier one. In one batch, the two would block each
+/// other.
 pub(crate) fn named_twice<'a>(names: impl Iterator<Item = &'a LockName>) -> Option<usize> {
     let mut seen = HashSet::new();
     names.into_iter().position(|name| !seen.insert(name))
 }
 
-/// A line as it was, but for the tombstones that one claim cannot touch: a busy name has thousands.
+/// A queue's state for rollback. Includes only the tombstones that the claim can change: a busy lock has
+/// thousands.
 struct Before {
     members: Vec<Member>,
     shut: Option<Shut>,

@@ -1,13 +1,13 @@
-//! Ended ids, remembered for a while: found by id, dropped by time, however many there are.
+//! The ids of recently ended claims, indexed by id and by expiry.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{Hash, Hasher};
 
 use crate::{BootTime, ClaimId};
 
-/// Ids that ended and must not be granted any more, each until some moment.
+/// The ids of ended claims that must not be granted again, each with an expiry.
 ///
-/// A busy name ends thousands of claims while one is remembered, so neither a look nor a sweep walks all of them.
+/// A busy lock accumulates thousands of tombstones, so neither a lookup nor a sweep scans them all.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Tombstones {
     until: HashMap<ClaimId, BootTime>,
@@ -15,32 +15,32 @@ pub struct Tombstones {
 }
 
 impl Hash for Tombstones {
-    /// By time alone: the other half says the same in no order.
+    /// Hashes only the ordered index. The map holds the same data, unordered.
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.ends.hash(state);
     }
 }
 
 impl Tombstones {
-    /// Whether nothing is remembered.
+    /// Returns whether there are no tombstones.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.until.is_empty()
     }
 
-    /// Whether this id has ended.
+    /// Returns whether this id has a tombstone.
     #[must_use]
     pub fn contains(&self, id: ClaimId) -> bool {
         self.until.contains_key(&id)
     }
 
-    /// Until when this id is remembered, if it is.
+    /// Returns when this id's tombstone expires, if it has one.
     #[must_use]
     pub fn until(&self, id: ClaimId) -> Option<BootTime> {
         self.until.get(&id).copied()
     }
 
-    /// Remembers that this id has ended, at least until then.
+    /// Adds a tombstone for this id that lasts at least until `until`.
     pub fn bury(&mut self, id: ClaimId, until: BootTime) {
         let old = self.until.get(&id).copied();
         if old.is_some_and(|old| old >= until) {
@@ -53,7 +53,7 @@ impl Tombstones {
         self.ends.insert((until, id));
     }
 
-    /// Undoes what was buried since it was remembered until then, or not at all.
+    /// Rolls this id's tombstone back to an earlier expiry, or removes it if `until` is `None`.
     pub(super) fn put_back(&mut self, id: ClaimId, until: Option<BootTime>) {
         if let Some(now) = self.until.remove(&id) {
             self.ends.remove(&(now, id));
@@ -63,7 +63,7 @@ impl Tombstones {
         }
     }
 
-    /// Forgets what was to be remembered until now.
+    /// Removes the expired tombstones.
     pub fn sweep(&mut self, now: BootTime) {
         while let Some((_, id)) = self.ends.first().copied().filter(|(until, _)| *until <= now) {
             self.ends.pop_first();
@@ -71,7 +71,7 @@ impl Tombstones {
         }
     }
 
-    /// All of them, soonest forgotten first.
+    /// Iterates over the tombstones, earliest expiry first.
     pub fn iter(&self) -> impl Iterator<Item = (ClaimId, BootTime)> {
         self.ends.iter().map(|(until, id)| (*id, *until))
     }

@@ -1,21 +1,21 @@
-//! Whose turn it is, and when to look again.
+//! Decides which waiters can proceed, and when the others should check again.
 
 use super::{Line, Member};
 use crate::{BootTime, ClaimId, Cursor, Share, State, Verdict, admit};
 
-/// What a wait waits for.
+/// The condition that a wait is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Watch {
-    /// "Is it this claim's turn?"
+    /// It is this claim's turn.
     Turn(ClaimId),
-    /// "Has this claim gone?"
+    /// This claim no longer holds the lock.
     Hold(ClaimId),
-    /// "Did anything change since this version?"
+    /// The queue has changed since this version.
     Any(u64),
 }
 
 impl Watch {
-    /// The cursor that says this.
+    /// Encodes the condition as a cursor.
     #[must_use]
     pub fn cursor(self) -> Cursor {
         let (tag, number) = match self {
@@ -28,7 +28,7 @@ impl Watch {
         Cursor::new(bytes)
     }
 
-    /// What a cursor says; `None` when it is not of this kind.
+    /// Decodes a cursor. Returns `None` if it does not encode a `Watch`.
     #[must_use]
     pub fn parse(cursor: &Cursor) -> Option<Self> {
         let (tag, number) = cursor.as_bytes().split_first()?;
@@ -45,16 +45,16 @@ impl Watch {
 /// Whether a wait is over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ruling {
-    /// It is: ask again.
+    /// The wait is over: repeat the request.
     Ready,
-    /// Not yet, but look again at this moment at the latest, since something in the way may then run out.
+    /// The wait is not over. Check again by this time, when a blocking entry or cooldown may expire.
     NotBefore(BootTime),
-    /// Not yet, and nothing in the way runs out by itself.
+    /// The wait is not over, and nothing that blocks it will expire.
     NotYet,
 }
 
 impl Line {
-    /// The waiters whose turn has come, and who therefore should be woken.
+    /// Returns the waiters and pending upgrades that can now be granted, and so should be woken.
     pub fn ready(&self) -> impl Iterator<Item = &Member> {
         let open = self.shut.is_none() && !crate::fault!("wake_nobody");
         let mut ahead: Vec<Share> = Vec::new();
@@ -62,7 +62,7 @@ impl Line {
         for member in self.members.iter().filter(|_| open) {
             if member.held.is_some() { ahead.push(member.claims()) } else { waiters.push(member) }
         }
-        // What is ahead only grows: once it fills even the widest limit, nobody further back can be admitted.
+        // `ahead` only grows. Once it fills even the widest limit, no later waiter can be admitted.
         let full = |ahead: &[Share]| admit(ahead, Share::SHARED) != Verdict::Admit;
         let growing = self.members.iter().enumerate().filter(move |(index, member)| {
             let fits = |wanted| admit(&self.other_holders(*index, |_| true), wanted) == Verdict::Admit;
@@ -82,7 +82,7 @@ impl Line {
         growing.map(|(_, member)| member).chain(waiting)
     }
 
-    /// Whether a wait is over. Takes the line as it stands, swept or not.
+    /// Decides whether a wait is over. The queue need not have been swept.
     #[must_use]
     pub fn rule(&self, now: BootTime, watch: Watch) -> Ruling {
         let wakes = !crate::fault!("wake_nobody");
@@ -124,7 +124,7 @@ impl Line {
         if crate::fault!("expiry_wakes_nobody") || !wakes {
             return Ruling::NotYet;
         }
-        // The own place too: whoever does not refresh it in time stands nowhere after it lapsed.
+        // Include the waiter's own entry, which is dropped unless it is refreshed in time.
         let until = stand.iter().map(|member| member.until).fold(mine.until, BootTime::min);
         Ruling::NotBefore(until)
     }
@@ -141,11 +141,11 @@ impl Line {
         ends.filter(|until| *until > now).min().map_or(Ruling::NotYet, Ruling::NotBefore)
     }
 
-    /// From what a claim that was answered so waits on.
+    /// Returns the condition that a claim should wait for after getting this response.
     #[must_use]
     pub fn watch(&self, id: ClaimId, answer: &State) -> Watch {
         match self.members.iter().find(|member| member.id == id) {
-            // A try for more, which left no wish.
+            // A failed try to upgrade, which left no pending upgrade.
             Some(member)
                 if member.held.is_some()
                     && member.wanted.is_none()

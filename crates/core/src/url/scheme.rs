@@ -1,11 +1,11 @@
-//! The schemes of store URLs: how each is written, and which options it takes.
+//! The store URL schemes, with the syntax and options of each.
 
-/// How the part of a URL after its scheme is written.
+/// The syntax of a URL after its scheme.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shape {
     /// Nothing follows.
     Bare,
-    /// A path of this machine.
+    /// A local file path.
     Path,
     /// `//[user[:password]@]host[:port][,host ..][/path]`.
     Hosts,
@@ -13,22 +13,22 @@ pub(super) enum Shape {
 
 macro_rules! schemes {
     ($($(#[$doc:meta])+ $name:ident $text:literal $shape:ident [$($option:literal),*];)+) => {
-        /// Which store, and how it is spoken to.
+        /// A URL scheme: the kind of store and its transport.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Scheme { $($(#[$doc])+ $name),+ }
 
         impl Scheme {
-            /// All of them.
+            /// All schemes.
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
-            /// As it is written in a URL.
+            /// Returns the scheme as it is written in a URL.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$name => $text),+ }
             }
 
-            /// The options that may stand behind `?`.
+            /// Returns the query options that the scheme accepts.
             #[must_use]
             pub const fn options(self) -> &'static [&'static str] {
                 match self { $(Self::$name => &[$($option),*]),+ }
@@ -70,11 +70,11 @@ schemes! {
     RedissCluster "rediss+cluster" Hosts [
         "prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file"
     ];
-    /// A quorum of several Redis.
+    /// A Redlock quorum of Redis servers.
     RedlockRedis "redlock+redis" Hosts [
         "prefix", "node_timeout", "longest_ttl", "restart_delay", "epoch", "ca", "password_file"
     ];
-    /// A quorum of several Redis over TLS.
+    /// A Redlock quorum of Redis servers over TLS.
     RedlockRediss "redlock+rediss" Hosts [
         "prefix", "node_timeout", "longest_ttl", "restart_delay", "epoch", "ca", "password_file"
     ];
@@ -103,4 +103,14 @@ schemes! {
     Mysql "mysql" Hosts ["layout", "ssl-mode", "ca", "cert", "key", "socket", "password_file", "timeout"];
     /// MariaDB.
     Mariadb "mariadb" Hosts ["layout", "ssl-mode", "ca", "cert", "key", "socket", "password_file", "timeout"];
+}
+
+impl Scheme {
+    /// Looks up a scheme by its name or an alias.
+    pub(super) fn named(name: &str) -> Option<Self> {
+        match name {
+            "postgresql" => Some(Self::Postgres),
+            _ => Self::ALL.iter().copied().find(|scheme| scheme.as_str() == name),
+        }
+    }
 }

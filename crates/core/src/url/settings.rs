@@ -1,4 +1,4 @@
-//! What stores read out of their URLs in the same way: spans of time, files, secrets, and servers that count once.
+//! URL settings that all stores parse alike: durations, files, secrets and server lists.
 
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use super::{Endpoint, Secret, StoreUrl, UrlError};
 
-/// How long one answer may take unless the URL says otherwise, and the bounds of that.
+/// The default request timeout and its allowed range.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
-/// A secret is at most so long; more is the wrong file.
+/// The maximum length of a secret. A longer file is probably the wrong one.
 const MOST_SECRET_BYTES: usize = 4096;
 
 impl Endpoint {
-    /// The same with its port written out: `usual` where there is none.
+    /// Returns this endpoint with `usual` as its port if it has none.
     #[must_use]
     pub fn or_port(&self, usual: u16) -> Self {
         Self { host: self.host.clone(), port: Some(self.port.unwrap_or(usual)) }
@@ -21,15 +21,15 @@ impl Endpoint {
 }
 
 impl StoreUrl {
-    /// How long one answer of the store may take: the option `timeout`.
+    /// Returns the request timeout, from the `timeout` option.
     ///
     /// # Units and defaults
     ///
-    /// 10 ms to 60 s; 1.5 s where the URL says nothing.
+    /// 10 ms to 60 s. The default is 1.5 s.
     ///
     /// # Errors
     ///
-    /// When it is no such span.
+    /// Fails if the value is not a duration in that range.
     ///
     /// ```
     /// use std::time::Duration;
@@ -44,7 +44,8 @@ impl StoreUrl {
         self.timeout_or(TIMEOUT)
     }
 
-    /// The same for a store whose answers usually take longer: this long where the URL says nothing.
+    /// Like [`timeout`](Self::timeout), with `usual` as the default, for stores that typically respond more
+    /// slowly.
     ///
     /// # Errors
     ///
@@ -53,15 +54,16 @@ impl StoreUrl {
         self.span("timeout", usual, TIMEOUTS, "10ms to 60s, such as timeout=1500ms")
     }
 
-    /// The span of time that an option gives, or the usual one. `help` goes on after "write", and gives an example.
+    /// Parses an option as a duration, with `usual` as the default. `help` completes the advice "write ..."
+    /// in the error, and should include an example.
     ///
     /// # Units and defaults
     ///
-    /// A whole number and its unit: `ms`, `s`, `m` or `h`.
+    /// A whole number followed by `ms`, `s`, `m` or `h`.
     ///
     /// # Errors
     ///
-    /// When it is no span, or not within these bounds.
+    /// Fails if the value is not a duration or is outside `within`.
     pub fn span(
         &self,
         option: &str,
@@ -71,30 +73,31 @@ impl StoreUrl {
     ) -> Result<Duration, UrlError> {
         let Some(text) = self.options.get(option) else { return Ok(usual) };
         let span = span(text).filter(|span| within.contains(span));
-        span.ok_or_else(|| {
-            UrlError::new(format!("{option}={text:?} cannot be used"), format!("write {help}"))
-        })
+        span.ok_or_else(|| UrlError::new(format!("invalid value {option}={text:?}"), format!("write {help}")))
     }
 
-    /// What is in the file that an option names.
+    /// Reads the file that an option names.
     ///
     /// # Errors
     ///
-    /// When it cannot be read.
+    /// Fails if the file cannot be read.
     pub fn file(&self, option: &str) -> Result<Option<Vec<u8>>, UrlError> {
         let Some(path) = self.options.get(option) else { return Ok(None) };
         let read = std::fs::read(path).map_err(|error| {
-            UrlError::new(format!("cannot read {option}={path}: {error}"), "let this user read it")
+            UrlError::new(
+                format!("cannot read {option}={path}: {error}"),
+                "make the file readable by this user",
+            )
         });
         read.map(Some)
     }
 
-    /// The line of text in the file that an option names, without its end. `what` is what belongs there, such as "the
-    /// password".
+    /// Reads a one-line secret, without its line ending, from the file that an option names. `what` describes
+    /// the secret in errors, such as "the password".
     ///
     /// # Errors
     ///
-    /// When the file cannot be read, or holds anything but one line that is not empty.
+    /// Fails if the file cannot be read, or does not contain exactly one non-empty line.
     pub fn secret(&self, option: &str, what: &str) -> Result<Option<Secret>, UrlError> {
         let Some(bytes) = self.file(option)? else { return Ok(None) };
         let text = String::from_utf8(bytes).unwrap_or_default();
@@ -103,33 +106,33 @@ impl StoreUrl {
         if text.is_empty() || text.len() > MOST_SECRET_BYTES || text.contains(['\n', '\0']) {
             let path = self.options.get(option).map_or("", |path| path);
             return Err(UrlError::new(
-                format!("{option}={path} does not hold one line of text"),
+                format!("{option}={path} must contain exactly one line of text"),
                 format!("put {what} in it, and nothing else"),
             ));
         }
         Ok(Some(Secret::new(text)))
     }
 
-    /// The password, wherever it is: in the URL itself, or in the file that `password_file` names.
+    /// Returns the password from the URL, or from the file that `password_file` names.
     ///
     /// # Errors
     ///
-    /// When it stands in both, or the file holds no [secret](Self::secret).
+    /// Fails if both are given, or if the file does not contain a valid [secret](Self::secret).
     pub fn password_or_file(&self) -> Result<Option<Secret>, UrlError> {
         if self.password.is_some() && self.options.contains_key("password_file") {
-            let message = "a password and a password_file= both stand in the URL";
-            return Err(UrlError::new(message, "leave one of them out"));
+            let message = "the URL has both a password and a password_file=";
+            return Err(UrlError::new(message, "remove one of them"));
         }
         let in_file = self.secret("password_file", "the password")?;
         Ok(in_file.or_else(|| self.password.clone()))
     }
 
-    /// Each server with its port, where one that is named twice would count twice. `each` is what they are called, such
-    /// as "member".
+    /// Returns the servers, with `usual` as the default port, for stores where a duplicate would count twice.
+    /// `each` is the word for one server in errors, such as "member".
     ///
     /// # Errors
     ///
-    /// When one stands there twice; `help` says what to do.
+    /// Fails if a server is listed twice. `help` is the error's advice.
     ///
     /// ```
     /// use leasehold_core::StoreUrl;
@@ -144,7 +147,7 @@ impl StoreUrl {
         let mut named = HashSet::new();
         let twice = all.iter().find(|host| !named.insert((host.host.to_ascii_lowercase(), host.port)));
         match twice {
-            Some(twice) => Err(UrlError::new(format!("the {each} {twice} stands twice in the URL"), help)),
+            Some(twice) => Err(UrlError::new(format!("the {each} {twice} appears twice in the URL"), help)),
             None => Ok(all),
         }
     }
@@ -186,7 +189,7 @@ mod tests {
         }
         for bad in ["9ms", "61s", "0s", "2"] {
             let error = timeout(bad).unwrap_err();
-            assert_eq!(error.to_string(), format!("timeout={bad:?} cannot be used"));
+            assert_eq!(error.to_string(), format!("invalid value timeout={bad:?}"));
             assert_eq!(error.help(), "write 10ms to 60s, such as timeout=1500ms");
         }
     }
@@ -208,7 +211,10 @@ mod tests {
         let long = [b'x'; MOST_SECRET_BYTES + 1];
         for bad in [&b""[..], b"\n", b"hunter2\nhunter3", b"hunter2\n\n", b"hun\0ter2", b"\xff", &long] {
             let error = with(bad, &there).unwrap_err();
-            assert_eq!(error.to_string(), format!("password_file={at} does not hold one line of text"));
+            assert_eq!(
+                error.to_string(),
+                format!("password_file={at} must contain exactly one line of text")
+            );
             assert_eq!(error.help(), "put the password in it, and nothing else");
         }
         let both = with(b"hunter2", &format!("etcd://me:hunter3@a?password_file={at}")).unwrap_err();
@@ -226,7 +232,7 @@ mod tests {
         assert_eq!(all, ["a:2379", "a:1", "[::1]:2379", "A:2"]);
         for bad in ["etcd://a,b,A:2379", "etcd://A,b,a"] {
             let error = each(bad).unwrap_err();
-            assert!(error.to_string().to_lowercase().contains("member a:2379 stands twice"), "{error}");
+            assert!(error.to_string().to_lowercase().contains("member a:2379 appears twice"), "{error}");
             assert_eq!(error.help(), "name each member once");
         }
     }

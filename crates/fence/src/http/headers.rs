@@ -1,4 +1,4 @@
-//! The two headers that say under which lease a request is sent.
+//! The two headers that identify a request's lease.
 
 use std::fmt;
 
@@ -6,22 +6,22 @@ use http::header::{HeaderMap, HeaderName, HeaderValue};
 use leasehold_core::{LockName, Token};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode, utf8_percent_encode};
 
-/// The header with the lock's name, written as in a URL: what is no visible ASCII character, and `%`, as `%20`.
+/// The header for the lock name. `%` and all characters other than visible ASCII are percent-encoded.
 pub const LEASE_NAME: HeaderName = HeaderName::from_static("lease-name");
-/// The header with the token, a decimal number.
+/// The header for the token, as a decimal number.
 pub const LEASE_TOKEN: HeaderName = HeaderName::from_static("lease-token");
 
-/// What a header cannot carry as it is.
+/// The ASCII characters that are percent-encoded in the lock name.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
-/// Under which lease a request is sent.
+/// The lock name and token of the lease under which a request is sent.
 ///
 /// ```
 /// use http::HeaderMap;
 /// use leasehold_core::{LockName, Token};
 /// use leasehold_fence::http::LeaseHeaders;
 ///
-/// // Of a lease: LeaseHeaders::new(lease.name().clone(), lease.check()?)
+/// // From a lease: LeaseHeaders::new(lease.name().clone(), lease.check()?)
 /// let lease = LeaseHeaders::new(LockName::parse("report:daily")?, Token::new(41).unwrap());
 /// let mut headers = HeaderMap::new();
 /// lease.add_to(&mut headers);
@@ -37,39 +37,39 @@ pub struct LeaseHeaders {
 }
 
 impl LeaseHeaders {
-    /// Those of a lease.
+    /// Creates the headers for a lease.
     #[must_use]
     pub const fn new(name: LockName, token: Token) -> Self {
         Self { name, token }
     }
 
-    /// What is locked.
+    /// Returns the lock name.
     #[must_use]
     pub const fn name(&self) -> &LockName {
         &self.name
     }
 
-    /// The lease's token.
+    /// Returns the lease's token.
     #[must_use]
     pub const fn token(&self) -> Token {
         self.token
     }
 
-    /// Adds them to the headers of a request, in the place of any that are there.
+    /// Inserts both headers, replacing any existing values.
     pub fn add_to(&self, headers: &mut HeaderMap) {
         let name = utf8_percent_encode(self.name.as_str(), ENCODED).to_string();
-        // What is encoded so is visible ASCII, which every header takes.
+        // The encoded name is visible ASCII, so this cannot fail.
         if let Ok(name) = HeaderValue::try_from(name) {
             headers.insert(LEASE_NAME, name);
             headers.insert(LEASE_TOKEN, HeaderValue::from(self.token.get()));
         }
     }
 
-    /// Reads them from the headers of a request; `None` if it has neither.
+    /// Parses the headers of a request. Returns `None` if neither is present.
     ///
     /// # Errors
     ///
-    /// When one is missing or there twice, and when one cannot be read.
+    /// Returns an error if only one header is present, or if either is duplicated or invalid.
     pub fn read(headers: &HeaderMap) -> Result<Option<Self>, BadHeaders> {
         let (name, token) = match (only(headers, &LEASE_NAME)?, only(headers, &LEASE_TOKEN)?) {
             (None, None) => return Ok(None),
@@ -79,7 +79,7 @@ impl LeaseHeaders {
         };
         let name = percent_decode(name.as_bytes()).decode_utf8().ok();
         let name = name.and_then(|name| LockName::parse(&name).ok());
-        let name = name.ok_or(BadHeaders("Lease-Name is not the name of a lock"))?;
+        let name = name.ok_or(BadHeaders("Lease-Name is not a valid lock name"))?;
         let digits = token.to_str().ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
         let token = digits.and_then(|digits| digits.parse().ok()).and_then(Token::new);
         let token = token.ok_or(BadHeaders("Lease-Token is not a number from 1 to 2^53 - 1"))?;
@@ -87,14 +87,14 @@ impl LeaseHeaders {
     }
 }
 
-/// The header's value. Two of them would let each reader believe another one.
+/// Returns a header's value. Rejects duplicates, because different readers could pick different values.
 fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a HeaderValue>, BadHeaders> {
     let mut values = headers.get_all(name).iter();
     let first = values.next();
-    if values.next().is_some() { Err(BadHeaders("a Lease header is there twice")) } else { Ok(first) }
+    if values.next().is_some() { Err(BadHeaders("a Lease header appears twice")) } else { Ok(first) }
 }
 
-/// What is wrong with the headers of a request. It repeats nothing of what they say.
+/// The error for invalid lease headers. Its message never includes their values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BadHeaders(&'static str);
 

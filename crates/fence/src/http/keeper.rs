@@ -1,37 +1,39 @@
-//! Who remembers the highest token of each lock for the layer.
+//! Storage for the highest token of each lock.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
 
 use leasehold_core::{LockName, Token};
 
-/// Why a keeper cannot say.
+/// The error returned by a [`Keeper`].
 pub type KeeperError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Remembers the highest token that was shown for each lock.
+/// Stores the highest token seen for each lock.
 ///
-/// [`MemoryKeeper`] does so in this process. One that all instances of a service share, and that outlives them, keeps it
-/// in their database: the statements for it are in [`postgres`](crate::postgres), [`mysql`](crate::mysql) and
-/// [`sqlite`](crate::sqlite).
+/// [`MemoryKeeper`] stores them in this process. To share tokens between instances of a service and keep them
+/// across restarts, implement this trait on a database, using the statements in
+/// [`postgres`](crate::postgres), [`mysql`](crate::mysql) or [`sqlite`](crate::sqlite).
 pub trait Keeper: Send + Sync + 'static {
-    /// Takes note of a token, and gives the highest one that was ever shown for this lock, this one included.
+    /// Records `token` and returns the highest token seen for this lock, including `token` itself.
     ///
     /// # Errors
     ///
-    /// When it cannot say. The request is answered with 503 then, without the reason: a keeper writes that down itself.
+    /// Returns an error if the token cannot be checked. The layer then responds with 503 and discards the
+    /// error, so the keeper should log it.
     ///
     /// # Cancel safety
     ///
-    /// The future is dropped when the client hangs up. The token may have been noted then, which harms nobody.
+    /// The future is dropped when the client disconnects. The token may already have been recorded, which is
+    /// harmless.
     fn show(&self, name: &LockName, token: Token) -> impl Future<Output = Result<Token, KeeperError>> + Send;
 }
 
-/// Keeps the highest tokens in the memory of this process: of so many locks, and no more.
+/// A [`Keeper`] that stores the highest tokens of a limited number of locks in memory.
 ///
-/// When there are more, it forgets the one whose token is lowest, and from then on refuses lower tokens for every lock
-/// that it does not know. So whoever comes too late is refused as before; but so is the holder of a lease that is older
-/// than the last so many that came by, until he takes a new one. This holds for the locks of one store, whose tokens rise
-/// together: use a layer for each.
+/// When it is full, it evicts the lock with the lowest token, and from then on rejects lower tokens for every
+/// unknown lock. Stale holders are therefore still rejected. A valid holder whose token is lower than an
+/// evicted one is rejected too, until it acquires a new lease. This assumes that tokens increase across all
+/// locks, as they do within one store, so use a separate layer for each store.
 #[derive(Debug)]
 pub struct MemoryKeeper {
     most: usize,
@@ -41,14 +43,15 @@ pub struct MemoryKeeper {
 #[derive(Debug, Default)]
 struct Seen {
     highest: HashMap<LockName, Token>,
-    /// The same, lowest first.
+    /// The same entries, ordered by token.
     by_token: BTreeSet<(Token, LockName)>,
-    /// The highest that was forgotten.
+    /// The highest evicted token.
     forgotten: Option<Token>,
 }
 
 impl MemoryKeeper {
-    /// One for so many locks. Each takes a few hundred bytes, and as much as its name twice.
+    /// Creates a keeper for up to `locks` locks. Each uses a few hundred bytes plus twice the length of its
+    /// name.
     #[must_use]
     pub fn new(locks: usize) -> Self {
         Self { most: locks, seen: Mutex::default() }
@@ -76,7 +79,7 @@ impl MemoryKeeper {
 }
 
 impl Default for MemoryKeeper {
-    /// One for 100,000 locks.
+    /// Creates a keeper for up to 100,000 locks.
     fn default() -> Self {
         Self::new(100_000)
     }
@@ -100,7 +103,7 @@ mod tests {
         };
         assert_eq!((show("a", 10), show("a", 9), show("a", 10), show("a", 11)), (10, 10, 10, 11));
         assert_eq!((show("b", 20), show("c", 30)), (20, 30));
-        // That of `a` has been forgotten, and not that 11 was seen.
+        // `a` has been evicted, but its token 11 remains as the minimum for unknown locks.
         assert_eq!((show("a", 10), show("d", 5)), (11, 11));
         assert_eq!((show("b", 19), show("c", 29)), (20, 30));
         assert_eq!(show("a", 40), 40);

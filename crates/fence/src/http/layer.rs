@@ -1,4 +1,4 @@
-//! The layer for tower that looks at the token before the service sees the request.
+//! A tower layer that checks the token before the service sees the request.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,11 +10,12 @@ use super::headers::LeaseHeaders;
 use super::keeper::{Keeper, MemoryKeeper};
 use super::refusal::Refusal;
 
-/// Refuses requests that come too late, before the service sees them. For axum, and whatever else takes layers of
-/// tower and makes bodies of a `String`.
+/// A layer that rejects requests with stale tokens. It works with axum and any other tower service whose
+/// response body can be built from a `String`.
 ///
-/// A request without the two headers passes, unless they are [required](Self::required). What passes with them has them
-/// as [`LeaseHeaders`] among its extensions. [What it does not do](super#what-the-layer-does-not-do) matters.
+/// A request without lease headers passes, unless they are [required](Self::required). An admitted request
+/// that has them carries [`LeaseHeaders`] in its extensions. Read [what the layer does not
+/// do](super#what-the-layer-does-not-do) before relying on it.
 ///
 /// ```
 /// # use std::convert::Infallible;
@@ -43,19 +44,20 @@ pub struct FenceLayer<K = MemoryKeeper> {
 }
 
 impl<K: Keeper> FenceLayer<K> {
-    /// One that asks this keeper.
+    /// Creates a layer that stores tokens in `keeper`.
     #[must_use]
     pub fn new(keeper: K) -> Self {
         Self { keeper: Arc::new(keeper), required: false }
     }
 
-    /// Refuses what writes and has no token. `GET`, `HEAD`, `OPTIONS` and `TRACE` do not write.
+    /// Rejects requests without lease headers, except for the safe methods `GET`, `HEAD`, `OPTIONS` and
+    /// `TRACE`.
     #[must_use]
     pub fn required(self) -> Self {
         Self { required: true, ..self }
     }
 
-    /// Lets it in, or says why not.
+    /// Checks the token against the keeper.
     async fn admit(&self, lease: &LeaseHeaders) -> Result<(), Refusal> {
         let token = lease.token();
         match self.keeper.show(lease.name(), token).await {
@@ -67,7 +69,7 @@ impl<K: Keeper> FenceLayer<K> {
 }
 
 impl<K> FenceLayer<K> {
-    /// Under which lease a request comes, if under any.
+    /// Parses the lease headers, and rejects the request if they are required but missing.
     fn read(&self, method: &Method, headers: &HeaderMap) -> Result<Option<LeaseHeaders>, Refusal> {
         match LeaseHeaders::read(headers) {
             Ok(None) if self.required && !method.is_safe() => Err(Refusal::NoLease),
@@ -82,7 +84,7 @@ impl Default for FenceLayer {
     }
 }
 
-// Derived, it would ask for a keeper that can be cloned.
+// A derived impl would require `K: Clone`.
 impl<K> Clone for FenceLayer<K> {
     fn clone(&self) -> Self {
         let Self { keeper, required } = self;
@@ -98,7 +100,7 @@ impl<S, K> tower_layer::Layer<S> for FenceLayer<K> {
     }
 }
 
-/// A service behind a [`FenceLayer`].
+/// A service wrapped by a [`FenceLayer`].
 #[derive(Debug)]
 pub struct FenceService<S, K = MemoryKeeper> {
     inner: S,
@@ -129,11 +131,11 @@ where
     }
 
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
-        // The one that has said that it is ready is the one to call, and not its clone.
+        // Call the instance that reported readiness, not its clone.
         let clone = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, clone);
         let fence = self.fence.clone();
-        // Here, and not in the future: that would share the body between threads, which not every body can bear.
+        // Read the headers outside the future. Borrowing the request inside it would require a `Sync` body.
         let read = fence.read(request.method(), request.headers());
         Box::pin(async move {
             let lease = match read {

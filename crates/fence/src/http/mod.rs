@@ -1,4 +1,4 @@
-//! Fencing over HTTP: two headers that a request is sent with, and a layer that refuses those who come too late.
+//! Fencing over HTTP: two request headers, and a layer that rejects requests with stale tokens.
 //!
 //! ```text
 //! PUT /reports/today HTTP/1.1
@@ -6,17 +6,17 @@
 //! Lease-Token: 1781234567890123
 //! ```
 //!
-//! | answer | when | what to do |
+//! | Response | Cause | Action |
 //! |---|---|---|
-//! | `412 Precondition Failed` | a request with a higher token has been here | stop: the lease is over |
-//! | `428 Precondition Required` | it writes, has no such headers, and the layer [asks for them](FenceLayer::required) | send them |
-//! | `400 Bad Request` | one of the two headers is missing, twice there, or cannot be read | |
-//! | `503 Service Unavailable` | the [`Keeper`] cannot say | try again |
+//! | `412 Precondition Failed` | a request with a higher token was seen | stop, because the lease has ended |
+//! | `428 Precondition Required` | a write has no lease headers, and the layer [requires them](FenceLayer::required) | send the headers |
+//! | `400 Bad Request` | one of the two headers is missing, duplicated or invalid | fix the headers |
+//! | `503 Service Unavailable` | the [`Keeper`] failed | retry |
 //!
-//! Each has a problem text (`application/problem+json`). It is 412 and not 409, since many clients answer a 409 by trying
-//! again, and here that is wrong: the token is a condition that the request was sent under, and it no longer holds.
+//! Each response has an `application/problem+json` body. A stale token gets 412 rather than 409, because many
+//! clients retry a 409. The token is a precondition of the request, and it will not become true again.
 //!
-//! From a shell, under `leasehold run`, where both variables are set:
+//! In a shell under `leasehold run`, which sets both variables:
 //!
 //! ```text
 //! curl --fail -T report.pdf -H "Lease-Name: $LEASE_NAME" -H "Lease-Token: $LEASE_TOKEN" https://reports/today
@@ -24,14 +24,16 @@
 //!
 //! # What the layer does not do
 //!
-//! It looks at a request before the service does, and that is all. A request that was let in and is slow may still write
-//! after a later holder's. Where this must not be, the service checks the token again in the transaction in which it
-//! writes: it finds [`LeaseHeaders`] among the request's extensions.
+//! The layer only checks a request before the service handles it. A slow request that was admitted can still
+//! write after a newer holder's request. To prevent that, check the token again in the transaction that
+//! writes. The service finds [`LeaseHeaders`] in the request's extensions.
 //!
-//! A [`MemoryKeeper`] knows what this process has seen since it was started: after a restart, and beside other instances
-//! of the service, whoever comes too late may be let in. For these, keep the tokens in the database that all share.
+//! A [`MemoryKeeper`] knows only the tokens that this process has seen since it started. After a restart, or
+//! with several instances of the service, it may admit a stale token. In those cases, store the tokens in a
+//! shared database.
 //!
-//! Whoever may send requests may send a token that keeps all others out. So who is let in at all is asked before.
+//! Any client that can send requests can send a high token that locks out all others, so authenticate
+//! requests before this layer.
 
 mod headers;
 mod keeper;

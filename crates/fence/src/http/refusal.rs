@@ -1,4 +1,4 @@
-//! The answers of the layer, in place of the service's.
+//! The layer's error responses.
 
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
@@ -6,18 +6,18 @@ use leasehold_core::Token;
 
 use super::headers::BadHeaders;
 
-/// Why a request does not reach the service.
+/// The reason for rejecting a request.
 #[derive(Debug)]
 pub(super) enum Refusal {
-    /// A later holder has been here.
+    /// The token is stale.
     Late {
         token: Token,
         highest: Token,
     },
-    /// It writes, and says under no lease.
+    /// A write request has no lease headers.
     NoLease,
     Bad(BadHeaders),
-    /// Nobody can say whether it comes too late.
+    /// The keeper failed, so the token could not be checked.
     Unknown,
 }
 
@@ -26,24 +26,25 @@ impl Refusal {
         let (status, title, detail) = match self {
             Self::Late { token, highest } => (
                 StatusCode::PRECONDITION_FAILED,
-                "a later holder of the lock has been here",
+                "stale fencing token",
                 format!(
-                    "Token {token} comes too late, {highest} has been here: this lease is over, so stop."
+                    "Token {token} is stale, because token {highest} has been seen. The lease has ended: \
+                     stop writing."
                 ),
             ),
             Self::NoLease => (
                 StatusCode::PRECONDITION_REQUIRED,
-                "who writes here holds a lock",
-                "Send its name as Lease-Name, and the token of the lease as Lease-Token.".to_owned(),
+                "a lease is required",
+                "Send the lock name as Lease-Name and the fencing token as Lease-Token.".to_owned(),
             ),
-            Self::Bad(error) => (StatusCode::BAD_REQUEST, "no lease can be read", format!("{error}.")),
+            Self::Bad(error) => (StatusCode::BAD_REQUEST, "invalid lease headers", format!("{error}.")),
             Self::Unknown => (
                 StatusCode::SERVICE_UNAVAILABLE,
-                "tokens cannot be checked now",
-                "Nothing was done. Try again.".to_owned(),
+                "cannot check the fencing token",
+                "The request was not executed. Try again.".to_owned(),
             ),
         };
-        // No text here has a character that JSON would have to escape: none comes from the request.
+        // No JSON escaping is needed, because none of this text comes from the request.
         let code = status.as_u16();
         let body = format!(r#"{{"title":"{title}","status":{code},"detail":"{detail}"}}"#);
         let mut response = Response::new(B::from(body));

@@ -1,4 +1,4 @@
-//! How a blocking client is made.
+//! The blocking client builder.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +10,9 @@ use super::mirror::mirror;
 use super::wait;
 use crate::event::Observer;
 
-/// As [`crate::Builder`]: opens a client with other than the defaults.
+/// Configures and opens a client. Blocking version of [`crate::Builder`].
 #[derive(Debug, Default)]
-#[must_use = "a builder opens nothing by itself"]
+#[must_use = "a builder does nothing until it connects"]
 pub struct Builder(crate::Builder);
 
 impl Builder {
@@ -26,30 +26,30 @@ impl Builder {
         option detached();
     }
 
-    /// As [`Builder::connect`](crate::Builder::connect).
+    /// Opens the store at `url`.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// Same as the async [`Builder::connect`](crate::Builder::connect).
     pub fn connect(self, url: &str) -> Result<Leasehold> {
         wait(self.0.connect(url)).map(Leasehold::from)
     }
 
-    /// As [`Builder::open`](crate::Builder::open).
+    /// Opens the store at an already parsed URL.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// Same as the async [`Builder::open`](crate::Builder::open).
     pub fn open(self, url: StoreUrl) -> Result<Leasehold> {
         wait(self.0.open(url)).map(Leasehold::from)
     }
 
-    /// As [`Builder::store`](crate::Builder::store).
+    /// Creates a client for an existing store. See [`Builder::store`](crate::Builder::store).
     pub fn store(self, store: Arc<dyn Store>) -> Leasehold {
         self.0.store(store).into()
     }
 
-    /// As [`Builder::memory`](crate::Builder::memory).
+    /// Creates a client with a new in-memory store.
     pub fn memory(self) -> Leasehold {
         self.0.memory().into()
     }

@@ -20,38 +20,38 @@ use crate::handover::LeaseTicket;
 use crate::ledger::AsyncLedger;
 use crate::sim::OnHost;
 
-/// As [`crate::Leasehold`]: a client of one store. Cheap to clone; clones share one thread.
+/// A client for one store. Blocking version of [`crate::Leasehold`].
 ///
-/// See the [module](super) for an example.
+/// Cloning is cheap, and clones share one background thread. See the [module](super) for an example.
 #[derive(Debug, Clone)]
 pub struct Leasehold(crate::Leasehold);
 
 impl Leasehold {
-    /// As [`Leasehold::connect`](crate::Leasehold::connect).
+    /// Opens the store at `url` with the default settings.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// Same as the async [`Leasehold::connect`](crate::Leasehold::connect).
     pub fn connect(url: &str) -> Result<Self> {
         wait(crate::Leasehold::connect(url)).map(Self)
     }
 
-    /// As [`Leasehold::from_env`](crate::Leasehold::from_env).
+    /// Opens the store named by the environment and the configuration files.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// Same as the async [`Leasehold::from_env`](crate::Leasehold::from_env).
     pub fn from_env() -> Result<Self> {
         wait(crate::Leasehold::from_env()).map(Self)
     }
 
-    /// As [`Leasehold::memory`](crate::Leasehold::memory).
+    /// Creates a client with a new in-memory store.
     #[must_use]
     pub fn memory() -> Self {
         Self(crate::Leasehold::memory())
     }
 
-    /// For other than the defaults.
+    /// Returns a builder for a client with custom settings.
     pub fn builder() -> Builder {
         Builder::default()
     }
@@ -73,6 +73,9 @@ impl Leasehold {
         wait bare(prefix: &str, at_once: usize, lasting: Duration) -> Result<Option<Bare>>;
         wait find(name: impl AsRef<str>, token: Token) -> Result<Option<LeaseTicket>>;
         wait break_lease(name: impl AsRef<str>, token: Token) -> Result<Option<Holder>>;
+        wait break_lease_with_cooldown(name: impl AsRef<str>, token: Token, cooldown: Duration, note: &str) -> Result<Option<Holder>>;
+        wait end_cooldown(name: impl AsRef<str>, by: &Owner) -> Result<bool>;
+        end close_within(within: Duration) -> Result<()>;
         wait life() -> Result<Option<OwnedFd>>;
         look capabilities() -> &Capabilities;
         look store() -> &str;
@@ -82,30 +85,29 @@ impl Leasehold {
         look created_store() -> Option<&str>;
     }
 
-    /// As [`Leasehold::with_ledger`](crate::Leasehold::with_ledger): the work is async, and runs on the client's own
-    /// thread.
+    /// Runs `work` with the store's ledger. `work` is async and runs on the client's background thread.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// Same as the async [`Leasehold::with_ledger`](crate::Leasehold::with_ledger).
     pub fn with_ledger<T: Send + 'static>(&self, work: impl AsyncLedger<T>) -> Result<T> {
         wait(self.0.with_ledger(work))
     }
 
-    /// As [`Leasehold::read_ledger`](crate::Leasehold::read_ledger).
+    /// Runs read-only `work` with the store's ledger, with retries.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// Same as the async [`Leasehold::read_ledger`](crate::Leasehold::read_ledger).
     pub fn read_ledger<T: Send + 'static>(&self, work: impl AsyncLedger<T> + Clone) -> Result<T> {
         wait(self.0.read_ledger(work))
     }
 
-    /// As [`Leasehold::close`](crate::Leasehold::close).
+    /// Waits for pending releases, closes the store and stops the background thread.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// Same as the async [`Leasehold::close`](crate::Leasehold::close).
     pub fn close(self) -> Result<()> {
         wait(self.0.close())
     }

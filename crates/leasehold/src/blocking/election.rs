@@ -1,4 +1,4 @@
-//! Elections for those who block.
+//! Blocking leader election.
 
 use std::time::Duration;
 
@@ -9,8 +9,9 @@ use super::mirror::{both_ways, mirror};
 use super::term::Term;
 use super::wait;
 use crate::election::{self, AfterTerm};
+use crate::nesting;
 
-/// As [`crate::Election`]: one leader of many. It does nothing until asked, and may be used any number of times.
+/// A reusable handle to a leader election. Blocking version of [`crate::Election`].
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
@@ -35,7 +36,7 @@ use crate::election::{self, AfterTerm};
 /// # Ok(()) }
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "an election is only a description: lead, campaign or watch"]
+#[must_use = "an election does nothing until you call `lead`, `campaign` or `watch`"]
 pub struct Election(crate::Election);
 
 impl Election {
@@ -46,30 +47,32 @@ impl Election {
         lease campaign() -> Term;
     }
 
-    /// As [`Election::lead`](crate::Election::lead): campaigns, calls `work` with each term, and campaigns again when
-    /// it comes back, unless it answers [`ControlFlow::Break`](std::ops::ControlFlow::Break) (see [`AfterTerm`]).
+    /// Campaigns in a loop and calls `work` with each term, until `work` returns
+    /// [`ControlFlow::Break`](std::ops::ControlFlow::Break) (see [`AfterTerm`]).
     ///
-    /// **Nothing stops the work when its term is over**, and until it comes back nobody campaigns here. So it has to
-    /// look: [`Term::check`] before each step that matters, [`Term::is_cancelled`] to wind down in time, and
-    /// [`Term::ends_within`] instead of a sleep. What it answers counts, even after the end of its term:
-    /// `Break` ends `lead`, also for a program that is told to stop while another one leads already. If it
-    /// carries a result that only a leader may give, check first.
+    /// **`work` is not interrupted when its term ends**, and the next campaign starts only after it returns.
+    /// It must call [`Term::check`] before each critical step, poll [`Term::is_cancelled`] to shut down in
+    /// time, and use [`Term::ends_within`] instead of sleeping.
+    ///
+    /// The return value counts even after the term has ended, so a program can stop with `Break` when another
+    /// leader has already taken over. If the value is valid only while leading, check the term before
+    /// returning it.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// Same as the async [`Election::lead`](crate::Election::lead).
     ///
     /// # Panics
     ///
-    /// If the work does; the term is given up then.
+    /// Propagates a panic in `work`, and resigns.
     pub fn lead<V: AfterTerm>(&self, mut work: impl FnMut(Term) -> V) -> Result<V::Stop> {
         loop {
             let term = wait(self.0.next_term())?;
-            let verdict = work(term.view().into());
+            let verdict = nesting::called_under(&term.leases(), || work(term.view().into()));
             if term.check().is_ok() {
                 wait(election::give_up(term));
             } else {
-                // In the background: the store does not answer, or knows already.
+                // Release in the background: the store is either unreachable or has already ended the lease.
                 drop(term);
             }
             if let Some(stop) = verdict.stop() {
@@ -78,8 +81,8 @@ impl Election {
         }
     }
 
-    /// As [`Election::watch`](crate::Election::watch): tells who leads from now on, without taking part.
-    #[must_use = "it tells only until it is dropped"]
+    /// Observes the leader without campaigning. See [`Election::watch`](crate::Election::watch).
+    #[must_use = "dropping the watch stops it"]
     pub fn watch(&self) -> LeaderWatch {
         self.0.watch().into()
     }

@@ -1,4 +1,4 @@
-//! Who leads, for those who follow and block.
+//! The blocking leader watch.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use leasehold_core::{Holder, Result};
 use super::mirror::{both_ways, mirror};
 use super::wait_within;
 
-/// As [`crate::LeaderWatch`]: who leads, as a follower hears of it. Made by
+/// Observes the leader of an election. Blocking version of [`crate::LeaderWatch`], created by
 /// [`Election::watch`](super::Election::watch).
 #[derive(Debug, Clone)]
 pub struct LeaderWatch(crate::LeaderWatch);
@@ -18,12 +18,12 @@ impl LeaderWatch {
         change changed() -> Result<Option<Holder>>;
     }
 
-    /// As [`changed`](Self::changed), for at most `most`; says whether there was a change, which
-    /// [`latest`](Self::latest) tells of then.
+    /// Like [`changed`](Self::changed), but waits up to `most` and returns whether the leader changed. Get
+    /// the new leader from [`latest`](Self::latest).
     ///
     /// # Errors
     ///
-    /// As [`changed`](Self::changed).
+    /// Same as [`changed`](Self::changed).
     pub fn changed_within(&mut self, most: Duration) -> Result<bool> {
         let client = self.0.client().clone();
         wait_within(&client, most, self.0.changed()).map_or(Ok(false), |changed| changed.map(|_| true))

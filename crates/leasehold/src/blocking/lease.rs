@@ -13,8 +13,8 @@ use crate::news::LeaseState;
 use crate::proof::Proof;
 use crate::sim::OnHost;
 
-/// As [`crate::Lease`]: the proof that a lock is held, renewed in the background from birth, given back by
-/// [`release`](Self::release) or on drop.
+/// A held lock, renewed in the background and released by [`release`](Self::release) or on drop. Blocking
+/// version of [`crate::Lease`].
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
@@ -23,7 +23,7 @@ use crate::sim::OnHost;
 /// let client = leasehold::blocking::Leasehold::memory();
 /// let lease = client.lock("reindex").acquire()?;
 /// for part in 0..3 {
-///     lease.ensure(Duration::from_secs(5))?; // at least so much is left for the next step
+///     lease.ensure(Duration::from_secs(5))?; // enough time for the next step
 ///     println!("part {part} under {}", lease.check()?);
 /// }
 /// assert!(lease.lost_within(Duration::ZERO).is_none());
@@ -31,7 +31,7 @@ use crate::sim::OnHost;
 /// # }
 /// ```
 #[derive(Debug)]
-#[must_use = "a lease that is not kept is given back at once"]
+#[must_use = "dropping a lease releases it immediately"]
 pub struct Lease(crate::Lease);
 
 impl Lease {
@@ -60,55 +60,55 @@ impl Lease {
         &self.0
     }
 
-    /// As [`Lease::check`](crate::Lease::check): the token, if the lease holds right now.
+    /// Returns the fencing token if the lease is still valid. See [`Lease::check`](crate::Lease::check).
     ///
     /// # Errors
     ///
-    /// [`Lost`], for good.
+    /// Returns [`Lost`] if the lease is lost. A loss is permanent.
     pub fn check(&self) -> Result<Token, Lost> {
         self.0.check()
     }
 
-    /// Whether it no longer holds, and never will again.
+    /// Returns whether the lease is lost. A loss is permanent.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.check().is_err()
     }
 
-    /// Waits until it is lost, for at most `most`; `None` if it still holds then.
+    /// Waits up to `most` for the lease to be lost. Returns `None` if it is still valid.
     #[must_use]
     pub fn lost_within(&self, most: Duration) -> Option<Lost> {
         wait_within(self.0.client(), most, self.0.lost()).or_else(|| self.check().err())
     }
 
-    /// As [`Lease::release`](crate::Lease::release): gives it back, and waits until the store has acknowledged that.
+    /// Releases the lease and waits for the store to acknowledge it.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// Same as the async [`Lease::release`](crate::Lease::release).
     pub fn release(self) -> Result<()> {
         wait(self.0.release())
     }
 
-    /// As [`Lease::release_closed`](crate::Lease::release_closed): gives it back and keeps the name shut.
+    /// Releases the lease and starts a cooldown of `lasting`.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// Same as the async [`Lease::release_closed`](crate::Lease::release_closed).
     pub fn release_closed(self, lasting: Duration, note: &str) -> Result<()> {
         wait(self.0.release_closed(lasting, note))
     }
 
-    /// As [`Lease::keep`](crate::Lease::keep): lets go of it without giving it back.
+    /// Stops renewing the lease without releasing it. See [`Lease::keep`](crate::Lease::keep).
     pub fn keep(self) {
         self.0.keep();
     }
 
-    /// As [`Lease::hand_over`](crate::Lease::hand_over): lets go of it for somebody else.
+    /// Starts transferring the lease to another owner.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// Same as the async [`Lease::hand_over`](crate::Lease::hand_over).
     pub fn hand_over(self) -> Result<HandOver> {
         wait(self.0.hand_over()).map(HandOver::from)
     }

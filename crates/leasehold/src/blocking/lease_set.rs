@@ -1,4 +1,4 @@
-//! The blocking proof that several locks are held.
+//! The blocking lease set.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use super::wait_within;
 use crate::news::LeaseState;
 use crate::proof::Proof;
 
-/// As [`crate::LeaseSet`]: the proof that several locks are held, all of them, given back by
-/// [`release`](Self::release) or on drop.
+/// The leases on a set of locks, released by [`release`](Self::release) or on drop. Blocking version of
+/// [`crate::LeaseSet`].
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
@@ -26,7 +26,7 @@ use crate::proof::Proof;
 /// both.release()
 /// # }
 /// ```
-#[must_use = "leases that are not kept are given back at once"]
+#[must_use = "dropping the leases releases them immediately"]
 pub struct LeaseSet(crate::LeaseSet, Vec<Lease>);
 
 impl LeaseSet {
@@ -40,38 +40,38 @@ impl LeaseSet {
         end release() -> Result<()>;
     }
 
-    /// As [`LeaseSet::token_of`](crate::LeaseSet::token_of): the fencing token of one of the names.
+    /// Returns the fencing token for `name`. See [`LeaseSet::token_of`](crate::LeaseSet::token_of).
     #[must_use]
     pub fn token_of(&self, name: impl AsRef<str>) -> Option<Token> {
         self.0.token_of(name)
     }
 
-    /// As [`LeaseSet::leases`](crate::LeaseSet::leases): in the byte order of their names.
+    /// Returns the leases in byte order of their names.
     pub fn leases(&self) -> &[Lease] {
         &self.1
     }
 
-    /// As [`LeaseSet::into_leases`](crate::LeaseSet::into_leases): each on its own from now on.
+    /// Splits the set into independent leases, in byte order of their names.
     pub fn into_leases(self) -> Vec<Lease> {
         self.0.into_leases().into_iter().map(Lease::from).collect()
     }
 
-    /// As [`LeaseSet::check`](crate::LeaseSet::check): whether all of them hold right now.
+    /// Checks that all leases are still valid. See [`LeaseSet::check`](crate::LeaseSet::check).
     ///
     /// # Errors
     ///
-    /// [`Lost`], for good, as soon as one of them is lost.
+    /// Returns [`Lost`] if any lease is lost. A loss is permanent.
     pub fn check(&self) -> Result<(), Lost> {
         self.0.check()
     }
 
-    /// Waits until one of them is lost, for at most `most`; `None` if all still hold then.
+    /// Waits up to `most` for any lease to be lost. Returns `None` if all are still valid.
     #[must_use]
     pub fn lost_within(&self, most: Duration) -> Option<Lost> {
         wait_within(self.0.client(), most, self.0.lost()).or_else(|| self.check().err())
     }
 
-    /// The same for async callers.
+    /// Converts into the async type.
     pub fn into_async(self) -> crate::LeaseSet {
         self.0
     }

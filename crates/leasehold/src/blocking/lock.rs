@@ -1,4 +1,4 @@
-//! The blocking description of a mutex.
+//! The blocking lock handle.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::policy::{BackedLock, OpenLock};
 use super::run::run_under;
 use super::scope::Scope;
 
-/// As [`crate::Lock`]: describes a lock. It holds nothing, and may be used any number of times.
+/// A reusable handle to a lock. Blocking version of [`crate::Lock`].
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
@@ -26,7 +26,7 @@ use super::scope::Scope;
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "a lock is only a description: acquire it, or run something under it"]
+#[must_use = "a lock does nothing until you call `acquire` or `run`"]
 pub struct Lock(crate::Lock);
 
 impl Lock {
@@ -48,44 +48,45 @@ impl Lock {
         run try_run() by attempt() -> Lease;
     }
 
-    /// As [`Lock::within`](crate::Lock::within): has it taken by a scope, which may take again what it holds.
+    /// Makes the lock reentrant within `scope`. See [`Lock::within`](crate::Lock::within).
     pub fn within(self, scope: &Scope) -> Self {
         Self(self.0.within(scope.twin()))
     }
 
-    /// As [`Lock::and`](crate::Lock::and): takes another lock with this one, as one.
+    /// Combines this lock with another, so that both are held together. See [`Lock::and`](crate::Lock::and).
     pub fn and(self, other: Self) -> Both {
         self.0.and(other.0).into()
     }
 
-    /// As [`Lock::or_open`](crate::Lock::or_open): goes on without a lease where the store cannot be reached.
+    /// Makes the lock fail open if the store is unreachable. See [`Lock::or_open`](crate::Lock::or_open).
     pub fn or_open(self) -> OpenLock {
         self.0.or_open().into()
     }
 
-    /// As [`Lock::or_else`](crate::Lock::or_else): asks another lock where the store of this one cannot be reached.
+    /// Falls back to `second` if this lock's store is unreachable. See
+    /// [`Lock::or_else`](crate::Lock::or_else).
     pub fn or_else(self, second: Self) -> BackedLock {
         self.0.or_else(second.0).into()
     }
 
-    /// Waits for the lock, works, and gives it back.
+    /// Acquires the lock, runs `work`, and releases the lock.
     ///
-    /// Work that has begun goes on to its end even if the lease is lost meanwhile: nothing can stop it from outside.
-    /// So the work is given the lease, to [check](Lease::check) before each step that matters.
+    /// `work` cannot be interrupted, so it runs to completion even if the lease is lost. It should
+    /// [check](Lease::check) the lease before each critical step.
     ///
-    /// An acquire of the same name inside the work, in the same thread, would wait for itself: it is
-    /// [`Error::Busy`](crate::Error::Busy) instead, which says that it is you. Work that needs the lock twice passes the
-    /// lease along, or takes it in a [scope](Scope).
+    /// The lock is not reentrant. Acquiring the same name inside `work`, on the same thread, would deadlock,
+    /// so it fails with an [`Error::Busy`](crate::Error::Busy) that identifies the caller as the holder. Pass
+    /// the lease to the inner code instead, or use a [scope](Scope).
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire), and [`Error::Lost`](crate::Error::Lost) if the lease was lost before the work was done: what it
-    /// returned is dropped then, since nobody vouches for it. A release that fails is logged and does not hide what
-    /// the work returned.
+    /// Same as [`acquire`](Self::acquire), plus [`Error::Lost`](crate::Error::Lost) if the lease was lost
+    /// before `work` finished. The result of `work` is then discarded, because the lock did not protect it.
+    /// Any other release failure is logged, and the result is still returned.
     ///
     /// # Panics
     ///
-    /// If the work does; the lease is given back then.
+    /// Propagates a panic in `work`, and releases the lease.
     pub fn run<T>(&self, work: impl FnOnce(&Lease) -> T) -> Result<T> {
         run_under(self.acquire()?, work)
     }

@@ -1,11 +1,11 @@
-//! The blocking description of several locks that are wanted together.
+//! The blocking multi-lock.
 
 use std::time::Duration;
 
 use super::lease_set::LeaseSet;
 use super::mirror::{both_ways, mirror};
 
-/// As [`crate::LockAll`]: all of them, or none. It holds nothing, and may be used any number of times.
+/// A reusable handle to a set of locks that are acquired together. Blocking version of [`crate::LockAll`].
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
@@ -18,7 +18,7 @@ use super::mirror::{both_ways, mirror};
 /// # Ok(()) }
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "this is only a description: acquire it, or run something under it"]
+#[must_use = "the locks are not acquired until you call `acquire` or `run`"]
 pub struct LockAll(crate::LockAll);
 
 impl LockAll {

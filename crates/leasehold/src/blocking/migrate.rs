@@ -1,4 +1,4 @@
-//! Two blocking locks that are held as one.
+//! The blocking lock pair.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::wait_within;
 use crate::news::LeaseState;
 use crate::proof::Proof;
 
-/// As [`crate::Both`]: two locks, of one client or of two, that are held as one. Made by
+/// A pair of locks that are held together. Blocking version of [`crate::Both`], created by
 /// [`Lock::and`](super::Lock::and).
 ///
 /// ```
@@ -23,7 +23,7 @@ use crate::proof::Proof;
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "a lock is only a description: acquire it, or run something under it"]
+#[must_use = "a lock does nothing until you call `acquire` or `run`"]
 pub struct Both(crate::Both);
 
 impl Both {
@@ -40,8 +40,8 @@ impl Both {
 
 both_ways!(Both);
 
-/// As [`crate::LeasePair`]: the proof that [both](Both) locks are held. Dropping it gives both back.
-#[must_use = "a lease that is not kept is given back at once"]
+/// The leases on a [lock pair](Both). Dropping it releases both. Blocking version of [`crate::LeasePair`].
+#[must_use = "dropping a lease releases it immediately"]
 pub struct LeasePair(crate::LeasePair, [Lease; 2]);
 
 impl LeasePair {
@@ -53,35 +53,35 @@ impl LeasePair {
         end release() -> Result<()>;
     }
 
-    /// As [`LeasePair::first`](crate::LeasePair::first): the lease of the lock that was written first.
+    /// Returns the lease of the lock on which `and` was called.
     pub fn first(&self) -> &Lease {
         let [first, _] = &self.1;
         first
     }
 
-    /// As [`LeasePair::second`](crate::LeasePair::second): the lease of the lock that was written second.
+    /// Returns the lease of the lock that was passed to `and`.
     pub fn second(&self) -> &Lease {
         let [_, second] = &self.1;
         second
     }
 
-    /// As [`LeasePair::check`](crate::LeasePair::check): the tokens, if both hold right now.
+    /// Returns both fencing tokens if both leases are still valid.
     ///
     /// # Errors
     ///
-    /// [`Lost`], for good, if one of them is lost.
+    /// Returns [`Lost`] if either lease is lost. A loss is permanent.
     pub fn check(&self) -> Result<(Token, Token), Lost> {
         self.0.check()
     }
 
-    /// Waits until one of them is lost, for at most `most` by the clock of the first one's client; `None` if both
-    /// still hold then.
+    /// Waits up to `most`, by the first lock's client clock, for either lease to be lost. Returns `None` if
+    /// both are still valid.
     #[must_use]
     pub fn lost_within(&self, most: Duration) -> Option<Lost> {
         wait_within(self.0.first().client(), most, self.0.lost()).or_else(|| self.check().err())
     }
 
-    /// The same for async callers.
+    /// Converts into the async type.
     pub fn into_async(self) -> crate::LeasePair {
         self.0
     }

@@ -1,15 +1,15 @@
-//! How a blocking type is made from its async twin: one line for each method that says the same.
+//! Macros that generate blocking wrappers for the async types.
 
-/// Methods that are their async twins'. What each line is:
+/// Generates methods that delegate to the wrapped async type. Each entry starts with a keyword:
 ///
-/// | word | takes | gives |
+/// | Keyword | Takes | Returns |
 /// |---|---|---|
-/// | `option` | the description | it, changed |
-/// | `look`, `call` | `&self` | what the twin gives; of a `look` nobody may forget it |
-/// | `describe` | `&self` | the blocking twin of what the twin gives |
-/// | `wait`, `change`, `end` | `&self`, `&mut self`, `self` | what comes of the future, waited for in this thread |
-/// | `lease`, `maybe` | `&self` | the blocking twin of what comes of it, and perhaps of nothing |
-/// | `run .. by ..` | `&self` and work | what the work gives under what that verb acquires |
+/// | `option` | `self` | the handle with the option set |
+/// | `look`, `call` | `&self` | the inner result; `look` adds `#[must_use]` |
+/// | `describe` | `&self` | the inner result, converted to its blocking type |
+/// | `wait`, `change`, `end` | `&self`, `&mut self`, `self` | the future's output, blocking this thread |
+/// | `lease`, `maybe` | `&self` | the acquired value as its blocking type; `maybe` returns an `Option` |
+/// | `run .. by ..` | `&self` and a closure | the closure's result, run after the acquire method named by `by` |
 macro_rules! mirror {
     ($twin:literal) => {};
     ($twin:literal option $name:ident($($arg:ident: $type:ty),*); $($rest:tt)*) => {
@@ -67,7 +67,7 @@ macro_rules! mirror {
         ///
         /// # Errors
         ///
-        /// As there.
+        /// Same as the async method.
         pub fn $name(&self, $($arg: $type),*) -> leasehold_core::Result<$gives> {
             crate::blocking::wait(self.0.$name($($arg),*)).map(<$gives>::from)
         }
@@ -78,7 +78,7 @@ macro_rules! mirror {
         ///
         /// # Errors
         ///
-        /// As there.
+        /// Same as the async method.
         pub fn $name(&self) -> leasehold_core::Result<Option<$gives>> {
             Ok(crate::blocking::wait(self.0.$name())?.map(<$gives>::from))
         }
@@ -86,11 +86,12 @@ macro_rules! mirror {
     };
     ($twin:literal run $name:ident() by attempt() -> $proof:ty; $($rest:tt)*) => {
         #[doc = mirror!(@doc $twin, $name)]
-        /// Work that has begun goes on to its end, as in [`Lock::run`](crate::blocking::Lock::run) here.
+        /// The closure cannot be interrupted; see the blocking [`Lock::run`](crate::blocking::Lock::run).
         ///
         /// # Errors
         ///
-        /// As there; [`Error::Lost`](crate::Error::Lost) drops what the work returned.
+        /// Same as the async method. On [`Error::Lost`](crate::Error::Lost), the closure's result is
+        /// discarded.
         pub fn $name<T>(
             &self,
             work: impl FnOnce(&$proof) -> T,
@@ -101,11 +102,12 @@ macro_rules! mirror {
     };
     ($twin:literal run $name:ident($($arg:ident: $type:ty)?) by $verb:ident() -> $proof:ty; $($rest:tt)*) => {
         #[doc = mirror!(@doc $twin, $name)]
-        /// Work that has begun goes on to its end, as in [`Lock::run`](crate::blocking::Lock::run) here.
+        /// The closure cannot be interrupted; see the blocking [`Lock::run`](crate::blocking::Lock::run).
         ///
         /// # Errors
         ///
-        /// As there; [`Error::Lost`](crate::Error::Lost) drops what the work returned.
+        /// Same as the async method. On [`Error::Lost`](crate::Error::Lost), the closure's result is
+        /// discarded.
         pub fn $name<T>(
             &self,
             $($arg: $type,)?
@@ -116,15 +118,18 @@ macro_rules! mirror {
         mirror!($twin $($rest)*);
     };
     (@doc $twin:literal, $name:ident) => {
-        concat!("As [`", $twin, "::", stringify!($name), "`](crate::", $twin, "::", stringify!($name), ").")
+        concat!(
+            "Blocking version of [`", $twin, "::", stringify!($name),
+            "`](crate::", $twin, "::", stringify!($name), ")."
+        )
     };
 }
 
-/// The way from the async twin and back to it.
+/// Generates the conversions between a blocking type and its async counterpart.
 macro_rules! both_ways {
     ($type:ident) => {
         impl $type {
-            /// The same for async callers.
+            /// Converts into the async type.
             pub fn into_async(self) -> crate::$type {
                 self.0
             }

@@ -1,4 +1,4 @@
-//! The same words without `async`, for programs that have no executor and want none.
+//! The blocking API, for programs without an async executor.
 //!
 //! ```
 //! # fn main() -> leasehold::Result<()> {
@@ -14,26 +14,25 @@
 //! # }
 //! ```
 //!
-//! # What differs
+//! # Differences from the async API
 //!
-//! - Each call waits in the thread that makes it. The client's own thread does the work, as ever, and renews while
-//!   yours computes or sleeps.
-//! - **Work cannot be stopped from outside.** Where the async [`run`](crate::Lock::run) drops its work when the lease
-//!   is lost, [`run`](Lock::run) here can only tell you afterwards: put [`check`](Lease::check) before each step that
-//!   matters, and send [`token`](Lease::token) with each write.
-//! - For the same reason the work of [`Election::lead`] must look at its [`Term`], and come back when that is over.
-//! - Waits that may last have a bound of their own: [`Lease::lost_within`], [`Term::ends_within`],
-//!   [`LeaderWatch::changed_within`], [`HandOver::taken_within`]; and [`Lease::is_lost`] only looks.
-//! - What cannot be cancelled needs no word on cancelling; an acquire that is to end takes
-//!   [`acquire_within`](Lock::acquire_within).
+//! - Each call blocks the calling thread. The client's background thread still does the I/O, and renews
+//!   leases while the caller computes or sleeps.
+//! - **Closures cannot be interrupted.** The async [`run`](crate::Lock::run) cancels its closure when the
+//!   lease is lost, but the blocking [`run`](Lock::run) can only report the loss afterwards. Call
+//!   [`check`](Lease::check) before each critical step, and send the [`token`](Lease::token) with each write.
+//! - For the same reason, the closure of [`Election::lead`] must check its [`Term`] and return when the term
+//!   ends.
+//! - Long waits have variants with a timeout: [`Lease::lost_within`], [`Term::ends_within`],
+//!   [`LeaderWatch::changed_within`] and [`HandOver::taken_within`]. [`Lease::is_lost`] does not wait.
+//! - Calls cannot be cancelled. To bound an acquire, use [`acquire_within`](Lock::acquire_within).
 //!
-//! # In an async program
+//! # Use in async programs
 //!
-//! It may be called on a thread of a runtime too, since no future of this crate touches one; but it blocks that thread,
-//! and all tasks that would run on it, as any blocking call does.
+//! These methods can be called on a runtime's thread, because the futures of this crate do not use the
+//! runtime. Like any blocking call, they block that thread and the tasks scheduled on it.
 //!
-//! A description, a client or a lease is easily turned around: each type is made [`From`] its async twin, and gives it
-//! back with `into_async`.
+//! Clients, lock handles and leases convert [`From`] their async counterparts, and back with `into_async`.
 
 mod builder;
 mod client;
@@ -77,14 +76,14 @@ pub use scope::Scope;
 pub use succession::HandOver;
 pub use term::Term;
 
-/// Waits for a future in this thread.
+/// Blocks this thread until the future completes.
 fn wait<T>(future: impl Future<Output = T>) -> T {
-    // It notes a wake-up beside the thread's park token, so neither a runtime around it nor a `park` of the program's
-    // takes one away.
+    // `pollster` tracks wake-ups separately from the thread's park token, so an enclosing runtime or a `park`
+    // call in the program cannot consume one.
     pollster::block_on(nesting::blocked_for(future))
 }
 
-/// Waits for a future in this thread for at most so long by the client's clock, and drops it then.
+/// Blocks on the future for up to `most` by the client's clock. On timeout, drops it and returns `None`.
 fn wait_within<T>(client: &Client, most: Duration, future: impl Future<Output = T>) -> Option<T> {
     wait(async {
         match select(pin!(future), pin!(client.sleep(most))).await {

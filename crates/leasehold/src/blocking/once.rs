@@ -1,4 +1,4 @@
-//! Doing something once, in this thread.
+//! Blocking run-once jobs.
 
 use std::fmt;
 use std::ops::ControlFlow;
@@ -11,10 +11,10 @@ use super::lease::Lease;
 use super::mirror::{both_ways, mirror};
 use super::wait;
 use crate::config::OnceAfter;
+use crate::nesting;
 use crate::once::OnceOutcome;
 
-/// As [`crate::Once`]: something that is to be done once. It does nothing until asked, and may be used any number of
-/// times.
+/// A reusable handle to a job that should run once. Blocking version of [`crate::Once`].
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
@@ -24,7 +24,7 @@ use crate::once::OnceOutcome;
 /// # let client = Leasehold::memory();
 /// let pay = client.once("payment:10017");
 /// let charge = |run: &OnceRun| {
-///     // The card provider gets the business id as its idempotency key, and the database the token.
+///     // Send the business ID to the card provider as its idempotency key, and the token to the database.
 ///     run.remember_value(&("receipt", 4711))?;
 ///     Ok::<_, leasehold::Error>(4711)
 /// };
@@ -37,7 +37,7 @@ use crate::once::OnceOutcome;
 /// # Ok(()) }
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "it is only a description: run something"]
+#[must_use = "this does nothing until you call `run`"]
 pub struct Once(crate::Once);
 
 impl Once {
@@ -51,27 +51,29 @@ impl Once {
         wait forget() -> Result<bool>;
     }
 
-    /// As [`Once::run`](crate::Once::run): does it, unless it was done before or somebody is at it.
+    /// Runs the job unless it is already done or running elsewhere.
     ///
-    /// Work that has begun goes on to its end even if its lease is lost meanwhile: it is given the run, to
-    /// [check](OnceRun::check) before each step that matters. What was lost is not marked as done.
+    /// `work` cannot be interrupted, so it runs to completion even if the lease is lost. It should
+    /// [check](OnceRun::check) the lease before each critical step. A run that lost its lease is not marked
+    /// as done.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// Same as the async [`Once::run`](crate::Once::run).
     ///
     /// # Panics
     ///
-    /// If the work does; no mark is left then, and the lease is given back.
+    /// Propagates a panic in `work`, and releases the lease. No marker is left, unless the job is marked at
+    /// its start.
     pub fn run<T, E>(&self, work: impl FnOnce(&OnceRun) -> Result<T, E>) -> Result<OnceOutcome<T, E>> {
         self.run_when(None, work)
     }
 
-    /// As [`run`](Self::run), but waits for at most `most` for the end of a run in progress.
+    /// Like [`run`](Self::run), but waits up to `most` for a run in progress elsewhere.
     ///
     /// # Errors
     ///
-    /// As [`run`](Self::run).
+    /// Same as [`run`](Self::run).
     pub fn run_within<T, E>(
         &self,
         most: Duration,
@@ -91,7 +93,7 @@ impl Once {
         };
         let view = run.lease().view().into();
         let run = OnceRun(run, view);
-        let result = work(&run);
+        let result = nesting::called_under(&[run.0.lease()], || work(&run));
         run.check()?;
         wait(self.0.end(&slot, run.0, result))
     }
@@ -99,7 +101,7 @@ impl Once {
 
 both_ways!(Once);
 
-/// As [`crate::OnceRun`]: one run of a [`Once`], as its work sees it.
+/// The context that a [`Once`] passes to its job. Blocking version of [`crate::OnceRun`].
 pub struct OnceRun(crate::OnceRun, Lease);
 
 impl OnceRun {
@@ -109,16 +111,16 @@ impl OnceRun {
         call remember_value(value: &impl Serialize) -> Result<()>;
     }
 
-    /// As [`OnceRun::lease`](crate::OnceRun::lease): it keeps others from doing it meanwhile.
+    /// Returns the lease that prevents concurrent runs.
     pub fn lease(&self) -> &Lease {
         &self.1
     }
 
-    /// As [`OnceRun::check`](crate::OnceRun::check): the token, if it may still go on.
+    /// Returns the fencing token if the lease is still valid.
     ///
     /// # Errors
     ///
-    /// [`Lost`], for good.
+    /// Returns [`Lost`] if the lease is lost. A loss is permanent.
     pub fn check(&self) -> Result<Token, Lost> {
         self.0.check()
     }

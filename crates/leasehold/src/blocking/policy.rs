@@ -1,4 +1,4 @@
-//! What to do when the store cannot be reached, for blocking locks.
+//! Blocking fail-open and fallback locks.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use super::wait;
 use crate::policy::OpenRun;
 use crate::proof::Proof;
 
-/// As [`crate::OpenLock`]: where its store cannot be reached, the work goes on without a lease. Made by
-/// [`Lock::or_open`](super::Lock::or_open).
+/// A fail-open lock: if the store is unreachable, the caller proceeds without a lease. Blocking version of
+/// [`crate::OpenLock`], created by [`Lock::or_open`](super::Lock::or_open).
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
@@ -25,7 +25,7 @@ use crate::proof::Proof;
 /// # Ok(()) }
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "a lock is only a description: acquire it, or run something under it"]
+#[must_use = "a lock does nothing until you call `acquire` or `run`"]
 pub struct OpenLock(crate::OpenLock);
 
 impl OpenLock {
@@ -41,18 +41,18 @@ impl OpenLock {
 
 both_ways!(OpenLock);
 
-/// As [`crate::Held`]: what an [`OpenLock`] gives.
+/// The result of acquiring an [`OpenLock`]. Blocking version of [`crate::Held`].
 #[derive(Debug)]
-#[must_use = "a lease that is not kept is given back at once"]
+#[must_use = "dropping a lease releases it immediately"]
 pub enum Held {
     /// The lock is held.
     Lease(Lease),
-    /// Nothing is held: the store could not be reached.
+    /// The store was unreachable, so no lock is held.
     Open(OpenRun),
 }
 
 impl Held {
-    /// As [`Held::lease`](crate::Held::lease): the lease, if there is one.
+    /// Returns the lease, or `None` if the lock failed open.
     #[must_use]
     pub fn lease(&self) -> Option<&Lease> {
         match self {
@@ -61,16 +61,16 @@ impl Held {
         }
     }
 
-    /// As [`Held::release`](crate::Held::release): gives the lease back, if there is one.
+    /// Releases the lease, if there is one.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// Same as the async [`Held::release`](crate::Held::release).
     pub fn release(self) -> Result<()> {
         wait(Proof::release(self))
     }
 
-    /// The same for async callers.
+    /// Converts into the async type.
     pub fn into_async(self) -> crate::Held {
         match self {
             Self::Lease(lease) => crate::Held::Lease(lease.into_async()),
@@ -98,8 +98,8 @@ impl Proof for Held {
     }
 }
 
-/// As [`crate::BackedLock`]: a lock in two stores, the second of which is asked where the first cannot be reached. Made
-/// by [`Lock::or_else`](super::Lock::or_else).
+/// A lock that falls back to a second store if the first is unreachable. Blocking version of
+/// [`crate::BackedLock`], created by [`Lock::or_else`](super::Lock::or_else).
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
@@ -110,7 +110,7 @@ impl Proof for Held {
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "a lock is only a description: acquire it, or run something under it"]
+#[must_use = "a lock does nothing until you call `acquire` or `run`"]
 pub struct BackedLock(crate::BackedLock);
 
 impl BackedLock {
@@ -126,32 +126,32 @@ impl BackedLock {
 
 both_ways!(BackedLock);
 
-/// As [`crate::Backed`]: what a [`BackedLock`] gives.
+/// The result of acquiring a [`BackedLock`]. Blocking version of [`crate::Backed`].
 #[derive(Debug)]
-#[must_use = "a lease that is not kept is given back at once"]
+#[must_use = "dropping a lease releases it immediately"]
 pub enum Backed {
-    /// It is held in the first store.
+    /// The lock is held in the first store.
     First(Lease),
-    /// It is held in the second store, since the first could not be reached.
+    /// The lock is held in the fallback store, because the first was unreachable.
     Second(Lease),
 }
 
 impl Backed {
-    /// As [`Backed::lease`](crate::Backed::lease): the lease, from whichever store.
+    /// Returns the lease, regardless of which store granted it.
     pub fn lease(&self) -> &Lease {
         match self {
             Self::First(lease) | Self::Second(lease) => lease,
         }
     }
 
-    /// As [`Backed::into_lease`](crate::Backed::into_lease): the lease, from whichever store.
+    /// Converts into the lease, regardless of which store granted it.
     pub fn into_lease(self) -> Lease {
         match self {
             Self::First(lease) | Self::Second(lease) => lease,
         }
     }
 
-    /// The same for async callers.
+    /// Converts into the async type.
     pub fn into_async(self) -> crate::Backed {
         match self {
             Self::First(lease) => crate::Backed::First(lease.into_async()),

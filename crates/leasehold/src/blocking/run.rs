@@ -1,4 +1,4 @@
-//! Work that is done in this thread, under whatever was acquired for it.
+//! Runs a closure on the calling thread while leases are held.
 
 use leasehold_core::{Error, Result};
 
@@ -7,7 +7,7 @@ use crate::lock::{self, Outcome};
 use crate::nesting;
 use crate::proof::Proof;
 
-/// Works under a proof, and says afterwards whether it held all the time.
+/// Runs `work`, checks that the leases stayed valid, and releases them.
 pub(super) fn run_under<P: Proof, T>(proof: P, work: impl FnOnce(&P) -> T) -> Result<T> {
     let value = {
         let leases = proof.leases();
@@ -16,11 +16,11 @@ pub(super) fn run_under<P: Proof, T>(proof: P, work: impl FnOnce(&P) -> T) -> Re
         leases.iter().try_for_each(|lease| lease.check().map(drop))?;
         value
     };
-    wait(lock::give_back(proof));
+    wait(lock::give_back(proof))?;
     Ok(value)
 }
 
-/// The same, if there is a proof; that there is none since somebody else has it is no error.
+/// Like `run_under`, for the result of an attempt. A busy lock becomes `Outcome::Skipped`.
 pub(super) fn try_under<P: Proof, T>(attempt: Result<P>, work: impl FnOnce(&P) -> T) -> Result<Outcome<T>> {
     match attempt {
         Ok(proof) => run_under(proof, work).map(Outcome::Ran),

@@ -1,10 +1,9 @@
-//! The blocking description of a readers-writer lock.
+//! The blocking read-write lock.
 
 use super::lock::Lock;
 use super::mirror::{both_ways, mirror};
 
-/// As [`crate::RwLock`]: any number read at once, one writes alone. It holds nothing, and may be used any number of
-/// times.
+/// A reusable handle to a read-write lock. Blocking version of [`crate::RwLock`].
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
@@ -12,19 +11,19 @@ use super::mirror::{both_ways, mirror};
 ///
 /// let client = leasehold::blocking::Leasehold::memory();
 /// let config = client.rwlock("config");
-/// let (one, two) = (config.read().acquire()?, config.read().acquire()?); // many
+/// let (one, two) = (config.read().acquire()?, config.read().acquire()?); // shared
 /// one.release()?;
 /// two.release()?;
 /// let mut lease = config.upgradeable().acquire()?;
-/// // .. what was read is out of date ..
-/// let token = lease.upgrade_within(Duration::from_secs(30))?; // alone
+/// // The data turns out to be stale.
+/// let token = lease.upgrade_within(Duration::from_secs(30))?; // exclusive
 /// println!("writing under token {token}");
 /// lease.downgrade()?;
 /// lease.release()
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "a readers-writer lock is only a description: acquire `read()`, `write()` or `upgradeable()`"]
+#[must_use = "a read-write lock does nothing until you acquire `read()`, `write()` or `upgradeable()`"]
 pub struct RwLock(crate::RwLock);
 
 impl RwLock {

@@ -1,10 +1,11 @@
-//! The blocking side of re-entrancy.
+//! Blocking reentrant locking.
 
 use super::lock::Lock;
 use super::mirror::{both_ways, mirror};
 
-/// As [`crate::Scope`]: an identity that travels with a piece of work, and may take again what it holds. Cheap to
-/// clone, and may go to other threads: an identity is what is passed along here as well, not the thread.
+/// An owner identity for reentrant locking. Blocking version of [`crate::Scope`].
+///
+/// The owner is the scope, not the thread. A scope is cheap to clone and can be sent to other threads.
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
@@ -12,7 +13,7 @@ use super::mirror::{both_ways, mirror};
 /// use leasehold::blocking::{Leasehold, Scope};
 ///
 /// fn charge(me: &Scope) -> Result<()> {
-///     let again = me.lock("customer:7").acquire()?; // counted: no deadlock, no round trip
+///     let again = me.lock("customer:7").acquire()?; // reentrant: no deadlock, no round trip
 ///     println!("charged under token {}", again.check()?);
 ///     again.release()
 /// }

@@ -1,4 +1,4 @@
-//! The blocking side of handing a lease over.
+//! Blocking lease transfer.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use super::mirror::{both_ways, mirror};
 use super::wait_within;
 use crate::handover::LeaseTicket;
 
-/// As [`crate::HandOver`]: a lease that its holder has let go of for somebody else. Made by
-/// [`Lease::hand_over`](super::Lease::hand_over). Dropping it before it was taken gives the lease back.
+/// A pending lease transfer. Blocking version of [`crate::HandOver`], created by
+/// [`Lease::hand_over`](super::Lease::hand_over). Dropping it before the takeover releases the lease.
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
@@ -21,16 +21,16 @@ use crate::handover::LeaseTicket;
 /// let lease = giver.lock("migration").acquire()?;
 /// let old = lease.token();
 /// let given = lease.hand_over()?;
-/// let bytes = given.ticket().to_bytes(); // through a pipe: whoever has it can take the lease
+/// let bytes = given.ticket().to_bytes(); // a secret: send it through a pipe
 ///
 /// let taken = taker.take_over(LeaseTicket::from_bytes(&bytes)?)?;
 /// assert!(taken.check()? > old);
-/// given.taken()?; // the giver may end
+/// given.taken()?; // the old holder can now exit
 /// taken.release()
 /// # }
 /// ```
 #[derive(Debug)]
-#[must_use = "dropping it gives the lease back instead of handing it over"]
+#[must_use = "dropping it releases the lease instead of handing it over"]
 pub struct HandOver(crate::HandOver);
 
 impl HandOver {
@@ -40,12 +40,12 @@ impl HandOver {
         end taken() -> Result<()>;
     }
 
-    /// As [`taken`](Self::taken), for at most `most`; `false` if it is not known by then that
-    /// anybody has it. Then it is given back, unless somebody has taken it in this very moment.
+    /// Like [`taken`](Self::taken), but waits up to `most`. On timeout, returns `false` and releases the
+    /// lease, unless it was taken over at that same moment.
     ///
     /// # Errors
     ///
-    /// As [`taken`](Self::taken).
+    /// Same as [`taken`](Self::taken).
     pub fn taken_within(self, most: Duration) -> Result<bool> {
         let client = self.0.client().clone();
         wait_within(&client, most, self.0.taken()).map_or(Ok(false), |taken| taken.map(|()| true))

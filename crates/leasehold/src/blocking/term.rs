@@ -1,4 +1,4 @@
-//! The blocking side of one time of leading.
+//! The blocking leader term.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use tokio_util::sync::CancellationToken;
 use super::mirror::{both_ways, mirror};
 use super::wait_within;
 
-/// As [`crate::Term`]: one time of leading, over before its lease is. Dropping it gives it up.
+/// A term of leadership, which ends slightly before its lease. Dropping it resigns. Blocking version of
+/// [`crate::Term`].
 ///
 /// ```
 /// # fn main() -> leasehold::Result<()> {
@@ -19,13 +20,13 @@ use super::wait_within;
 /// for part in 0..3 {
 ///     println!("part {part} under {}", term.check()?);
 /// }
-/// // A pause that ends early if the term does:
+/// // Sleeps, but wakes early if the term ends.
 /// assert!(term.ends_within(Duration::from_millis(10)).is_none());
 /// term.resign()
 /// # }
 /// ```
 #[derive(Debug)]
-#[must_use = "a term that is not kept is given up at once"]
+#[must_use = "dropping a term resigns immediately"]
 pub struct Term(crate::Term);
 
 impl Term {
@@ -39,22 +40,23 @@ impl Term {
         end resign() -> Result<()>;
     }
 
-    /// As [`Term::check`](crate::Term::check): the token, if it leads right now.
+    /// Returns the fencing token if the term is still valid. See [`Term::check`](crate::Term::check).
     ///
     /// # Errors
     ///
-    /// [`Lost`], for good: a term never comes back.
+    /// Returns [`Lost`] if the term has ended. This is permanent.
     pub fn check(&self) -> Result<Token, Lost> {
         self.0.check()
     }
 
-    /// Whether it is time to wind down: renewals fail and the end is near, or it is over. It stays so.
+    /// Returns whether the leader should shut down: renewals are failing and expiry is near, or the term has
+    /// ended. Once true, it stays true.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
         self.check().is_err() || self.0.cancelled().is_cancelled()
     }
 
-    /// Waits until it is over, for at most `most`; `None` if it lasts longer.
+    /// Waits up to `most` for the term to end. Returns `None` if it is still valid.
     #[must_use]
     pub fn ends_within(&self, most: Duration) -> Option<Lost> {
         wait_within(self.0.client(), most, self.0.ends()).or_else(|| self.check().err())

@@ -1,4 +1,4 @@
-//! Settings that are one of a few words: the same words in flags, in the file and in the environment.
+//! Enumerated settings. Flags, configuration files and environment variables use the same values.
 
 use std::fmt;
 use std::str::FromStr;
@@ -18,10 +18,10 @@ macro_rules! choices {
         pub enum $name { $($(#[$word_doc])+ $variant),+ }
 
         impl $name {
-            /// All the words.
+            /// All accepted values.
             pub const WORDS: &[&'static str] = &[$($word),+];
 
-            /// As it is written.
+            /// Returns the value as it is written in a setting.
             #[must_use]
             pub const fn word(self) -> &'static str {
                 match self { $(Self::$variant => $word),+ }
@@ -54,57 +54,64 @@ macro_rules! choices {
 }
 
 choices! {
-    /// What to do when somebody else has it.
+    /// What `leasehold run` does when the lock is busy.
     OnBusy {
-        /// End well, in silence.
+        /// Exit 0 silently.
         Skip = "skip",
-        /// End with exit code 75.
+        /// Exit 75.
         Fail = "fail",
-        /// End the lease of whoever has it, and wait.
+        /// End the current holder's lease and wait for the lock.
         Replace = "replace",
     }
-    /// What to do when the store cannot be reached at the start.
-    StoreDown {
-        /// Do not run, and fail.
-        Fail = "fail",
-        /// Do not run, and end well.
+    /// What `leasehold run` does when the lock is paused. The library does not read pauses.
+    OnPaused {
+        /// Exit 0 without running the command.
         Skip = "skip",
-        /// Run without a lock.
+        /// Exit 75 without running the command.
+        Fail = "fail",
+    }
+    /// What `leasehold run` does when the store is unreachable at startup.
+    StoreDown {
+        /// Fail without running the command.
+        Fail = "fail",
+        /// Exit 0 without running the command.
+        Skip = "skip",
+        /// Run the command without a lock.
         Run = "run",
     }
-    /// When the mark of a period is made.
+    /// When the marker of a run-once job is written.
     OnceAfter {
-        /// When the command has ended well.
+        /// After the job succeeds.
         Success = "success",
-        /// Before the command starts.
+        /// Before the job starts.
         Start = "start",
     }
-    /// What a command that failed leaves behind.
+    /// What happens to the lock when the command fails.
     OnFail {
-        /// Keep others out as after a good end.
+        /// Keep the cooldown, as after a successful run.
         Hold = "hold",
-        /// Let another host try now.
+        /// Release the lock immediately, so that another host can try.
         Release = "release",
     }
-    /// What becomes of a command whose lease is lost.
+    /// What happens to the command when its lease is lost.
     OnLost {
-        /// It is asked to end, and then killed.
+        /// Ask it to terminate, then kill it.
         Stop = "stop",
-        /// It is killed at once.
+        /// Kill it immediately.
         Kill = "kill",
-        /// It goes on.
+        /// Let it continue.
         Ignore = "ignore",
     }
-    /// What becomes of the processes that a command leaves behind.
+    /// What happens when descendant processes outlive the command.
     Descendants {
-        /// The lock is held until they have ended.
+        /// Hold the lock until they exit.
         Wait = "wait",
-        /// The lock is given back.
+        /// Release the lock.
         Release = "release",
-        /// They are killed.
+        /// Kill them.
         Kill = "kill",
     }
-    /// How widely a lock must exclude.
+    /// The set of processes that a lock must exclude.
     Scope {
         /// All processes of this host.
         Host = "host",
@@ -114,7 +121,7 @@ choices! {
 }
 
 impl Scope {
-    /// The reach that a store must have.
+    /// Returns the minimum reach that the store must have.
     #[must_use]
     pub const fn reach(self) -> Reach {
         match self {
@@ -123,11 +130,11 @@ impl Scope {
         }
     }
 
-    /// Whether a store of this reach will do.
+    /// Checks that a store with this reach covers the scope.
     ///
     /// # Errors
     ///
-    /// Says which store locks less widely than was asked.
+    /// Returns an error that names the store if its reach is too small.
     pub fn check(self, reach: Reach, store: &str) -> Result<(), ConfigError> {
         if reach >= self.reach() {
             return Ok(());
@@ -139,12 +146,12 @@ impl Scope {
     }
 }
 
-/// How long to wait in the line.
+/// How long to wait in the queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Wait {
-    /// At most so long.
+    /// Up to this long.
     For(Duration),
-    /// Until it is granted.
+    /// Until the lock is granted.
     Forever,
 }
 
@@ -172,7 +179,7 @@ impl<'de> Deserialize<'de> for Wait {
 }
 
 fn not_a_choice(text: &str, words: &[&str]) -> ConfigError {
-    ConfigError::new(format!("{text:?} is not a choice")).code(Code::VALUE).help(match words {
+    ConfigError::new(format!("invalid value {text:?}")).code(Code::VALUE).help(match words {
         [first, last] => format!("write {first} or {last}"),
         [most @ .., last] => format!("write {} or {last}", most.join(", ")),
         [] => String::new(),

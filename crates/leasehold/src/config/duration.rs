@@ -1,4 +1,4 @@
-//! Durations as people write them: `90s`, `1h30m`, `PT2M`, and never a bare number.
+//! Parses and formats durations such as `90s`, `1h30m` and `PT2M`.
 
 use std::time::Duration;
 
@@ -6,23 +6,19 @@ use leasehold_core::{Code, ConfigError};
 use serde::Deserialize;
 use serde::de::{self, Deserializer, Visitor};
 
-/// The units, from the longest: a duration names each at most once, and in this order.
+/// Units and their length in milliseconds. A duration uses each at most once, in this order.
 const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
-/// Longer than this nobody means.
+/// Maximum accepted duration.
 const MOST: Duration = Duration::from_secs(100 * 366 * 86_400);
-/// How small numbers are said.
-const WORDS: [&str; 13] = [
-    "zero", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve",
-];
 
 /// Parses `250ms`, `90s`, `2m`, `1h30m`, `1d` or the ISO 8601 form `PT2M`. `0` needs no unit.
 ///
-/// Bare numbers are refused: flock means seconds by them and Redis milliseconds, and a guess would be wrong for
-/// half of all people.
+/// Other numbers without a unit are rejected as ambiguous: flock reads them as seconds and Redis as
+/// milliseconds.
 ///
 /// # Errors
 ///
-/// Says what to write instead.
+/// Returns an error if the text is not a valid duration. The error suggests a correct form.
 pub fn parse_duration(text: &str) -> Result<Duration, ConfigError> {
     if text == "0" {
         return Ok(Duration::ZERO);
@@ -30,7 +26,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, ConfigError> {
     if let Some(positive) = text.strip_prefix('-') {
         let missing = positive.starts_with(|c: char| c == '-' || c.is_ascii_alphabetic());
         return Err(if missing {
-            wrong("the duration is missing").help("write one such as 90s, 2m or 1h30m")
+            wrong("the duration is missing").help("write a duration such as 90s, 2m or 1h30m")
         } else {
             wrong("a duration cannot be negative")
         });
@@ -44,10 +40,9 @@ pub fn parse_duration(text: &str) -> Result<Duration, ConfigError> {
     };
     match parsed {
         Some(duration) if duration <= MOST => Ok(duration),
-        Some(_) => Err(wrong("that is over a hundred years")),
-        None => {
-            Err(wrong("not a duration").help("write one such as 250ms, 90s, 2m, 1h30m or 1d, without blanks"))
-        }
+        Some(_) => Err(wrong("the duration is longer than 100 years")),
+        None => Err(wrong("invalid duration")
+            .help("write a duration such as 250ms, 90s, 2m, 1h30m or 1d, without spaces")),
     }
 }
 
@@ -55,13 +50,12 @@ fn wrong(message: impl Into<String>) -> ConfigError {
     ConfigError::new(message).code(Code::DURATION)
 }
 
-/// What is said to a number without a unit.
+/// Returns the error message for a number without a unit.
 fn bare(digits: &str) -> String {
-    let word = digits.parse::<usize>().ok().and_then(|number| WORDS.get(number)).copied().unwrap_or(digits);
-    format!("{word} what? write {digits}s, {digits}m or {digits}h")
+    format!("missing unit: write {digits}s, {digits}m or {digits}h")
 }
 
-/// The days and the time of `P..`, already without its `P`.
+/// Parses an ISO 8601 duration without its leading `P`.
 fn parse_iso(text: &str) -> Option<Duration> {
     let text = text.to_ascii_lowercase();
     let (days, time) = text.split_once('t').map_or((text.as_str(), None), |(days, time)| (days, Some(time)));
@@ -73,7 +67,7 @@ fn parse_iso(text: &str) -> Option<Duration> {
     }
 }
 
-/// Numbers with units, longest unit first. Only the last number may have a fraction.
+/// Parses numbers with units, longest unit first. Only the last number may have a fraction.
 fn parse_units(text: &str, units: &[(&str, u64)]) -> Option<Duration> {
     let (mut rest, mut units) = (text, units);
     let mut sum = Duration::ZERO;
@@ -106,13 +100,13 @@ fn parse_units(text: &str, units: &[(&str, u64)]) -> Option<Duration> {
     if text.is_empty() { None } else { Some(sum) }
 }
 
-/// A duration in the words that [`parse_duration`] takes, to the millisecond: `1h30m`, `250ms`, `0`.
+/// Formats a duration to the millisecond, in the syntax of [`parse_duration`]: `1h30m`, `250ms`, `0`.
 #[must_use]
 pub fn exact(duration: Duration) -> String {
     let mut rest = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let mut text = String::new();
     for (unit, millis) in UNITS {
-        // Whoever writes 26h reads it so, too.
+        // Use days only for whole days, so that `26h` is printed as it was written.
         let is_days_and_more = unit == "d" && rest % millis != 0;
         if rest >= millis && !is_days_and_more {
             text.push_str(&format!("{}{unit}", rest / millis));
@@ -122,7 +116,7 @@ pub fn exact(duration: Duration) -> String {
     if text.is_empty() { "0".to_owned() } else { text }
 }
 
-/// A duration as it stands in the file.
+/// A duration in a configuration file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Written(pub(super) Duration);
 
@@ -211,8 +205,8 @@ mod tests {
         ] {
             assert!(parse_duration(bad).is_err(), "{bad:?}");
         }
-        assert_eq!(parse_duration("2").unwrap_err().message, "two what? write 2s, 2m or 2h");
-        assert_eq!(parse_duration("30").unwrap_err().message, "30 what? write 30s, 30m or 30h");
+        assert_eq!(parse_duration("2").unwrap_err().message, "missing unit: write 2s, 2m or 2h");
+        assert_eq!(parse_duration("30").unwrap_err().message, "missing unit: write 30s, 30m or 30h");
         assert_eq!(parse_duration("-3s").unwrap_err().message, "a duration cannot be negative");
         assert_eq!(parse_duration("--grace").unwrap_err().message, "the duration is missing");
     }

@@ -1,4 +1,4 @@
-//! One configuration file: its keys, and how it is read.
+//! The schema and parser of a configuration file.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read};
@@ -9,17 +9,17 @@ use leasehold_core::{Code, ConfigError, StoreUrl};
 use serde::Deserialize;
 use serde::de::{self, Deserializer};
 
-use super::choice::{Descendants, OnBusy, OnFail, OnLost, OnceAfter, Scope, StoreDown, Wait};
+use super::choice::{Descendants, OnBusy, OnFail, OnLost, OnPaused, OnceAfter, Scope, StoreDown, Wait};
 use super::duration::Written;
 use super::log_to::LogTo;
 use super::pattern::Pattern;
 use super::said_by;
 
-/// A file larger than this is not a configuration.
+/// Maximum size of a configuration file.
 const MOST_BYTES: u64 = 1 << 20;
 
-/// What stands in one file. An unknown key is an error that lists the known ones: a misspelt `ttl` must not be
-/// a silent default.
+/// The contents of one file. An unknown key is an error that lists the valid keys, so a misspelled `ttl`
+/// cannot silently fall back to the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Contents {
@@ -27,7 +27,7 @@ pub(super) struct Contents {
     pub(super) namespace: Option<String>,
     pub(super) scope: Option<Scope>,
     pub(super) timeout: Option<Written>,
-    /// The tables are called `stores`, since TOML has no key that is both a text and a table.
+    /// Named `stores` because the TOML key `store` cannot be both a string and a table.
     #[serde(default)]
     pub(super) stores: BTreeMap<String, StoreTable>,
     #[serde(default)]
@@ -36,7 +36,7 @@ pub(super) struct Contents {
     pub(super) rules: Vec<Rule>,
 }
 
-/// A store with a name.
+/// A named store: one `[stores.NAME]` table.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct StoreTable {
@@ -47,7 +47,7 @@ pub(super) struct StoreTable {
 }
 
 impl std::fmt::Debug for StoreTable {
-    /// The URL may hold a password.
+    /// Omits the URL, which may contain a password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { url: _, password_file, password_env, timeout } = self;
         f.debug_struct("StoreTable")
@@ -58,7 +58,7 @@ impl std::fmt::Debug for StoreTable {
     }
 }
 
-/// How a lock is taken: the keys of `[run]`, and of each `[[lock]]`.
+/// The lock options of `[run]` and of each `[[lock]]` rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Terms {
@@ -67,10 +67,12 @@ pub(super) struct Terms {
     pub(super) fair: Option<bool>,
     pub(super) grace: Option<Written>,
     pub(super) busy: Option<OnBusy>,
+    pub(super) paused: Option<OnPaused>,
     pub(super) store_down: Option<StoreDown>,
     pub(super) note: Option<String>,
     pub(super) at_least: Option<Written>,
     pub(super) once: Option<String>,
+    pub(super) once_key: Option<String>,
     pub(super) once_after: Option<OnceAfter>,
     pub(super) once_keep: Option<Written>,
     pub(super) tz: Option<String>,
@@ -86,23 +88,25 @@ pub(super) struct Terms {
     pub(super) log: Option<LogTo>,
 }
 
-/// A rule for all names that match.
+/// A `[[lock]]` rule, which applies to all matching names.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Rule {
     #[serde(rename = "match")]
     pub(super) pattern: Pattern,
     pub(super) store: Option<String>,
-    // Written out rather than flattened into `Terms`: serde cannot refuse unknown keys through a flatten.
+    // Repeated instead of flattening `Terms`, because serde cannot reject unknown keys through `flatten`.
     ttl: Option<Written>,
     wait: Option<Wait>,
     fair: Option<bool>,
     grace: Option<Written>,
     busy: Option<OnBusy>,
+    paused: Option<OnPaused>,
     store_down: Option<StoreDown>,
     note: Option<String>,
     at_least: Option<Written>,
     once: Option<String>,
+    once_key: Option<String>,
     once_after: Option<OnceAfter>,
     once_keep: Option<Written>,
     tz: Option<String>,
@@ -128,10 +132,12 @@ impl Rule {
             fair,
             grace,
             busy,
+            paused,
             store_down,
             note,
             at_least,
             once,
+            once_key,
             once_after,
             once_keep,
             tz,
@@ -152,10 +158,12 @@ impl Rule {
             fair,
             grace,
             busy,
+            paused,
             store_down,
             note,
             at_least,
             once,
+            once_key,
             once_after,
             once_keep,
             tz,
@@ -179,7 +187,7 @@ impl<'de> Deserialize<'de> for Pattern {
     }
 }
 
-/// A file that was found.
+/// A parsed configuration file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct File {
     pub(super) path: PathBuf,
@@ -187,14 +195,16 @@ pub(super) struct File {
 }
 
 impl File {
-    /// Reads a file; `None` if there is none.
+    /// Reads a file, or returns `None` if it does not exist.
     ///
-    /// A file that is there and cannot be read is an error: passing over it would quietly lock somewhere else.
+    /// An unreadable file is an error, because skipping it could silently select a different store.
     pub(super) fn read(path: &Path) -> Result<Option<Self>, ConfigError> {
         let shown = path.display();
         let unreadable = |error: std::io::Error| {
-            ConfigError::new(format!("cannot read the configuration file {shown}: {error}"))
-                .help("let this user read it, or take it away; nothing runs while it is unknown what it says")
+            ConfigError::new(format!("cannot read the configuration file {shown}: {error}")).help(
+                "make the file readable by this user, or remove it; ignoring it could select the \
+                         wrong store",
+            )
         };
         let file = match std::fs::File::open(path) {
             Ok(file) => file,
@@ -203,7 +213,8 @@ impl File {
             }
             Err(error) => return Err(unreadable(error)),
         };
-        // Asked of the open file, not of the path: nobody can swap it in between.
+        // Check the open file instead of the path, so that it cannot be replaced between the check and the
+        // read.
         let mode = rustix::fs::fstat(&file).map_err(|error| unreadable(error.into()))?.st_mode;
         let mut bytes = Vec::new();
         file.take(MOST_BYTES + 1).read_to_end(&mut bytes).map_err(unreadable)?;
@@ -225,7 +236,7 @@ impl File {
     }
 }
 
-/// Why a text is no configuration.
+/// A parse error in a configuration file.
 #[derive(Debug)]
 pub(super) struct ParseFault {
     pub(super) line: Option<usize>,
@@ -235,16 +246,18 @@ pub(super) struct ParseFault {
 
 pub(super) fn parse(text: &str) -> Result<Contents, ParseFault> {
     toml::from_str(text).map_err(|error| {
-        // Only the message and the line: the error's own print repeats the line, which may hold a password.
+        // Use only the message and line number. The error's `Display` quotes the line, which may contain a
+        // password.
         let line = error.span().map(|span| text[..span.start.min(text.len())].matches('\n').count() + 1);
         let old_table = text.lines().any(|line| line.trim_start().starts_with("[store."));
-        let help = old_table
-            .then(|| "tables of stores are written [stores.NAME]; store = \"NAME\" picks one".to_owned());
+        let help = old_table.then(|| {
+            "define a store in a [stores.NAME] table, and select it with store = \"NAME\"".to_owned()
+        });
         ParseFault { line, message: without_logins(&error.message().trim().replace('\n', "; ")), help }
     })
 }
 
-/// The message without what may be the password of a URL: it quotes a text that stands where a table belongs.
+/// Redacts URL credentials. A message quotes the URL if it appears where a table is expected.
 fn without_logins(message: &str) -> String {
     match (message.find(['"', '`']), message.rfind('@')) {
         (Some(quote), Some(at)) if quote < at => format!("{}***{}", &message[..=quote], &message[at..]),
@@ -253,17 +266,20 @@ fn without_logins(message: &str) -> String {
 }
 
 impl Contents {
-    /// What the types alone cannot say.
+    /// Validates the constraints that the types cannot express.
     pub(super) fn check(&self, path: &Path, read_by_all: bool) -> Result<(), ConfigError> {
         let shown = path.display();
         for (name, table) in &self.stores {
             let wrong = |message: String| ConfigError::new(format!("{shown} [stores.{name}]: {message}"));
             if name.contains(':') || name.is_empty() {
-                return Err(wrong("a store's name has no colon, or it would be taken for a URL".to_owned()));
+                return Err(wrong(
+                    "invalid store name: it must not be empty or contain a colon, which marks a URL"
+                        .to_owned(),
+                ));
             }
             let url = url_from(path, &format!("[stores.{name}]"), &table.url)?;
             if url.password.is_some() && read_by_all {
-                return Err(wrong("it has a password, and all users may read the file".to_owned())
+                return Err(wrong("the URL has a password, and all users may read the file".to_owned())
                     .code(Code::READABLE_SECRET)
                     .help(format!("chmod o-r {shown}   or move the password to a password_file")));
             }
@@ -276,8 +292,14 @@ impl Contents {
                 && !file.is_absolute()
             {
                 return Err(wrong(format!("password_file {} is a relative path", file.display()))
-                    .help("write it from / on: nothing is read from the current directory"));
+                    .help("use an absolute path"));
             }
+        }
+        let mut tables = self.rules.iter().map(Rule::terms).chain([self.run.clone()]);
+        if tables.any(|terms| terms.once.is_some() && terms.once_key.is_some()) {
+            return Err(
+                ConfigError::new(format!("{shown}: a table has both once and once_key")).help("keep one")
+            );
         }
         let store = self.store.as_deref().map(|text| ("store", text));
         let of_rules =
@@ -285,7 +307,8 @@ impl Contents {
         for (key, text) in store.into_iter().chain(of_rules).filter(|(_, text)| text.contains(':')) {
             let url = url_from(path, key, text)?;
             if url.password.is_some() && read_by_all {
-                let message = format!("{shown} {key}: it has a password, and all users may read the file");
+                let message =
+                    format!("{shown} {key}: the URL has a password, and all users may read the file");
                 return Err(ConfigError::new(message)
                     .code(Code::READABLE_SECRET)
                     .help(format!("chmod o-r {shown}   or use a [stores.NAME] with a password_file")));
@@ -295,7 +318,7 @@ impl Contents {
     }
 }
 
-/// A URL of a file. A relative path in it would mean another place in every directory.
+/// Parses a store URL from a file. Rejects relative paths, which would depend on the working directory.
 fn url_from(path: &Path, key: &str, text: &str) -> Result<StoreUrl, ConfigError> {
     let shown = path.display();
     let url: StoreUrl =
@@ -304,7 +327,7 @@ fn url_from(path: &Path, key: &str, text: &str) -> Result<StoreUrl, ConfigError>
     if relative {
         return Err(ConfigError::new(format!("{shown} {key}: the path {} is relative", url.path))
             .code(Code::URL)
-            .help("write it from / on: nothing is read from the current directory"));
+            .help("use an absolute path"));
     }
     Ok(url)
 }
@@ -334,7 +357,7 @@ mod tests {
         let said = fault("namespace = 'prod'\nstoer = 'x'\n");
         assert!(said.contains("Some(2)") && said.contains("stoer") && said.contains("`store`"), "{said}");
         let said = fault("[run]\nttl = 30\n");
-        assert!(said.contains("30 what? write 30s, 30m or 30h"), "{said}");
+        assert!(said.contains("missing unit: write 30s, 30m or 30h"), "{said}");
         let said = fault("[[lock]]\nttl = '30s'\n");
         assert!(said.contains("match"), "{said}");
         let said = fault("[[lock]]\nmatch = 'a'\nat_lest = '3s'\n");

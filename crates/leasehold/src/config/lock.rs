@@ -1,77 +1,104 @@
-//! How one lock is taken: what the rules and `[run]` say of a name.
+//! Resolves the options of one lock from the `[[lock]]` rules and `[run]`.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use super::choice::{Descendants, OnBusy, OnFail, OnLost, OnceAfter, StoreDown, Wait};
+use leasehold_core::ConfigError;
+
+use super::choice::{Descendants, OnBusy, OnFail, OnLost, OnPaused, OnceAfter, StoreDown, Wait};
 use super::file::{File, Rule, Terms};
 use super::log_to::LogTo;
-use super::{Config, Origin, Setting};
+use super::{Config, Origin, Pattern, Setting, StoreChoice};
 
-/// How long a store keeps a lease without a renewal unless something else was said.
+/// The default TTL: how long a store keeps a lease that is not renewed.
 pub const DEFAULT_TTL: Duration = Duration::from_secs(30);
 
-/// What the files say of one name; `None` where they say nothing.
+/// The configured options of one lock. A field is `None` if no file sets it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LockSettings {
-    /// How long the lease outlives this machine.
+    /// The lease's TTL.
     pub ttl: Option<Setting<Duration>>,
-    /// How long to wait in the line.
+    /// How long to wait in the queue.
     pub wait: Option<Setting<Wait>>,
-    /// Whether to keep strict order.
+    /// Whether to wait in strict FIFO order.
     pub fair: Option<Setting<bool>>,
-    /// The time between the warning and the end of what runs under the lease.
+    /// The time between warning the command and killing it.
     pub grace: Option<Setting<Duration>>,
-    /// What to do when it is busy.
+    /// What to do when the lock is busy.
     pub busy: Option<Setting<OnBusy>>,
-    /// What to do when the store cannot be reached.
+    /// What to do when the lock is paused.
+    pub paused: Option<Setting<OnPaused>>,
+    /// What to do when the store is unreachable.
     pub store_down: Option<Setting<StoreDown>>,
-    /// What others may read.
+    /// A note that other clients can read.
     pub note: Option<Setting<String>>,
-    /// For how long others are kept out, counted from the start of what runs under the lease.
+    /// The minimum time for which other clients are excluded, counted from the start of the command.
     pub at_least: Option<Setting<Duration>>,
-    /// The period in which it runs once, or any text.
+    /// The period or key for which the job runs once.
     pub once: Option<Setting<String>>,
-    /// When the mark of the period is made.
+    /// Whether [`once`](Self::once) was written as `once_key`, so that it is never read as a period.
+    pub once_is_key: bool,
+    /// When the run-once marker is written.
     pub once_after: Option<Setting<OnceAfter>>,
-    /// For how long that mark stands.
+    /// How long the run-once marker is kept.
     pub once_keep: Option<Setting<Duration>>,
-    /// The time zone of the periods.
+    /// The time zone of the period.
     pub tz: Option<Setting<String>>,
-    /// After how long without a good end somebody is told.
+    /// The time without a successful run after which the job is reported as overdue.
     pub overdue: Option<Setting<Duration>>,
-    /// What a command that failed leaves behind.
+    /// What happens to the lock when the command fails.
     pub on_fail: Option<Setting<OnFail>>,
-    /// Whether the output of a command that ends well is thrown away.
+    /// Whether to discard the output of a successful command.
     pub only_errors: Option<Setting<bool>>,
-    /// What to do with what runs under the lease when that is lost.
+    /// What happens to the command when its lease is lost.
     pub on_lost: Option<Setting<OnLost>>,
-    /// What to do with what it leaves behind.
+    /// What happens when descendant processes outlive the command.
     pub descendants: Option<Setting<Descendants>>,
-    /// How long it may take.
+    /// The command's maximum run time.
     pub at_most: Option<Setting<Duration>>,
-    /// Whether it is held as one of many readers.
+    /// Whether to take a shared (read) lock.
     pub shared: Option<Setting<bool>>,
-    /// How many may hold it at once.
+    /// The maximum number of concurrent holders.
     pub slots: Option<Setting<NonZeroU32>>,
-    /// Which locks are held with it.
+    /// Additional locks to hold together with this one.
     pub also: Option<Setting<Vec<String>>>,
-    /// Where messages about it go.
+    /// The log destination for this lock.
     pub log: Option<Setting<LogTo>>,
 }
 
 impl Config {
-    /// What the files say of this name, as it is typed (before the namespace).
+    /// Returns the configured options for `name`, given without its namespace.
     #[must_use]
     pub fn lock(&self, name: &str) -> LockSettings {
         self.settings(Some(name))
     }
 
-    /// What the files say of all names: `[run]`.
+    /// Returns the options in `[run]`, which apply to all locks.
     #[must_use]
     pub fn defaults(&self) -> LockSettings {
         self.settings(None)
+    }
+
+    /// Returns the pattern and store of every `[[lock]]` rule that selects a store, in order of precedence.
+    /// Empty if `--store` or `LEASEHOLD_STORE` overrides the rules. Each store fails as
+    /// [`store`](Self::store) would.
+    #[must_use]
+    pub fn rule_stores(&self) -> Vec<(Pattern, Result<StoreChoice, ConfigError>)> {
+        if self.flags.store.is_some() || self.env.store.is_some() {
+            return Vec::new();
+        }
+        let mut stores = Vec::new();
+        for (index, file) in self.files.iter().enumerate() {
+            for rule in file.contents.rules.iter().rev().filter(|rule| rule.store.is_some()) {
+                // Resolve the rule alone, so that no rule with higher precedence hides it.
+                let mut alone = self.clone();
+                alone.files.iter_mut().for_each(|file| file.contents.rules.clear());
+                alone.files[index].contents.rules.push(rule.clone());
+                stores.push((rule.pattern.clone(), alone.store(Some(rule.pattern.as_str()))));
+            }
+        }
+        stores
     }
 
     fn settings(&self, name: Option<&str>) -> LockSettings {
@@ -90,7 +117,7 @@ impl Config {
         settings
     }
 
-    /// The rules for a name, the strongest first.
+    /// Returns the rules that match `name`, in order of precedence.
     pub(super) fn rules_for<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a File, &'a Rule)> {
         self.files.iter().flat_map(move |file| {
             let matching = file.contents.rules.iter().rev().filter(move |rule| rule.pattern.matches(name));
@@ -100,7 +127,7 @@ impl Config {
 }
 
 impl LockSettings {
-    /// Takes from a weaker layer what no stronger one said.
+    /// Fills unset options from a layer with lower precedence.
     fn fill(&mut self, weaker: Terms, origin: &dyn Fn(&str) -> Origin) {
         fn take<T>(slot: &mut Option<Setting<T>>, value: Option<T>, origin: impl FnOnce() -> Origin) {
             if slot.is_none() {
@@ -113,10 +140,12 @@ impl LockSettings {
             fair,
             grace,
             busy,
+            paused,
             store_down,
             note,
             at_least,
             once,
+            once_key,
             once_after,
             once_keep,
             tz,
@@ -136,9 +165,12 @@ impl LockSettings {
         take(&mut self.fair, fair, || origin("fair"));
         take(&mut self.grace, grace.map(|grace| grace.0), || origin("grace"));
         take(&mut self.busy, busy, || origin("busy"));
+        take(&mut self.paused, paused, || origin("paused"));
         take(&mut self.store_down, store_down, || origin("store_down"));
         take(&mut self.note, note, || origin("note"));
         take(&mut self.at_least, at_least.map(|at_least| at_least.0), || origin("at_least"));
+        self.once_is_key |= self.once.is_none() && once_key.is_some();
+        take(&mut self.once, once_key, || origin("once_key"));
         take(&mut self.once, once, || origin("once"));
         take(&mut self.once_after, once_after, || origin("once_after"));
         take(&mut self.once_keep, once_keep.map(|once_keep| once_keep.0), || origin("once_keep"));

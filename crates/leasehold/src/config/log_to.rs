@@ -1,4 +1,4 @@
-//! Where a program that uses locks leaves what it has to say.
+//! The log destination setting.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -8,17 +8,17 @@ use leasehold_core::{Code, ConfigError};
 use serde::Deserialize;
 use serde::de::{self, Deserializer};
 
-/// Where messages go.
+/// A destination for log messages.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum LogTo {
-    /// To whoever started the program.
+    /// Standard error.
     Stderr,
-    /// To the journal of systemd.
+    /// The systemd journal.
     Journal,
-    /// To the syslog of this machine.
+    /// The local syslog.
     Syslog,
-    /// To the end of a file.
+    /// A file, opened for appending.
     File(PathBuf),
 }
 
@@ -30,10 +30,13 @@ impl FromStr for LogTo {
             "stderr" => Ok(Self::Stderr),
             "journal" => Ok(Self::Journal),
             "syslog" => Ok(Self::Syslog),
-            // `jornal` is a slip, and would quietly become a file.
-            _ if !text.contains(['/', '.']) => Err(ConfigError::new(format!("{text:?} is not a choice"))
-                .code(Code::VALUE)
-                .help(format!("write stderr, journal, syslog or a file; one in this folder as ./{text}"))),
+            // Require `/` or `.` in a path, so that a typo such as `jornal` does not silently create a file.
+            _ if !text.contains(['/', '.']) => {
+                Err(ConfigError::new(format!("invalid value {text:?}")).code(Code::VALUE).help(format!(
+                    "write stderr, journal, syslog or a file path; write a file in this directory as \
+                         ./{text}"
+                )))
+            }
             _ => Ok(Self::File(PathBuf::from(text))),
         }
     }
@@ -51,11 +54,12 @@ impl fmt::Display for LogTo {
 }
 
 impl<'de> Deserialize<'de> for LogTo {
-    /// As a configuration file says it, which holds in every directory.
+    /// Rejects relative paths, because a configuration file applies in every working directory.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match super::choice::from_text(deserializer)? {
             Self::File(path) if !Path::is_absolute(&path) => Err(de::Error::custom(format!(
-                "the path {} is relative; write it from / on, or it would be another file in every directory",
+                "the path {} is relative; use an absolute path, because this setting applies in every \
+                 directory",
                 path.display()
             ))),
             log => Ok(log),

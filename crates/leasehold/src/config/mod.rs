@@ -1,12 +1,19 @@
-//! The configuration that the library and the command share: flags, environment and files, in this order.
+//! Configuration shared by the library and the `leasehold` command.
 //!
-//! Looked for, first found wins for each key: flags, environment, the file of `--config` or `LEASEHOLD_CONFIG`,
-//! `$XDG_CONFIG_HOME/leasehold/config.toml` (else `~/.config`), `/etc/leasehold/config.toml`. Nothing is ever
-//! read from the current directory: cron, sudo and CI run in directories that others can write to.
+//! Each key is taken from the first of these sources that sets it:
 //!
-//! What a `[[lock]]` rule says of a name goes before what `[run]` says of all; of two rules in one file the
-//! later wins, and a rule of an earlier file goes before one of a later file. A `[stores.*]` table is taken
-//! whole from the first file that has it, so that the password of one file is never sent to the URL of another.
+//! 1. Flags.
+//! 2. Environment variables.
+//! 3. The file named by `--config` or `LEASEHOLD_CONFIG`.
+//! 4. `$XDG_CONFIG_HOME/leasehold/config.toml`, where `$XDG_CONFIG_HOME` defaults to `~/.config`.
+//! 5. `/etc/leasehold/config.toml`.
+//!
+//! The working directory is never searched, because cron, sudo and CI run in directories that other users can
+//! write to.
+//!
+//! A matching `[[lock]]` rule overrides `[run]`. Within a file the later rule wins; between files, the order
+//! above applies. A `[stores.*]` table is taken whole from the first file that defines it, so a password from
+//! one file is never sent to a URL from another.
 
 mod choice;
 mod duration;
@@ -26,7 +33,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub use choice::{Descendants, OnBusy, OnFail, OnLost, OnceAfter, Scope, StoreDown, Wait};
+pub use choice::{Descendants, OnBusy, OnFail, OnLost, OnPaused, OnceAfter, Scope, StoreDown, Wait};
 pub use duration::{exact, parse_duration};
 use file::File;
 use leasehold_core::{Code, ConfigError};
@@ -37,31 +44,31 @@ pub use pattern::Pattern;
 pub use places::default_database;
 pub use store::{DEFAULT_TIMEOUT, StoreChoice};
 
-/// A configuration file that uses every part.
+/// An example configuration file that uses every section.
 pub const EXAMPLE: &str = include_str!("example.toml");
 
-/// Reads a variable of the environment.
+/// Looks up an environment variable.
 type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
-/// What goes before the environment and the files: the flags of a command.
+/// Settings that override the environment and the files, typically command-line flags.
 #[derive(Clone, Default)]
 pub struct Overrides {
     /// A URL, or the name of a `[stores.*]` table.
     pub store: Option<String>,
-    /// What goes before every name.
+    /// The prefix for every lock name.
     pub namespace: Option<String>,
-    /// How widely locks must exclude.
+    /// The scope that the store must cover.
     pub scope: Option<Scope>,
-    /// The longest silence to accept from the store.
+    /// How long to wait for the store to respond.
     pub timeout: Option<Duration>,
-    /// A file to read before the usual ones.
+    /// A file that takes precedence over the default files.
     pub config: Option<PathBuf>,
-    /// Where messages go.
+    /// The log destination.
     pub log: Option<LogTo>,
 }
 
 impl fmt::Debug for Overrides {
-    /// The store may be a URL with a password.
+    /// Omits the store, which may be a URL with a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { store: _, namespace, scope, timeout, config, log } = self;
         f.debug_struct("Overrides")
@@ -74,23 +81,26 @@ impl fmt::Debug for Overrides {
     }
 }
 
-/// All that was configured.
+/// The configuration loaded from flags, the environment and files.
 #[derive(Clone)]
 pub struct Config {
     flags: Overrides,
     env: Overrides,
+    /// A variable that would have selected a store if it were not empty.
+    empty_variable: Option<&'static str>,
     files: Vec<File>,
-    /// Where the default database lies, or why nobody can tell. Found out now, since it is of the environment.
+    /// The default database path, or why it cannot be determined. Resolved at load time, since it depends on
+    /// the environment.
     database: Result<PathBuf, ConfigError>,
 }
 
 impl Config {
-    /// Reads the environment of this process and the files.
+    /// Loads the configuration from this process's environment and the configuration files.
     ///
     /// # Errors
     ///
-    /// A variable or a file that cannot be used, or cannot be read. A configuration in doubt is never passed
-    /// over: the next one would lock somewhere else.
+    /// Returns an error if a variable or file is invalid or unreadable. Such a source is never skipped,
+    /// because the next one could select a different store.
     pub fn load(flags: Overrides) -> Result<Self, ConfigError> {
         Self::load_with(flags, &|name| std::env::var_os(name))
     }
@@ -101,23 +111,26 @@ impl Config {
         if let Some(path) = flags.config.as_ref().or(env.config.as_ref()) {
             let Some(file) = File::read(path)? else {
                 let message = format!("there is no configuration file {}", path.display());
-                return Err(ConfigError::new(message)
-                    .help("it is named by --config or LEASEHOLD_CONFIG; write one, or leave that out"));
+                return Err(
+                    ConfigError::new(message).help("create the file, or remove --config or LEASEHOLD_CONFIG")
+                );
             };
             files.push(file);
         }
         for path in places::files(lookup) {
             files.extend(File::read(&path)?);
         }
-        Ok(Self { flags, env, files, database: places::database(lookup) })
+        let mut variables = ["LEASEHOLD_STORE", "LEASEHOLD_CONFIG"].into_iter();
+        let empty_variable = variables.find(|name| lookup(name).is_some_and(|value| value.is_empty()));
+        Ok(Self { flags, env, empty_variable, files, database: places::database(lookup) })
     }
 
-    /// The files that were found, the first to be asked first.
+    /// Returns the paths of the loaded files, in order of precedence.
     pub fn files(&self) -> impl Iterator<Item = &Path> {
         self.files.iter().map(|file| file.path.as_path())
     }
 
-    /// What goes before every name; empty for nothing.
+    /// Returns the namespace, which is empty if none is set.
     #[must_use]
     pub fn namespace(&self) -> Setting<String> {
         let by_file = |file: &File| file.contents.namespace.clone();
@@ -126,7 +139,7 @@ impl Config {
         found("namespace").unwrap_or(Setting::default(String::new()))
     }
 
-    /// How widely locks must exclude, if anybody said so.
+    /// Returns the scope that the store must cover, if one is set.
     #[must_use]
     pub fn scope(&self) -> Option<Setting<Scope>> {
         let found =
@@ -134,15 +147,15 @@ impl Config {
         found("scope")
     }
 
-    /// Where messages go that are about this lock, if anybody said so: a flag or the environment for all, a file for those
-    /// who take it.
+    /// Returns the log destination for the lock `name`, if one is set. A flag or environment variable applies
+    /// to all locks; files can set it per lock.
     #[must_use]
     pub fn log(&self, name: Option<&str>) -> Option<Setting<LogTo>> {
         let said = self.first(|flags| flags.log.clone(), ("--log", "LEASEHOLD_LOG"), |_| None)("log");
         said.or_else(|| name.map_or_else(|| self.defaults(), |name| self.lock(name)).log)
     }
 
-    /// The first who says something: flags, environment, files.
+    /// Returns a lookup for one setting that tries the flags, then the environment, then the files.
     fn first<'a, T>(
         &'a self,
         of: impl Fn(&Overrides) -> Option<T> + 'a,
@@ -164,7 +177,7 @@ impl Config {
 }
 
 impl fmt::Debug for Config {
-    /// The files alone: the rest may hold passwords.
+    /// Shows only the file paths, because the other fields may contain passwords.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Config").field("files", &self.files().collect::<Vec<_>>()).finish_non_exhaustive()
     }
@@ -191,7 +204,7 @@ fn from_environment(lookup: Lookup<'_>) -> Result<Overrides, ConfigError> {
     })
 }
 
-/// An error that starts with who said what is wrong.
+/// Prefixes an error message with the source of the invalid setting.
 fn said_by(who: &dyn fmt::Display, mut error: ConfigError) -> ConfigError {
     error.message = format!("{who}: {}", error.message);
     error

@@ -1,24 +1,24 @@
-//! Where a setting comes from.
+//! Settings and their sources.
 
 use std::fmt;
 use std::path::PathBuf;
 
-/// Where a setting comes from.
+/// The source of a setting.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Origin {
-    /// A flag of the command, or a method of the builder.
+    /// A command-line flag or builder method.
     Flag(&'static str),
-    /// A variable of the environment.
+    /// An environment variable.
     Env(&'static str),
     /// A configuration file.
     File {
-        /// Which file.
+        /// The path of the file.
         path: PathBuf,
-        /// Which key of it, such as `[run] ttl`.
+        /// The key, such as `[run] ttl`.
         key: String,
     },
-    /// Nobody said anything.
+    /// The built-in default.
     Default,
 }
 
@@ -33,12 +33,12 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A setting, with where it comes from.
+/// A setting's value and source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setting<T> {
-    /// What it is.
+    /// The value.
     pub value: T,
-    /// Where it comes from.
+    /// The source.
     pub origin: Origin,
 }
 

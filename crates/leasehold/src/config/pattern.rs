@@ -1,10 +1,10 @@
-//! Patterns of lock names: `*` stands for any text, `?` for one character.
+//! Glob patterns for lock names.
 
 use leasehold_core::{Code, ConfigError};
 
-/// A pattern of lock names, such as `report:*`.
+/// A glob pattern for lock names, such as `report:*`.
 ///
-/// `*` crosses the levels that `:` and `/` make; nothing else is special.
+/// `*` matches any text, including `:` and `/`. `?` matches one character. No other character is special.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pattern(String);
 
@@ -13,35 +13,36 @@ impl Pattern {
     ///
     /// # Errors
     ///
-    /// When it is empty or has a control character, so that it could never match a name.
+    /// Returns an error if the pattern is empty or contains a control character, since it could never match a
+    /// name.
     pub fn parse(text: &str) -> Result<Self, ConfigError> {
         if text.is_empty() || text.chars().any(char::is_control) {
-            return Err(ConfigError::new(format!("{text:?} is not a pattern of lock names"))
+            return Err(ConfigError::new(format!("invalid lock name pattern {text:?}"))
                 .code(Code::NAME)
-                .help("write one such as report:*, where * stands for any text"));
+                .help("write a pattern such as report:*, where * matches any text"));
         }
         Ok(Self(text.to_owned()))
     }
 
-    /// The pattern as it was written.
+    /// Returns the pattern as it was written.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// What every name that matches starts with.
+    /// Returns the literal prefix before the first wildcard.
     #[must_use]
     pub fn prefix(&self) -> &str {
         self.0.find(['*', '?']).map_or(self.0.as_str(), |end| &self.0[..end])
     }
 
-    /// Whether the whole name matches.
+    /// Returns whether the whole name matches.
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
         let pattern: Vec<char> = self.0.chars().collect();
         let name: Vec<char> = name.chars().collect();
         let (mut p, mut n) = (0, 0);
-        // Where to go on after the last star took one character more: enough, and never exponential.
+        // The backtrack point. Backtracking to the last `*` is sufficient, and avoids exponential time.
         let mut star = None;
         while n < name.len() {
             match pattern.get(p) {

@@ -1,4 +1,4 @@
-//! Where the configuration and the default database lie.
+//! Default paths of the configuration files and the database.
 
 use std::path::PathBuf;
 
@@ -6,18 +6,19 @@ use leasehold_core::ConfigError;
 
 use super::Lookup;
 
-/// The configuration of the whole machine.
+/// The system-wide configuration file.
 const OF_THE_MACHINE: &str = "/etc/leasehold/config.toml";
-/// Where root keeps its locks: one place for all cron jobs of the machine, whatever their `HOME`.
+/// The default database for root. It is a fixed path, so all of root's cron jobs share it regardless of
+/// `HOME`.
 const OF_ROOT: &str = "/var/lib/leasehold/leasehold.db";
 
-/// An absolute path of the environment. A relative one is passed over, as the XDG rules say: it would be read
-/// from the current directory.
+/// Reads an absolute path from an environment variable. Ignores a relative one, as the XDG specification
+/// requires, because it would depend on the working directory.
 fn absolute(lookup: Lookup<'_>, name: &str) -> Option<PathBuf> {
     lookup(name).map(PathBuf::from).filter(|path| path.is_absolute())
 }
 
-/// The usual files, the first to be asked first.
+/// Returns the default configuration files, in order of precedence.
 pub(super) fn files(lookup: Lookup<'_>) -> Vec<PathBuf> {
     let of_the_user = absolute(lookup, "XDG_CONFIG_HOME")
         .or_else(|| absolute(lookup, "HOME").map(|home| home.join(".config")));
@@ -25,7 +26,7 @@ pub(super) fn files(lookup: Lookup<'_>) -> Vec<PathBuf> {
     of_the_user.into_iter().chain([PathBuf::from(OF_THE_MACHINE)]).collect()
 }
 
-/// Where the default database lies for this user and environment.
+/// Returns the default database path for this user and environment.
 pub(super) fn database(lookup: Lookup<'_>) -> Result<PathBuf, ConfigError> {
     if rustix::process::geteuid().is_root() {
         return Ok(PathBuf::from(OF_ROOT));
@@ -34,17 +35,19 @@ pub(super) fn database(lookup: Lookup<'_>) -> Result<PathBuf, ConfigError> {
         .or_else(|| absolute(lookup, "HOME").map(|home| home.join(".local/state")))
         .map(|folder| folder.join("leasehold/leasehold.db"))
         .ok_or_else(|| {
-            ConfigError::new("no store is configured, and without HOME there is no place for the default one")
+            ConfigError::new("no store is configured, and the default store needs HOME to be set")
                 .help("set LEASEHOLD_STORE, for example sqlite:/var/lib/app/locks.db")
         })
 }
 
-/// The file that `sqlite:` alone means: for root `/var/lib/leasehold/leasehold.db`, for others
-/// `leasehold/leasehold.db` in `$XDG_STATE_HOME` or `~/.local/state`.
+/// Returns the path of the default database, which a bare `sqlite:` URL refers to.
+///
+/// For root this is `/var/lib/leasehold/leasehold.db`. For other users it is `leasehold/leasehold.db` under
+/// `$XDG_STATE_HOME` or `~/.local/state`.
 ///
 /// # Errors
 ///
-/// When the environment names no home.
+/// Returns an error if the user is not root and neither `XDG_STATE_HOME` nor `HOME` is an absolute path.
 pub fn default_database() -> Result<PathBuf, ConfigError> {
     database(&|name| std::env::var_os(name))
 }

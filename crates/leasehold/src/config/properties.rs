@@ -1,5 +1,5 @@
-//! What holds of durations, periods and configuration files whatever comes in. Each function panics where it does not
-//! hold; fuzzing calls them, and so do the tests below.
+//! Fuzz targets for durations, periods and configuration files. Each function panics if an invariant is
+//! violated. The fuzzer and the tests below call them.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,13 +8,13 @@ use super::file::parse;
 use super::{Wait, exact, parse_duration};
 use crate::{Period, Zone};
 
-/// Where it stands in the login of a URL, it is a secret.
+/// A password in a URL, which must never appear in an error.
 const SECRET: &str = ":hunter2@";
-/// A hundred years and a leap day each: no duration is longer.
+/// The maximum duration: 100 years of 366 days.
 const MOST: Duration = Duration::from_secs(100 * 366 * 86_400);
 
-/// The first line is a duration, a wait and a period, each printed as it would be read again, to the millisecond, or is
-/// refused in words. The others, where there are any, are a zone and a time, and choose a slot of that period.
+/// Parses the first line as a duration, a wait and a period. Each must round-trip to the millisecond or be
+/// rejected with a message. Optional further lines give a zone and a time, which select a slot of the period.
 pub fn times(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let mut lines = text.split('\n');
@@ -37,11 +37,13 @@ pub fn times(input: &[u8]) {
     let at = lines.next().and_then(|micros| micros.parse::<u64>().ok()).unwrap_or(1_750_000_000_000_000);
     let slot = period.slot(at, &zone);
     assert!(!slot.is_empty() && !slot.contains(char::is_control), "{slot:?}");
-    // Another host reads the period as this one prints it, and must find the same mark.
+    // Another host that parses the printed period must compute the same marker key.
     assert_eq!(again.map(|again| again.slot(at, &zone)).ok(), Some(slot.clone()), "{period}");
     assert!(period.keep() >= Duration::from_secs(2), "{period}");
     if let Period::Every(length) = period {
-        begins_before(&slot, at, length);
+        // A change in the zone's UTC offset can lengthen a slot.
+        let stretch = Duration::from_secs(if zone == Zone::default() { 0 } else { 2 * 86_400 });
+        begins_before(&slot, at, length + stretch);
     }
 }
 
@@ -49,19 +51,19 @@ fn millis(duration: Duration) -> Duration {
     Duration::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// A slot holds the time that it was asked for.
+/// Asserts that a slot contains the time it was computed for.
 fn begins_before(slot: &str, micros: u64, length: Duration) {
-    let Ok(start) = slot.parse::<jiff::Timestamp>() else { panic!("{slot} is no time") };
+    let Ok(start) = slot.parse::<jiff::Timestamp>() else { panic!("{slot} is not a timestamp") };
     let Ok(at) = i64::try_from(micros / 1000) else { return };
-    // Beyond the calendar there is one slot.
+    // All times beyond the calendar's range share one slot.
     if jiff::Timestamp::from_millisecond(at).is_ok() {
         let since = at - start.as_millisecond();
         assert!((0..=i64::MAX).contains(&since) && since as u128 <= length.as_millis(), "{slot} for {at}");
     }
 }
 
-/// A configuration file is read, or refused at a line that it has; neither that nor what is wrong with its contents shows
-/// a password.
+/// Checks that a configuration file either parses or is rejected with a valid line number, and that no error
+/// reveals a password.
 pub fn file(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     match parse(text) {
@@ -89,7 +91,7 @@ pub fn file(input: &[u8]) {
     }
 }
 
-/// That a password is not told, if it stands where URLs do, and nowhere else.
+/// Asserts that the message omits the password, provided that the input has it only in `url` keys.
 fn hides(text: &str, told: &str) {
     let mut lines = text.lines().filter(|line| line.contains(SECRET));
     let is_secret = lines.all(|line| line.trim_start().starts_with("url"));

@@ -1,4 +1,4 @@
-//! Which store: from a URL or a name to a URL that can be connected to.
+//! Resolves the configured store name or URL to a URL to connect to.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,27 +8,27 @@ use leasehold_core::{Code, ConfigError, Scheme, Secret, StoreUrl};
 use super::file::{File, StoreTable};
 use super::{Config, Origin, Setting, said_by};
 
-/// The longest silence that is accepted from a store unless something else was said.
+/// The default time to wait for a store to respond.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A password is at most so long; more is the wrong file.
+/// Maximum password length. A longer file is probably the wrong file.
 const MOST_PASSWORD_BYTES: usize = 4096;
 
-/// The store that was chosen.
+/// The store that the configuration selects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoreChoice {
-    /// Its URL, with its password; printing it shows none.
+    /// The URL, including the password. Formatting it hides the password.
     pub url: StoreUrl,
-    /// The `[stores.*]` table that it comes from, if one.
+    /// The name of its `[stores.*]` table, if any.
     pub name: Option<String>,
-    /// Who chose it.
+    /// The setting that selected the store.
     pub origin: Origin,
-    /// The longest silence to accept from it.
+    /// How long to wait for the store to respond.
     pub timeout: Setting<Duration>,
 }
 
 impl StoreChoice {
-    /// Whether nobody chose a store, so that it is the file of this machine.
+    /// Returns whether no store was configured, so that the host's default SQLite file is used.
     #[must_use]
     pub fn is_default(&self) -> bool {
         self.origin == Origin::Default
@@ -42,11 +42,12 @@ impl fmt::Display for StoreChoice {
 }
 
 impl Config {
-    /// The store for this name, as it is typed (before the namespace); for no name in particular, the usual one.
+    /// Returns the store for the lock `name`, given without its namespace. With `None`, returns the store for
+    /// locks that match no rule.
     ///
     /// # Errors
     ///
-    /// A name that no file knows, a URL that cannot be used, a password that cannot be read.
+    /// Returns an error if the store name is not defined, the URL is invalid, or the password cannot be read.
     pub fn store(&self, name: Option<&str>) -> Result<StoreChoice, ConfigError> {
         let Setting { value, origin } = self.store_text(name);
         if let Some((file, table)) = self.store_table(&value) {
@@ -55,7 +56,7 @@ impl Config {
         if !value.contains(':') {
             let known: Vec<_> = self.files.iter().flat_map(|file| file.contents.stores.keys()).collect();
             let known = known.into_iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-            return Err(ConfigError::new(format!("no store is called {value:?} (from {origin})")).help(
+            return Err(ConfigError::new(format!("unknown store {value:?} (from {origin})")).help(
                 if known.is_empty() {
                     "write a URL such as sqlite:/path/to/file, or add a [stores.*] table to a configuration file".to_owned()
                 } else {
@@ -69,7 +70,37 @@ impl Config {
         Ok(StoreChoice { url, name: None, timeout: self.timeout(None)?, origin })
     }
 
-    /// `sqlite:` alone means the default file.
+    /// The stores of all `[stores.*]` tables, except those that cannot be used (an unreadable password, for example).
+    #[must_use]
+    pub fn named_stores(&self) -> Vec<StoreChoice> {
+        let names = self.files.iter().flat_map(|file| file.contents.stores.keys());
+        let choice = |name: &String| {
+            let (file, table) = self.store_table(name)?;
+            let origin = Origin::File { path: file.path.clone(), key: format!("[stores.{name}]") };
+            self.choice_of(name, file, table, origin).ok()
+        };
+        names.filter_map(choice).collect()
+    }
+
+    /// Describes a setting that looks like an attempt to choose a store but chooses none: an empty variable, or a
+    /// `[stores.*]` table that nothing refers to. It deserves a warning when the [default](StoreChoice::is_default) is used.
+    #[must_use]
+    pub fn ineffective_store_setting(&self) -> Option<String> {
+        if let Some(variable) = self.empty_variable {
+            return Some(format!("{variable} is set but empty"));
+        }
+        let rules = || self.files.iter().flat_map(|file| &file.contents.rules);
+        let is_used = |name: &str| rules().any(|rule| rule.store.as_deref().map(str::trim) == Some(name));
+        self.files.iter().find_map(|file| {
+            let name = file.contents.stores.keys().find(|name| !is_used(name))?;
+            Some(format!(
+                "{} defines [stores.{name}] but has no line `store = {name:?}`",
+                file.path.display()
+            ))
+        })
+    }
+
+    /// Resolves a bare `sqlite:` to the default database.
     fn settle(&self, url: &mut StoreUrl) -> Result<(), ConfigError> {
         if url.scheme == Scheme::Sqlite && url.path.is_empty() {
             let path = self.database.clone()?;
@@ -82,18 +113,19 @@ impl Config {
         Ok(())
     }
 
-    /// Whether a rule chooses for this name what nobody chose for all; asks no file.
+    /// Returns whether a rule selects a different store for this name. Does no I/O.
     pub(crate) fn names_a_store_for(&self, name: &str) -> bool {
         self.store_text(Some(name)).value != self.store_text(None).value
     }
 
     fn store_text(&self, name: Option<&str>) -> Setting<String> {
         let found = self.first(|flags| flags.store.clone(), ("--store", "LEASEHOLD_STORE"), |_| None);
-        if let Some(found) = found("store") {
-            return found;
+        // A trailing space or CR would otherwise become part of a file name, which is another database.
+        if let Some(Setting { value, origin }) = found("store") {
+            return Setting { value: value.trim().to_owned(), origin };
         }
         let setting = |file: &File, key: &str, value: &str| Setting {
-            value: value.to_owned(),
+            value: value.trim().to_owned(),
             origin: Origin::File { path: file.path.clone(), key: key.to_owned() },
         };
         let by_rule = name.and_then(|name| {
@@ -119,7 +151,7 @@ impl Config {
         table: &StoreTable,
         origin: Origin,
     ) -> Result<StoreChoice, ConfigError> {
-        let mut url: StoreUrl = table.url.parse().map_err(ConfigError::from)?;
+        let mut url: StoreUrl = table.url.trim().parse().map_err(ConfigError::from)?;
         let timeout = self.timeout(Some((name, file, table)))?;
         let shown = file.path.display();
         let password =
@@ -127,7 +159,7 @@ impl Config {
         if password.is_some() {
             if url.hosts.is_empty() {
                 let message = format!("{shown} [stores.{name}]: {}: takes no password", url.scheme.as_str());
-                return Err(ConfigError::new(message).code(Code::URL).help("leave the password out"));
+                return Err(ConfigError::new(message).code(Code::URL).help("remove the password"));
             }
             url.password = password;
         }
@@ -149,26 +181,26 @@ impl Config {
         if found.value.is_zero() {
             return Err(said_by(
                 &found.origin,
-                ConfigError::new("a timeout of 0 would never hear an answer")
+                ConfigError::new("invalid timeout: expected more than 0")
                     .code(Code::VALUE)
-                    .help("write one such as 5s"),
+                    .help("write a duration such as 5s"),
             ));
         }
         Ok(found)
     }
 }
 
-/// The password of a table, from wherever it says.
+/// Reads a store's password from its `password_file` or `password_env`.
 fn password(table: &StoreTable) -> Result<Option<Secret>, ConfigError> {
     if let Some(path) = &table.password_file {
         let text = std::fs::read_to_string(path).map_err(|error| {
             ConfigError::new(format!("cannot read password_file {}: {error}", path.display()))
-                .help("let this user read it")
+                .help("make the file readable by this user")
         })?;
         let text = text.strip_suffix('\n').unwrap_or(&text);
         let text = text.strip_suffix('\r').unwrap_or(text);
         if text.is_empty() || text.len() > MOST_PASSWORD_BYTES || text.contains(['\n', '\0']) {
-            let message = format!("password_file {} does not hold one line of text", path.display());
+            let message = format!("password_file {} must contain exactly one line of text", path.display());
             return Err(ConfigError::new(message));
         }
         return Ok(Some(Secret::new(text)));

@@ -1,4 +1,4 @@
-//! What the layers say together.
+//! Tests of precedence between flags, the environment and files.
 
 use std::collections::HashMap;
 
@@ -42,7 +42,8 @@ fn the_first_who_says_something_wins_key_by_key() {
     assert_eq!(busy.value, OnBusy::Fail);
     assert!(busy.origin.to_string().ends_with("leasehold/config.toml [run] busy"), "{}", busy.origin);
 
-    let env = [("XDG_CONFIG_HOME", home), ("LEASEHOLD_NAMESPACE", "env"), ("LEASEHOLD_SCOPE", "")];
+    let env =
+        [("XDG_CONFIG_HOME", home), ("HOME", home), ("LEASEHOLD_NAMESPACE", "env"), ("LEASEHOLD_SCOPE", "")];
     let flags = Overrides { scope: Some(Scope::Fleet), ..Overrides::default() };
     let config = load(flags, &env).unwrap();
     assert_eq!(config.namespace().value, "env");
@@ -101,12 +102,12 @@ fn sqlite_alone_means_the_default_file() {
 #[test]
 fn what_cannot_be_used_names_itself() {
     let error = load(Overrides::default(), &[("LEASEHOLD_TIMEOUT", "5")]).unwrap_err();
-    assert_eq!(error.message, "LEASEHOLD_TIMEOUT: five what? write 5s, 5m or 5h");
+    assert_eq!(error.message, "LEASEHOLD_TIMEOUT: missing unit: write 5s, 5m or 5h");
     let error = load(Overrides::default(), &[("LEASEHOLD_CONFIG", "/nonexistent.toml")]).unwrap_err();
     assert!(error.message.contains("/nonexistent.toml"), "{error}");
     let config = load(Overrides::default(), &[("LEASEHOLD_TIMEOUT", "0")]).unwrap();
     assert!(config.store(None).is_err());
-    // Relative places would be read from the current directory.
+    // Relative paths are ignored, since they would depend on the working directory.
     assert_eq!(
         load(Overrides::default(), &[("XDG_CONFIG_HOME", "."), ("HOME", "")]).unwrap().files().count(),
         0

@@ -1,5 +1,7 @@
-//! The lease that the tasks of a party have one after the other. It goes on where it is given back, without a word to the
-//! store or to the client's thread, which looks now and then how far it has come.
+//! Local handoff: passes a lease directly to the next waiting task of this process.
+//!
+//! The handoff happens on the releasing thread, without contacting the store or the engine. The engine picks
+//! up the current holder when it next checks the lease.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,59 +14,59 @@ use crate::hold::Hold;
 use crate::news::Untold;
 use crate::terms::Terms;
 
-/// How many tokens to reserve when several tasks of this process want the name.
+/// The initial number of tokens to reserve when several local tasks want the lock.
 pub(super) const RUN: u32 = 101;
-/// And how many at most, where so many are used up at once.
+/// The maximum number of tokens to reserve, when they are used up quickly.
 const LONGEST_RUN: u32 = 1001;
-/// A task that does not take what it was handed in this time is passed over.
+/// A task that does not claim a handoff within this time is skipped.
 const TAKE_WITHIN: Duration = Duration::from_millis(100);
 
-/// A lease that goes from task to task.
+/// The state of a lease that is handed from task to task.
 #[derive(Debug)]
 pub(crate) struct Baton {
     pub(crate) hold: Arc<Hold>,
     pub(crate) tenure: Tenure,
     pub(crate) terms: Arc<Terms>,
-    /// What was granted, but for how many tenures it has had.
+    /// The grant. Its `tenures` field is stale: `tenure.count` is the current number.
     pub(crate) cohort: Cohort,
-    /// The ttl that the store gave last.
+    /// The TTL of the last grant or renewal.
     pub(crate) granted: Duration,
-    /// Whether the last renewal failed: then it goes to nobody before one has succeeded.
+    /// Whether the last renewal failed. If so, there are no handoffs until one succeeds.
     pub(crate) failing: bool,
-    /// Who was handed it last, and when.
+    /// The waiter that got the last handoff, and when.
     pub(crate) handed: Option<(Waiter, BootTime)>,
 }
 
-/// The next task has it.
+/// A successful handoff.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct HandedOn {
-    /// Whether it allows itself a time after which it is lost, which the watchdog has to hear of.
+    /// Whether the new holder has a maximum hold time, which the watchdog must be told about.
     pub(crate) is_limited: bool,
 }
 
 impl Party {
-    /// How many tokens to reserve for those who wait now.
+    /// Returns how many tokens to reserve for the current waiters.
     pub(crate) fn run(&self) -> u32 {
         let state = self.lock();
-        // Alone there is nobody to hand on to.
+        // A single waiter has no task to hand off to.
         if state.line.len() > 1 { state.reserve } else { 1 }
     }
 
-    /// Whether these tasks have had the lease among themselves before.
+    /// Returns whether this queue has already had a lease with local handoffs enabled.
     pub(crate) fn had_a_run(&self) -> bool {
         self.lock().had_a_run
     }
 
-    /// From here on the lease goes on among the tasks by itself.
+    /// Enables local handoffs.
     pub(crate) fn take_up(&self, baton: Baton) {
         self.lock().baton = Some(Box::new(baton));
     }
 
-    /// Ends that: gives what the last of them has, if it is under the claim that is watched by this number.
+    /// Disables local handoffs for the lease with this watchdog id, and returns their final state.
     pub(crate) fn lay_down(&self, watch: u64) -> Option<Box<Baton>> {
         let mut state = self.lock();
         let baton = state.baton.take_if(|baton| baton.hold.watch == watch)?;
-        // Tokens that nobody uses would run ahead of the clock.
+        // Adapt the reservation to actual use: unused tokens would push the counter ahead of the clock.
         let (used, run) = (baton.tenure.count, baton.cohort.run);
         state.had_a_run = true;
         if run > 1 && used >= run {
@@ -75,35 +77,35 @@ impl Party {
         Some(baton)
     }
 
-    /// Does something with the lease while nobody hands it on, if it is under the claim with this number.
+    /// Runs `work` on the handoff state of the lease with this watchdog id. No handoff happens meanwhile.
     pub(crate) fn with_baton<T>(&self, watch: u64, work: impl FnOnce(&mut Baton) -> T) -> Option<T> {
         self.lock().baton.as_deref_mut().filter(|baton| baton.hold.watch == watch).map(work)
     }
 
-    /// Hands the lease of `from` on to the next task, with a higher token of its own, if other processes have not waited
-    /// long enough for it, and enough of it is left.
+    /// Hands the lease from `from` to the next waiter, with a higher token. Returns `None` if there is no
+    /// such waiter, a fairness limit has been reached, or too little of the lease is left.
     pub(crate) fn hand_on(&self, from: &Arc<Hold>, now: BootTime, tell: impl Fn(&Event)) -> Option<HandedOn> {
         let mut state = self.lock();
         let (woken, untold) = state.hand_on(from, now, tell)?;
         let is_limited = state.baton.as_ref().is_some_and(|baton| baton.terms.max_hold.is_some());
         drop(state);
-        // Outside the lock: whoever is woken may run right here.
+        // Wake outside the lock, because a woken task may run inline.
         untold.into_iter().for_each(Untold::tell);
-        woken.into_iter().for_each(std::task::Waker::wake);
+        woken.into_iter().for_each(crate::panics::wake);
         Some(HandedOn { is_limited })
     }
 
-    /// Says that somebody looks from now on for those who do not take what they are handed, unless somebody does already.
+    /// Marks the queue as watched for unclaimed handoffs. Returns `true` if the caller must start that task.
     pub(crate) fn begin_to_usher(&self) -> bool {
         !std::mem::replace(&mut self.lock().ushered, true)
     }
 
-    /// When to look next; from `None` on nobody does any more.
+    /// Returns when to check next for an unclaimed handoff. On `None`, the checking task must end.
     pub(crate) fn next_look(&self, now: BootTime) -> Option<BootTime> {
         let mut state = self.lock();
         let next = state.baton.as_ref().and_then(|baton| match &baton.handed {
             Some((_, at)) if !baton.hold.is_taken() => Some(at.after(TAKE_WITHIN)),
-            // It goes to nobody any more.
+            // The time for handoffs is over.
             _ if now.since(baton.cohort.since) >= HAND_ON_FOR => None,
             _ => Some(now.after(TAKE_WITHIN)),
         });
@@ -111,7 +113,7 @@ impl Party {
         next
     }
 
-    /// Takes the lease back from who has not taken it in time. He waits on at the end of the line.
+    /// Takes back a handoff that was not claimed in time, and moves its waiter to the end of the queue.
     pub(crate) fn take_back(&self, now: BootTime) -> Option<Arc<Hold>> {
         let mut state = self.lock();
         let baton = state.baton.as_mut()?;
@@ -131,7 +133,8 @@ impl State {
     ) -> Option<(Option<std::task::Waker>, Option<Untold>)> {
         let baton = self.baton.as_deref().filter(|baton| baton.hold.id == from.id && !baton.failing)?;
         let Baton { tenure, terms, cohort, granted, .. } = baton;
-        // What keeps its name shut for a time is given back to the store, which sees to that.
+        // A lease that is still within its `at_least` time goes back to the store, which applies the
+        // cooldown.
         if from.reason().is_some() || !from.is_idle() && now.since(cohort.since) < terms.aftermath.at_least {
             return None;
         }
@@ -143,7 +146,7 @@ impl State {
             let waiter = self.first_on(&terms).and_then(|index| self.line.remove(index))?;
             let mut untold = None;
             let offered = waiter.ticket.offer(|| {
-                // In this order: at no moment do two believe that they have it.
+                // End the old tenure first, so that two tasks never both believe that they hold the lock.
                 (_, untold) = from.end_untold(LostReason::Released);
                 let (name, held) = (from.name.clone(), now.since(from.since));
                 tell(&Event::Released { name, token: from.token(), held, handed_on: true });
@@ -151,7 +154,7 @@ impl State {
                 tell(&Event::Acquired { name, token, waited, remaining: next.until().since(now) });
                 next.clone()
             });
-            // His future may have been dropped since he was found.
+            // The waiter's future may have been dropped in the meantime.
             let Some(woken) = offered else { continue };
             let tenure = Tenure { count: tenures + 1, token, note: waiter.terms.note.clone() };
             let baton = self.baton.as_mut()?;

@@ -1,55 +1,57 @@
-//! How a quorum is claimed: a proposal to all nodes, higher ones while counters are in the way, and everything given
-//! back on every node when a majority is out of reach.
+//! Acquires a lock on a quorum. Proposes a token to all nodes, retries with a higher one while their counters
+//! reject it, and withdraws the claim if it cannot reach a majority.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::quorum::{Tally, Verdict, Vote, proposal};
 use leasehold_core::{
-    Claim, ClaimId, Closure, Cursor, Entry, Grant, Leave, LockName, Op, Release, Result, ServerTime,
+    Claim, ClaimId, Closure, Cursor, Entry, Error, Grant, Leave, LockName, Op, Release, Result, ServerTime,
     Standing, State, TOMBSTONE_LIFE, Token, Turn, fault,
 };
 use tokio::sync::mpsc;
 
 use super::Quorum;
-use super::node::Node;
+use super::node::{Known, Node};
 use super::round::{Answer, Answers, Heard, request};
 use super::view;
 
-/// So many proposals are made before the claim counts as beaten: others propose as well.
+/// Maximum proposals per claim. After that, the claim counts as defeated by competing proposals.
 pub(super) const ROUNDS: u32 = 4;
-/// A claim that a node has not executed by then is not executed any more.
+/// How long a claim request stays valid. A node rejects one that arrives later.
 const UNDER_WAY: Duration = Duration::from_secs(5);
-/// The first pause before a node that did not answer is told again that a claim is given up; it doubles.
+/// Initial backoff before retrying a release on a node. It doubles with each retry.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
-/// Those who got in each other's way ask again within this, and within twice as much after each time.
+/// Base range of the random backoff after a conflict. It doubles with each conflict.
 const SPREAD: Duration = Duration::from_millis(10);
-/// The most that it grows to is 2 to this times as much.
+/// Maximum number of times that `SPREAD` doubles.
 const MOST_DOUBLINGS: u32 = 6;
 
-/// What became of one proposal.
+/// The state and result of one proposal.
 struct Round {
-    /// No node can have anything of an earlier one.
+    /// Whether this is the first proposal, so that no node can hold an earlier one.
     first: bool,
-    /// The nodes to which an earlier one may still be on its way.
+    /// The nodes to which an earlier proposal may still be in flight.
     unheard: Vec<usize>,
-    /// Which nodes said what became of this one.
+    /// The nodes whose outcome for this proposal is known.
     answered: Vec<usize>,
     verdict: Verdict,
     spent: bool,
-    /// From what each node's wait goes on.
+    /// The cursor from which to watch each node for changes.
     cursors: Vec<(usize, Cursor)>,
     closed: Vec<Closure>,
     heard: Heard,
-    /// Which nodes answered otherwise than that they have nothing of it.
+    /// The number of nodes whose request failed.
+    silent: usize,
+    /// The nodes that may hold this claim, judging by their responses.
     involved: Vec<usize>,
-    /// What was not heard any more.
+    /// The responses that have not been read yet.
     rest: Answers<Standing>,
 }
 
 impl Quorum {
-    /// One claim, in as many proposals as it takes.
+    /// Runs one claim, making up to `ROUNDS` proposals.
     pub(super) async fn propose(&self, claim: &Claim) -> Result<Standing> {
         let name = &claim.name;
         if self.0.spent.has(claim.id, &self.0.clock).await {
@@ -67,7 +69,7 @@ impl Quorum {
             match round.verdict {
                 Verdict::Won { left } => {
                     self.learn(name, |known| {
-                        (known.highest, known.conflicts) = (known.highest.max(Some(proposal)), 0);
+                        *known = Known { highest: known.highest.max(Some(proposal)), ..Known::default() };
                     });
                     self.remember(claim);
                     let grant = Grant { token: proposal, tokens: 1, ttl: left };
@@ -80,35 +82,47 @@ impl Quorum {
                 }
                 Verdict::Unanswered => {
                     let mut round = round;
-                    // What is wrong is told of each node, and none has longer than its own deadline.
+                    // Collect every response for the error message. Each node's own timeout bounds this wait.
                     while let Some(answer) = round.rest.next().await {
                         round.hear(answer);
                     }
                     let error = self.too_few(Op::Claim, Some(name), &round.heard);
                     if !round.involved.is_empty() {
-                        // Nobody waits once more for those that did not answer.
+                        // Withdraw in the background, so that the caller does not wait for unresponsive nodes
+                        // again.
                         self.gives_up(claim);
                         let (quorum, claim) = (self.clone(), claim.clone());
-                        tokio::spawn(async move { quorum.withdraw(&claim, round).await });
+                        let cleanup = self.0.cleanup.subscribe();
+                        tokio::spawn(async move {
+                            quorum.withdraw(&claim, round).await;
+                            drop(cleanup);
+                        });
                     }
                     return Err(error);
                 }
                 Verdict::Open | Verdict::Beaten | Verdict::Higher(_) => {
                     let mut round = round;
                     self.hear_of_closure(&mut round).await;
-                    let state = self.beaten(name, &round);
+                    let mut state = self.beaten(name, &round);
+                    // A waiter that won no node is not part of a split vote. It retries when a node reports a
+                    // change.
+                    let in_doubt = !round.involved.is_empty() || !self.waits_behind_holder(claim);
+                    let silent = round.silent;
                     let cursors = self.withdraw(claim, round).await;
+                    if in_doubt && matches!(state, State::Waiting { .. }) {
+                        state = self.after_defeat(claim, silent).await?;
+                    }
                     return Ok(self.standing(state, cursors));
                 }
             }
         }
         self.take_back(claim).await;
         self.learn(name, |known| known.conflicts = known.conflicts.saturating_add(1));
-        Ok(self.standing(State::Waiting { ahead: None, retry_after: None }, Vec::new()))
+        Ok(self.standing(self.after_defeat(claim, 0).await?, Vec::new()))
     }
 
-    /// Whether enough nodes keep the name shut is not known where some say so and not all were heard: it would depend on
-    /// who is first.
+    /// If some nodes report a cooldown, reads more responses until enough do to block a majority, or all have
+    /// responded. Otherwise the result would depend on the order of the responses.
     async fn hear_of_closure(&self, round: &mut Round) {
         let in_the_way = self.in_the_way();
         while !round.closed.is_empty() && round.closed.len() < in_the_way {
@@ -117,12 +131,12 @@ impl Quorum {
         }
     }
 
-    /// As many nodes as no majority can do without.
+    /// Returns the smallest number of nodes that can block a majority.
     pub(super) fn in_the_way(&self) -> usize {
         self.0.nodes.len() + 1 - self.needed()
     }
 
-    /// What is told of a claim that others were in the way of.
+    /// Returns the state to report for a defeated claim.
     fn beaten(&self, name: &LockName, round: &Round) -> State {
         if round.spent {
             return State::Spent;
@@ -132,7 +146,7 @@ impl Quorum {
         {
             return State::Closed(closure.clone());
         }
-        // Where nothing has to be given back, somebody simply has it.
+        // If no node may hold this claim, the lock is simply busy and there was no conflict.
         let conflict = !round.involved.is_empty();
         self.learn(name, |known| {
             known.conflicts = if conflict { known.conflicts.saturating_add(1) } else { 0 }
@@ -140,8 +154,9 @@ impl Quorum {
         State::Waiting { ahead: None, retry_after: None }
     }
 
-    /// The grant again, with what is left of it, of a claim that was granted here before and still holds: proposed
-    /// anew it would get another token. Of one that holds no longer the nodes know that its id is spent.
+    /// Makes claims idempotent: if this client was already granted the claim and still holds it, returns that
+    /// grant with its remaining TTL. A new proposal would change the token. If the lease has ended, the nodes
+    /// reject its ID as spent.
     async fn repeat(&self, claim: &Claim) -> Result<Option<Standing>> {
         if !self.was_granted(claim.id) {
             return Ok(None);
@@ -156,18 +171,23 @@ impl Quorum {
         })
     }
 
-    /// Those who got in each other's way ask at random moments: one is to be first on a majority.
+    /// Backs off randomly after a conflict, so that one contender reaches a majority first.
     async fn stand_back(&self, claim: &Claim) {
         let conflicts = self.known().get(&claim.name).map_or(0, |known| known.conflicts);
         if conflicts == 0 || claim.turn == Turn::Now {
             return;
         }
+        self.back_off(conflicts).await;
+    }
+
+    /// Sleeps for a random time, whose range doubles with each conflict.
+    pub(super) async fn back_off(&self, conflicts: u32) {
         let spread = SPREAD * (1 << conflicts.min(MOST_DOUBLINGS));
         self.0.clock.sleep_until(self.0.clock.now().after(spread.mul_f64(fastrand::f64()))).await;
     }
 
     fn standing(&self, state: State, cursors: Vec<(usize, Cursor)>) -> Standing {
-        // Nodes have clocks of their own: none of them is the clock of them all.
+        // No server time: each node has its own clock.
         Standing { state, cursor: view::pack(&cursors), server_time: None }
     }
 
@@ -177,7 +197,7 @@ impl Quorum {
         proposal(&mut clocks, own, above)
     }
 
-    /// Puts one proposal to all nodes, and hears them until it is decided.
+    /// Sends one proposal to all nodes and reads responses until the vote is decided.
     async fn round(&self, claim: &Claim, proposal: Token, first: bool, unheard: Vec<usize>) -> Round {
         let answers = self.ask(Op::Claim, Some(&claim.name), self.limit(claim.ttl), |node| {
             let claim = to_node(claim, proposal, node);
@@ -193,6 +213,7 @@ impl Quorum {
             cursors: Vec::new(),
             closed: Vec::new(),
             heard: Heard::default(),
+            silent: 0,
             involved: Vec::new(),
             rest: answers,
         };
@@ -205,17 +226,18 @@ impl Quorum {
         round
     }
 
-    /// Gives up what any node may have of this claim, those included that did not answer. Returns once each that is
-    /// known to have some has said that it has nothing, or has had its time; those that have not go on being told.
+    /// Releases the claim on every node that may hold it, including nodes that have not responded. Returns
+    /// once each node in `involved` has responded or timed out. Failed releases are retried in the
+    /// background.
     async fn withdraw(&self, claim: &Claim, round: Round) -> Vec<(usize, Cursor)> {
         let Round { first, unheard, involved, mut rest, cursors, .. } = round;
         if fault!("quorum_keeps_partial") {
             return cursors;
         }
         self.0.spent.open(claim.id, self.0.clock.now(), remembered(claim.ttl));
-        let (quorum, late) = (self.clone(), claim.clone());
+        let (quorum, late, cleanup) = (self.clone(), claim.clone(), self.0.cleanup.subscribe());
         tokio::spawn(async move {
-            // A node that has nothing is not told: the id would be spent there.
+            // Skip nodes that hold nothing, because a release would mark the ID as spent there.
             while let Some(answer) = rest.next().await {
                 if !has_nothing(&answer.said, first, unheard.contains(&answer.index)) {
                     quorum.gives_up(&late);
@@ -223,6 +245,7 @@ impl Quorum {
                 }
             }
             quorum.0.spent.close(late.id);
+            drop(cleanup);
         });
         if !involved.is_empty() {
             self.gives_up(claim);
@@ -232,21 +255,21 @@ impl Quorum {
         cursors
     }
 
-    /// Its id is not claimed again while nodes are told to give it back.
-    fn gives_up(&self, claim: &Claim) {
+    /// Marks the claim's ID as spent, so that it is not reused while releases are in flight.
+    pub(super) fn gives_up(&self, claim: &Claim) {
         self.0.spent.add(claim.id, self.0.clock.now(), remembered(claim.ttl));
     }
 
-    /// As [`withdraw`](Self::withdraw), on every node: after several proposals.
+    /// Like [`withdraw`](Self::withdraw), but on every node. Used when all proposals have failed.
     async fn take_back(&self, claim: &Claim) {
         self.gives_up(claim);
         let mut answers = self.give_back(&claim.name, claim.id, &Leave::Open, claim.ttl);
         while answers.recv().await.is_some() {}
     }
 
-    /// Has every node give this back, also those that have never answered: what they did not say they may have done.
-    /// The first answer of each is heard; a node that does not answer is told again until it does, or until what it has
-    /// has run out.
+    /// Releases a claim on every node, including those that never responded and so may have granted it.
+    /// Returns a channel with each node's first result. A failed release is retried until it succeeds or the
+    /// claim expires.
     pub(super) fn give_back(
         &self,
         name: &LockName,
@@ -258,7 +281,7 @@ impl Quorum {
         self.give_back_on(&all, name, id, leave, ttl)
     }
 
-    /// The same on these nodes only.
+    /// Like `give_back`, but only on the nodes in `on`.
     pub(super) fn give_back_on(
         &self,
         on: &[usize],
@@ -273,23 +296,29 @@ impl Quorum {
         for (index, node) in self.0.nodes.iter().enumerate().filter(|(index, _)| on.contains(index)) {
             let (node, name, leave, tell) = (node.clone(), name.clone(), leave.clone(), tell.clone());
             let (clock, limit) = (self.0.clock.clone(), self.limit(ttl));
+            let pending = self.0.unreleased.track(&name, id, index, ends);
+            let mut cleanup = Some(self.0.cleanup.subscribe());
             tokio::spawn(async move {
-                let mut tell = Some(tell);
+                let (mut tell, _pending) = (Some(tell), pending);
                 let mut pause = FIRST_PAUSE;
                 loop {
                     let sent = clock.now();
                     let ask = node.store.release(&name, id, leave.clone());
                     let said = node.ask(Op::Release, Some(&name), limit, ask).await;
                     let done = said.is_ok();
+                    // `close` waits for a slow node, but not for one that rejects the request.
+                    if !said.as_ref().is_err_and(Error::outcome_unknown) {
+                        drop(cleanup.take());
+                    }
                     if let Some(tell) = tell.take() {
-                        // Whoever asked may have heard enough.
+                        // The caller may have stopped reading responses.
                         drop(tell.send(Answer { node: node.clone(), index, sent, said }));
                     }
-                    let next = clock.now().after(pause);
-                    if done || next >= ends {
+                    let now = clock.now();
+                    if done || now >= ends {
                         return;
                     }
-                    clock.sleep_until(next).await;
+                    clock.sleep_until(now.after(pause).min(ends)).await;
                     pause *= 2;
                 }
             });
@@ -311,6 +340,7 @@ impl Round {
             Ok(standing) => standing,
             Err(error) => {
                 self.heard.failed(&node, &error);
+                self.silent += 1;
                 return Vote::Silent;
             }
         };
@@ -334,14 +364,15 @@ impl Round {
     }
 }
 
-/// For how long an id is known that was granted or given up: the nodes forget it no later.
+/// Returns how long to remember a granted or withdrawn ID. The nodes forget it no later than this.
 pub(super) fn remembered(ttl: Duration) -> Duration {
     ttl * 2 + TOMBSTONE_LIFE
 }
 
-/// Whether a node has surely nothing of a claim that it answered so, the first proposal or a later one. One whose counter
-/// was in the way, or which did not do what it was told, may have what an earlier proposal got; and to one of which an
-/// earlier one was not heard it may still be on its way, by a connection that was given up.
+/// Returns whether a response proves that the node does not hold the claim.
+///
+/// A node that rejected the token, or failed a later proposal, may still hold an earlier one. If an earlier
+/// proposal got no response (`unheard`), it may still be in flight on an abandoned connection.
 fn has_nothing(said: &Result<Standing>, first: bool, unheard: bool) -> bool {
     match said {
         Ok(Standing { state: State::Waiting { .. } | State::Closed(_), .. }) => !unheard,
@@ -350,14 +381,14 @@ fn has_nothing(said: &Result<Standing>, first: bool, unheard: bool) -> bool {
     }
 }
 
-/// The claim as one node gets it: a try, with a token that it must take or leave.
+/// Builds the claim for one node: a single attempt with a proposed token that the node must accept or reject.
 pub(super) fn to_node(claim: &Claim, proposal: Token, node: &Arc<Node>) -> Claim {
     Claim {
         turn: Turn::Now,
         tokens: 1,
         seen: None,
         proposed: Some(proposal),
-        // Each by its own clock.
+        // The deadline is in that node's own clock.
         not_after: [claim.not_after, node.time().map(|time| time.after(UNDER_WAY))]
             .into_iter()
             .flatten()

@@ -1,4 +1,4 @@
-//! What the nodes of a quorum tell of themselves: one check for all of them, by the worst.
+//! Health checks for a quorum. Each check reports the worst result of any node.
 
 use async_trait::async_trait;
 use leasehold_core::{Check, Doctor, LockName, Op, Result, ServerTime};
@@ -39,7 +39,7 @@ impl Doctor for Quorum {
             answer.node.tell_time(answer.sent, time);
             count += 1;
             if count >= self.needed() {
-                // None of their clocks is the clock of them all.
+                // No server time: each node has its own clock.
                 return Ok(None);
             }
         }
@@ -55,7 +55,7 @@ impl Doctor for Quorum {
                     None => Vec::new(),
                 })
             };
-            // Many questions, and each has its own limit.
+            // A checkup makes many requests, each with its own timeout.
             let told = node.ask(Op::Check, None, self.0.node_timeout * MANY, own).await;
             let told = told.unwrap_or_else(|error| vec![Check::failed_by("nodes", &error)]);
             for check in told {
@@ -79,5 +79,5 @@ impl Doctor for Quorum {
     }
 }
 
-/// How many questions a node may be asked in a row.
+/// The time allowed for one node's checkup, in node timeouts.
 const MANY: u32 = 20;

@@ -1,6 +1,6 @@
-//! A store made of stores: a lease holds when a majority of independent nodes has granted it (*Redlock*).
+//! The quorum store (*Redlock*): a lease is valid when a majority of independent nodes has granted it.
 //!
-//! The algorithm, what it promises and what it does not are told in `docs/design/quorum.md`.
+//! `docs/stores/redlock.md` describes the algorithm, its guarantees and its limits.
 
 mod claim;
 mod doctor;
@@ -8,6 +8,8 @@ mod node;
 mod renew;
 mod round;
 mod spent;
+mod split;
+mod unreleased;
 mod view;
 
 use std::collections::HashMap;
@@ -21,31 +23,38 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use leasehold_core::quorum::majority;
 use leasehold_core::{
     BootTime, Capabilities, Claim, ClaimId, Clock, ConfigError, Cursor, Doctor, Doubt, Expiry, Fencing,
-    Leave, Ledger, LockName, Minting, Op, Queueing, Reach, Release, Renew, Renewal, Result, Shares, Snapshot,
-    Standing, Store, Together, Unsupported, Wake,
+    Leave, Ledger, LockName, Minting, Op, Owner, Queueing, Reach, Release, Renew, Renewal, Result, Shares,
+    Snapshot, Standing, Store, Together, Unsupported, Wake,
 };
+use tokio::sync::watch;
 
 use node::{Known, Node};
-use round::Heard;
+use round::{Heard, request};
 use spent::Spent;
+use unreleased::Unreleased;
 
-/// How long a node may take to answer, unless told otherwise.
+use crate::closing;
+
+/// Default timeout for a request to one node.
 const NODE_TIMEOUT: Duration = Duration::from_millis(500);
-/// And not more than this part of the ttl, so that something of it is left.
+/// The node timeout is capped at the TTL divided by this, so that most of the lease remains.
 const PART_OF_TTL: u32 = 10;
-/// The longest lease that is given, unless told otherwise. A node whose clock jumped has no say for as long.
+/// Default maximum TTL. A node whose clock jumped is excluded from votes for this long.
 const LONGEST_TTL: Duration = Duration::from_secs(10 * 60);
-/// More names than this are not remembered: what is forgotten costs one round trip.
+/// How long `close` waits for releases on slow nodes.
+const CLEANUP: Duration = Duration::from_secs(1);
+/// Maximum number of lock names in the cache. A cache miss costs one round trip.
 const MOST_KNOWN: usize = 10_000;
 
-/// Independent stores as one: a claim is granted when a majority of them grants it, so a minority of them may die,
-/// restart without their data, or be out of reach.
+/// A store that combines independent stores and grants a lock when a majority of them does. It tolerates a
+/// minority of nodes that crash, restart without their data, or are unreachable.
 ///
-/// Nodes must be *independent*: a replica of another node, or one behind a failover, is a node that may forget. An odd
-/// number, three at least.
+/// Use an odd number of nodes, at least three. They must be *independent*: a replica of another node, or a
+/// node behind automatic failover, can lose grants.
 ///
-/// Tokens rise strictly even when clocks jump or answers come too late, as long as the nodes keep their counters: each
-/// claim proposes one, a node takes it only above what it has taken, and two majorities share a node.
+/// Tokens increase strictly even if clocks jump or responses are late, as long as the nodes keep their
+/// counters. Each claim proposes a token, a node accepts it only if it is above all that the node has
+/// accepted, and any two majorities share a node.
 ///
 /// ```
 /// # leasehold::doc_test(async {
@@ -69,14 +78,17 @@ struct Inner {
     label: String,
     may: Capabilities,
     known: Mutex<HashMap<LockName, Known>>,
-    /// What was granted to this client, and until when that is remembered.
+    /// The claims granted to this client, and when each entry expires.
     granted: Mutex<HashMap<ClaimId, BootTime>>,
     spent: Spent,
+    unreleased: Arc<Unreleased>,
+    /// Each background task that still withdraws or releases a claim holds a receiver.
+    cleanup: watch::Sender<()>,
 }
 
-/// How a [`Quorum`] is made.
+/// Configures and builds a [`Quorum`].
 #[derive(Debug, Clone)]
-#[must_use = "it makes no quorum until it is told to"]
+#[must_use = "a builder does nothing until `build` is called"]
 pub struct QuorumBuilder {
     nodes: Vec<Arc<dyn Store>>,
     clock: Clock,
@@ -86,38 +98,42 @@ pub struct QuorumBuilder {
 }
 
 impl QuorumBuilder {
-    /// The clock of this client; the machine's by default.
+    /// Sets the client's clock. Defaults to the system clock.
     pub fn clock(self, clock: Clock) -> Self {
         Self { clock, ..self }
     }
 
-    /// How long each node may take to answer; half a second by default, and a tenth of the ttl at most.
+    /// Sets the timeout for a request to one node. Defaults to 500 ms, and is capped at a tenth of the
+    /// lease's TTL.
     pub fn node_timeout(self, node_timeout: Duration) -> Self {
         Self { node_timeout, ..self }
     }
 
-    /// The longest ttl that may be asked for; ten minutes by default. A node whose clock jumped, or which forgot what
-    /// it had granted, has no say for so long, so a short one brings it back sooner.
+    /// Sets the maximum TTL of a lease. Defaults to 10 minutes.
+    ///
+    /// A node whose clock jumped or that lost its grants is excluded from votes for this long, so a lower
+    /// value lets it rejoin sooner.
     pub fn longest_ttl(self, longest_ttl: Duration) -> Self {
         Self { longest_ttl, ..self }
     }
 
-    /// What it is called in errors; the names of its nodes by default.
+    /// Sets the name used in error messages. Defaults to a list of the nodes.
     pub fn label(self, label: impl Into<String>) -> Self {
         Self { label: Some(label.into()), ..self }
     }
 
-    /// Makes it.
+    /// Builds the quorum.
     ///
     /// # Errors
     ///
-    /// When there are fewer than three nodes or an even number, or a node cannot take proposed tokens.
+    /// Returns an error if the number of nodes is even or less than three, or if a node does not accept
+    /// proposed tokens.
     pub fn build(self) -> Result<Quorum> {
         let Self { nodes, clock, node_timeout, longest_ttl, label } = self;
         if nodes.len() < 3 || nodes.len().is_multiple_of(2) {
-            let message = format!("{} nodes make no quorum", nodes.len());
+            let message = format!("cannot form a quorum of {} nodes", nodes.len());
             let help =
-                "give an odd number, three at least: a fourth node tolerates no more losses than three do";
+                "use an odd number of nodes, at least three: four tolerate no more failures than three";
             return Err(ConfigError::new(message).help(help).into());
         }
         let may = common(&nodes, longest_ttl)?;
@@ -135,15 +151,17 @@ impl QuorumBuilder {
             known: Mutex::default(),
             granted: Mutex::default(),
             spent: Spent::default(),
+            unreleased: Arc::default(),
+            cleanup: watch::Sender::new(()),
         })))
     }
 }
 
-/// What all of them can do, of what a quorum can.
+/// Returns the capabilities that the quorum algorithm and all nodes support.
 fn common(nodes: &[Arc<dyn Store>], longest_ttl: Duration) -> Result<Capabilities> {
     let mut may = Capabilities {
         fencing: Fencing::Strong,
-        // One for each grant, and nobody else's proposals.
+        // The quorum issues one token per grant and does not itself accept proposed tokens.
         minting: Minting::Revision,
         shares: Shares::Exclusive,
         queueing: Queueing::Never,
@@ -160,7 +178,7 @@ fn common(nodes: &[Arc<dyn Store>], longest_ttl: Duration) -> Result<Capabilitie
     for node in nodes {
         let Capabilities { fencing, minting, closing, aftermath, reach, ttl, .. } = node.capabilities();
         if minting != Minting::Counter {
-            let message = format!("{node} takes no proposed tokens, so it cannot be a node of a quorum");
+            let message = format!("{node} does not accept proposed tokens, so it cannot be a quorum node");
             return Err(ConfigError::new(message).into());
         }
         if fencing == Fencing::BestEffort {
@@ -175,16 +193,16 @@ fn common(nodes: &[Arc<dyn Store>], longest_ttl: Duration) -> Result<Capabilitie
 }
 
 impl Quorum {
-    /// Of these nodes, with the defaults.
+    /// Creates a quorum of `nodes` with the default settings.
     ///
     /// # Errors
     ///
-    /// As [`QuorumBuilder::build`].
+    /// Same as [`QuorumBuilder::build`].
     pub fn new(nodes: Vec<Arc<dyn Store>>) -> Result<Self> {
         Self::builder(nodes).build()
     }
 
-    /// Of these nodes, otherwise than by default.
+    /// Returns a builder for a quorum of `nodes`.
     pub fn builder(nodes: Vec<Arc<dyn Store>>) -> QuorumBuilder {
         QuorumBuilder {
             nodes,
@@ -199,7 +217,7 @@ impl Quorum {
         majority(self.0.nodes.len())
     }
 
-    /// How long a node may take to answer where so much depends on it.
+    /// Returns the node timeout for a lease with this TTL.
     fn limit(&self, ttl: Duration) -> Duration {
         self.0.node_timeout.min(ttl / PART_OF_TTL).max(Duration::from_millis(5))
     }
@@ -208,7 +226,8 @@ impl Quorum {
         self.0.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// From now on the claim is repeated, not granted anew. It is forgotten when the nodes forget that it was.
+    /// Records a grant, so that a retry of the claim returns the same grant. The entry lasts as long as the
+    /// nodes remember the ID.
     fn remember(&self, claim: &Claim) {
         let now = self.0.clock.now();
         let mut granted = self.0.granted.lock().unwrap_or_else(PoisonError::into_inner);
@@ -223,7 +242,7 @@ impl Quorum {
         granted.get(&id).is_some_and(|until| *until > self.0.clock.now())
     }
 
-    /// Changes what is remembered of a name.
+    /// Updates the cached state of a lock.
     fn learn(&self, name: &LockName, learn: impl FnOnce(&mut Known)) {
         let mut known = self.known();
         if known.len() >= MOST_KNOWN && !known.contains_key(name) {
@@ -245,8 +264,13 @@ impl Store for Quorum {
         self.propose(claim).await
     }
 
+    async fn claim_with_allowance(&self, claim: &Claim, _: Duration) -> Result<Standing> {
+        // A quorum keeps no queue.
+        self.claim(claim).await
+    }
+
     async fn claim_all(&self, _: &[Claim]) -> Result<Together> {
-        Err(Unsupported::here("claiming several names in one step").into())
+        Err(Unsupported::here("acquiring several locks atomically").into())
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
@@ -270,7 +294,8 @@ impl Store for Quorum {
                 }
             }
             heard.ok(&answer.node);
-            // What ran out on most nodes is held no longer, though one may be late; and one may never have had it.
+            // Decide by majority: one node may still hold a lease that expired on the others, or may never
+            // have held it.
             if had >= self.needed() {
                 return Ok(what);
             }
@@ -282,6 +307,22 @@ impl Store for Quorum {
             return Ok(what);
         }
         Err(self.too_few(Op::Release, Some(name), &heard))
+    }
+
+    async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
+        let mut answers = self.ask(Op::Release, Some(name), self.0.node_timeout, |node| {
+            let (name, by) = (name.clone(), by.clone());
+            request(node, async move |store| store.end_cooldown(&name, &by).await)
+        });
+        let (mut answered, mut ended, mut heard) = (0, false, Heard::default());
+        while let Some((_, ended_there)) = answers.good(&mut heard).await {
+            answered += 1;
+            ended |= ended_there;
+        }
+        if answered < self.needed() {
+            return Err(self.too_few(Op::Release, Some(name), &heard));
+        }
+        Ok(ended)
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
@@ -296,13 +337,18 @@ impl Store for Quorum {
         Ok(None)
     }
 
+    fn extra_time(&self) -> Duration {
+        // Each node has its own timeout.
+        Duration::ZERO
+    }
+
     fn ledger(&self) -> Option<&dyn Ledger> {
         None
     }
 
     async fn doubt(&self) -> Doubt {
         let mut doubts: FuturesUnordered<_> = self.0.nodes.iter().map(|node| node.store.doubt()).collect();
-        // That one node was replaced endangers nothing: it gets back what it forgot by the next renewal.
+        // One replaced node does not endanger a lease: the next renewal restores the lease on it.
         match doubts.next().await {
             Some(Doubt::Cut | Doubt::Replaced) => Doubt::Cut,
             None => std::future::pending().await,
@@ -314,7 +360,12 @@ impl Store for Quorum {
     }
 
     async fn close(&self) -> Result<()> {
-        let mut first = Ok(());
+        // A release returns once a majority has responded. A claim left on a slower node would deny other
+        // clients its vote.
+        self.0.clock.within(CLEANUP, self.0.cleanup.closed()).await;
+        let leftovers = self.0.unreleased.on_at_least(self.in_the_way(), self.0.clock.now());
+        let mut first =
+            if leftovers.is_empty() { Ok(()) } else { Err(closing::may_remain(&self.0.label, &leftovers)) };
         for node in &self.0.nodes {
             let closed = node.store.close().await;
             first = first.and(closed);

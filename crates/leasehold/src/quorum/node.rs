@@ -1,36 +1,37 @@
-//! One node of a quorum: a store that is asked with a deadline of its own, and whether its word counts.
+//! One node of a quorum: its store, request timeout and clock-jump detection.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, Clock, LockName, Op, Result, ServerTime, Store, StoreError, StoreErrorKind, Token, fault,
+    BootTime, ClaimId, Clock, LockName, Op, Result, ServerTime, Store, StoreError, StoreErrorKind, Token,
+    fault,
 };
 
-/// What a clock may gain or lose against ours: one percent, as everywhere, and the grain of both.
+/// Tolerance for clock resolution, added to the usual one percent for drift.
 const GRAIN: Duration = Duration::from_millis(20);
 
-/// A node.
+/// A member of a quorum.
 pub(super) struct Node {
     pub(super) store: Arc<dyn Store>,
     pub(super) name: String,
     clock: Clock,
-    /// For how long it has no say after its clock jumped.
+    /// How long the node is excluded from votes after its clock jumps.
     sits_out: Duration,
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// Its clock, when it last answered.
+    /// The node's clock offset at its last response.
     seen: Option<Seen>,
-    /// Until when it has no say, and why.
+    /// The end of the node's exclusion from votes, and the reason for it.
     mute: Option<(BootTime, &'static str)>,
 }
 
-/// By how much its clock is ahead of our boot clock, in microseconds: at least and at most, as the time for which an
-/// answer was under way leaves open.
+/// Bounds on how far the node's clock is ahead of the local boot clock, in microseconds. They differ by the
+/// round-trip time.
 #[derive(Debug, Clone, Copy)]
 struct Seen {
     least: i128,
@@ -48,7 +49,7 @@ impl Node {
         Self { store, name, clock, sits_out, state: Mutex::default() }
     }
 
-    /// Asks it; no answer within so long is an error whose outcome is unknown.
+    /// Runs a request with a timeout. A timeout is an error with an unknown outcome.
     pub(super) async fn ask<T>(
         &self,
         op: Op,
@@ -60,12 +61,13 @@ impl Node {
             return answer;
         }
         let error = StoreError::new(StoreErrorKind::Unavailable, op, &self.name)
-            .saying(format!("no answer in {limit:.1?}"))
+            .saying(format!("no response in {limit:.1?}"))
             .unknown();
         Err(name.map_or(error.clone(), |name| error.about(name)).into())
     }
 
-    /// Takes note of its clock, as it was in an answer to what was sent then.
+    /// Records the server time from the response to a request sent at `sent`. Excludes the node if its clock
+    /// has jumped.
     pub(super) fn tell_time(&self, sent: BootTime, server: Option<ServerTime>) {
         let Some(server) = server else { return };
         let now = self.clock.now();
@@ -83,14 +85,14 @@ impl Node {
         state.seen = Some(seen);
     }
 
-    /// What its clock shows now, as far as is known.
+    /// Returns an estimate of the node's current time, if it has reported one.
     pub(super) fn time(&self) -> Option<ServerTime> {
         let seen = self.state().seen?;
         let now = micros(self.clock.now()) + seen.least;
         u64::try_from(now).ok().map(ServerTime::from_micros)
     }
 
-    /// Why its word does not count now, if it does not.
+    /// Returns the reason if the node is currently excluded from votes.
     pub(super) fn mute(&self) -> Option<&'static str> {
         let mut state = self.state();
         let (until, why) = state.mute?;
@@ -112,9 +114,14 @@ impl fmt::Debug for Node {
     }
 }
 
-/// The highest counter that was seen of each name, and how often others and we have got in each other's way.
+/// Cached state of one lock: the highest counter seen, and the number of consecutive conflicts with other
+/// clients.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Known {
     pub(super) highest: Option<Token>,
     pub(super) conflicts: u32,
+    /// The number of consecutive split votes.
+    pub(super) splits: u32,
+    /// The claim that last found a holder.
+    pub(super) behind_holder: Option<ClaimId>,
 }

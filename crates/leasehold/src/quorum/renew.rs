@@ -1,4 +1,4 @@
-//! How a quorum prolongs leases: on every node, and on those that have forgotten one anew.
+//! Renews leases on all nodes of a quorum, and restores them on nodes that have lost them.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::Quorum;
 use super::claim::{ROUNDS, to_node};
 use super::round::{Answer, Heard, request};
 
-/// What the nodes have said of one lease, by their numbers.
+/// The renewal results for one lease, by node index.
 #[derive(Debug, Clone, Default)]
 struct Words(Vec<(usize, Word)>);
 
@@ -19,14 +19,15 @@ impl Words {
         upshot(nodes, &words)
     }
 
-    /// The nodes that did not say that they have nothing of it, and those that did.
+    /// Returns the nodes that reported the lease as lost if `lost` is true, and the other responding nodes
+    /// otherwise.
     fn nodes(&self, lost: bool) -> Vec<usize> {
         self.0.iter().filter(|(_, word)| (*word == Word::Lost) == lost).map(|(index, _)| *index).collect()
     }
 }
 
 impl Quorum {
-    /// Prolongs each on all nodes, and answers as soon as a majority has said the same of each.
+    /// Renews a batch on all nodes, and returns as soon as the result for each lease is decided.
     pub(super) async fn prolong(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
         let shortest = batch.iter().map(|renew| renew.claim.ttl).min().unwrap_or_default();
         let all: Arc<[Renew]> = batch.into();
@@ -36,16 +37,13 @@ impl Quorum {
         });
         let nodes = self.0.nodes.len();
         let mut words = vec![Words::default(); batch.len()];
-        let mut heard = Heard::default();
+        let mut received = Vec::with_capacity(nodes);
         while words.iter().any(|words| words.upshot(nodes) == Upshot::Open) {
             let Some(answer) = answers.next().await else { break };
-            match &answer.said {
-                Ok(_) => heard.ok(&answer.node),
-                Err(error) => heard.failed(&answer.node, error),
-            }
             for (words, word) in words.iter_mut().zip(words_of(&answer, batch.len())) {
                 words.0.push((answer.index, word));
             }
+            received.push(answer);
         }
         let kept: Vec<bool> =
             words.iter().map(|words| matches!(words.upshot(nodes), Upshot::Kept(_))).collect();
@@ -62,23 +60,29 @@ impl Quorum {
                 }
             }
         });
-        let each = words.into_iter().zip(batch).map(|(words, renew)| match words.upshot(nodes) {
-            Upshot::Kept(ttl) => Ok(Renewal::Kept { ttl, server_time: None }),
-            Upshot::Lost => {
-                // A minority may still have it, and would keep others out for nothing.
-                let claim = &renew.claim;
-                let involved = words.nodes(false);
-                drop(self.give_back_on(&involved, &claim.name, claim.id, &Leave::Open, claim.ttl));
-                Ok(Renewal::Lost)
+        let each = words.into_iter().zip(batch).enumerate().map(|(index, (words, renew))| {
+            match words.upshot(nodes) {
+                Upshot::Kept(ttl) => Ok(Renewal::Kept { ttl, server_time: None }),
+                Upshot::Lost => {
+                    // A minority may still hold the claim and would block other clients needlessly.
+                    let claim = &renew.claim;
+                    let involved = words.nodes(false);
+                    drop(self.give_back_on(&involved, &claim.name, claim.id, &Leave::Open, claim.ttl));
+                    Ok(Renewal::Lost)
+                }
+                Upshot::Open | Upshot::Unknown => {
+                    Err(self.too_few(Op::Renew, Some(&renew.claim.name), &heard(&received, index)))
+                }
             }
-            Upshot::Open | Upshot::Unknown => Err(self.too_few(Op::Renew, Some(&renew.claim.name), &heard)),
         });
         each.collect()
     }
 
-    /// Gives a held lease back to a node that has forgotten it, so that two restarts far apart do not lose it. What the
-    /// node takes it under is above its own counter, and so above what it may have granted since; the holder's token
-    /// stays what it is.
+    /// Restores a held lease on a node that lost it, so that the lease survives restarts of two nodes at
+    /// different times.
+    ///
+    /// The node stores it under a token above its own counter, and so above anything it has granted since.
+    /// The holder's token does not change.
     fn mend(&self, renew: &Renew, index: usize) {
         let Some(node) = self.0.nodes.get(index).filter(|_| !fault!("quorum_mends_nothing")) else { return };
         let (node, claim, limit) = (node.clone(), renew.claim.clone(), self.limit(renew.claim.ttl));
@@ -96,7 +100,23 @@ impl Quorum {
     }
 }
 
-/// What a node said of each of so many leases.
+/// Summarizes each node's result for the lease at `index` in the batch, for an error message.
+fn heard(answers: &[Answer<Vec<Result<Renewal>>>], index: usize) -> Heard {
+    let mut heard = Heard::default();
+    for Answer { node, said, .. } in answers {
+        match said.as_ref().map(|renewals| renewals.get(index)) {
+            Err(error) | Ok(Some(Err(error))) => heard.failed(node, error),
+            Ok(Some(Ok(Renewal::Kept { .. }))) => match node.mute() {
+                Some(why) => heard.mute(node, why),
+                None => heard.ok(node),
+            },
+            Ok(Some(Ok(Renewal::Lost)) | None) => heard.mute(node, "it no longer has the lease"),
+        }
+    }
+    heard
+}
+
+/// Converts a node's response into one vote for each of the `count` leases.
 fn words_of(answer: &Answer<Vec<Result<Renewal>>>, count: usize) -> Vec<Word> {
     let mute = answer.node.mute().is_some();
     let said = answer.said.as_deref().unwrap_or_default();

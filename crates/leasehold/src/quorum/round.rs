@@ -1,5 +1,5 @@
-//! Asking all nodes at once: each has its own deadline, whoever is slow goes on being asked in the background, and the
-//! caller hears the answers as they come.
+//! Sends a request to all nodes concurrently. Each node has its own timeout, the caller reads responses as
+//! they arrive, and slow requests continue in the background.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use super::Quorum;
 use super::node::Node;
 
-/// One node's answer.
+/// One node's response.
 pub(super) struct Answer<T> {
     pub(super) node: Arc<Node>,
     pub(super) index: usize,
@@ -19,12 +19,12 @@ pub(super) struct Answer<T> {
     pub(super) said: Result<T>,
 }
 
-/// The answers to come.
+/// A stream of responses.
 pub(super) struct Answers<T>(mpsc::UnboundedReceiver<Answer<T>>);
 
 impl<T> Answers<T> {
-    /// The next answer that is no failure, and what it says; failures on the way are noted. `None` after the last
-    /// node's.
+    /// Returns the next successful response and records failures in `heard`. Returns `None` after the last
+    /// node.
     pub(super) async fn good(&mut self, heard: &mut Heard) -> Option<(Answer<()>, T)> {
         while let Some(Answer { node, index, sent, said }) = self.next().await {
             match said {
@@ -38,14 +38,14 @@ impl<T> Answers<T> {
         None
     }
 
-    /// The next answer; `None` after the last node's.
+    /// Returns the next response, or `None` after the last node.
     pub(super) async fn next(&mut self) -> Option<Answer<T>> {
         self.0.recv().await
     }
 }
 
 impl Quorum {
-    /// Asks every node. Requests go out now, whether or not the answers are waited for.
+    /// Sends a request to every node immediately, whether or not the caller reads the responses.
     pub(super) fn ask<T: Send + 'static>(
         &self,
         op: Op,
@@ -59,21 +59,23 @@ impl Quorum {
             let sent = self.0.clock.now();
             tokio::spawn(async move {
                 let said = node.ask(op, name.as_ref(), limit, ask).await;
-                // Whoever asked may have heard enough.
+                // The caller may have stopped reading responses.
                 drop(tell.send(Answer { node, index, sent, said }));
             });
         }
         Answers(hear)
     }
 
-    /// Why a majority cannot be had.
+    /// Builds the error for a request that did not reach a majority.
     pub(super) fn too_few(&self, op: Op, name: Option<&LockName>, heard: &Heard) -> Error {
         let Heard { said, ok, failures, helps, unknown } = heard;
         let (nodes, needed) = (self.0.nodes.len(), self.needed());
         let message = format!("{ok} of {nodes} nodes answered, {needed} are needed: {}", said.join("; "));
         let looks = matches!(op, Op::Inspect | Op::List | Op::Check);
-        // Where all say the same, it is that: a wrong password, a request that came too late. That some cannot be had, and
-        // others can, is the quorum's trouble.
+        // If all nodes fail in the same way, such as a wrong password or a late request, keep that error's
+        // kind and code. Mixed results are a quorum error.
+        let refusals = failures.iter().filter(|(kind, _)| *kind != StoreErrorKind::Unavailable);
+        let refusal = refusals.min_by_key(|(kind, _)| *kind != StoreErrorKind::Denied);
         let (kind, code) = match failures.as_slice() {
             [(kind, code), rest @ ..]
                 if rest.iter().all(|other| other == &(*kind, *code))
@@ -82,12 +84,17 @@ impl Quorum {
             {
                 (*kind, *code)
             }
-            _ => (StoreErrorKind::Unavailable, Code::QUORUM),
+            // A node that denies access is misconfigured, not down, so the error must not trigger fail-open.
+            _ => match refusal {
+                Some((StoreErrorKind::Denied, code)) => (StoreErrorKind::Denied, *code),
+                Some((kind, _)) => (*kind, Code::QUORUM),
+                None => (StoreErrorKind::Unavailable, Code::QUORUM),
+            },
         };
         let error = StoreError::new(kind, op, self).saying(message).code(code);
         let help = match helps.as_slice() {
             [help, rest @ ..] if rest.iter().all(|other| other == help) => help,
-            _ => "leasehold doctor tells what is wrong with each node",
+            _ => "run leasehold doctor to see what is wrong with each node",
         };
         let error = error.help(help);
         let error = if *unknown && !looks { error.unknown() } else { error };
@@ -95,15 +102,15 @@ impl Quorum {
     }
 }
 
-/// What each node said, for people.
+/// The result from each node, collected for an error message.
 #[derive(Debug, Default)]
 pub(super) struct Heard {
     said: Vec<String>,
     ok: usize,
     failures: Vec<(StoreErrorKind, Code)>,
-    /// What to do about them, where they say so.
+    /// The help texts of the failures.
     helps: Vec<String>,
-    /// Whether one may have done it that did not say so.
+    /// Whether a failed request may still have taken effect.
     unknown: bool,
 }
 
@@ -114,7 +121,7 @@ impl Heard {
     }
 
     pub(super) fn mute(&mut self, node: &Node, why: &str) {
-        self.said.push(format!("{} has no say, since {why}", node.name));
+        self.said.push(format!("{} cannot vote because {why}", node.name));
         self.failures.push((StoreErrorKind::Unavailable, Code::QUORUM));
     }
 
@@ -131,7 +138,7 @@ impl Heard {
     }
 }
 
-/// A request to a node's store, as a future of its own.
+/// Returns an owned future for a request to a node's store.
 pub(super) fn request<T, F>(
     node: &Arc<Node>,
     ask: impl FnOnce(Arc<dyn Store>) -> F,

@@ -1,7 +1,8 @@
-//! Which ids this client has given up: what a node may still be told to give back must not be claimed there again.
+//! Tracks the claim IDs that this client has withdrawn. An ID must not be reused while its release may still
+//! reach a node.
 //!
-//! A waiter asks again under the same id. Were that claimed while an earlier give-back is on its way to a node, or is
-//! still to be sent because the node answers late, the node would count for a majority and then let go.
+//! A waiter retries with the same ID. If an earlier release were still in flight, or not yet sent because the
+//! node responded late, the node could count toward a majority and then drop the claim.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,21 +13,21 @@ use tokio::sync::watch;
 
 use super::MOST_KNOWN;
 
-/// For so long late answers are waited for; then the id is given up, which costs nothing but another one.
+/// How long to wait for late responses. After that the ID is treated as spent, which only costs a new ID.
 const PATIENCE: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mark {
-    /// Some nodes are still to say whether they have anything of it.
+    /// Some nodes have not yet reported whether they hold the claim.
     Open,
     Spent,
 }
 
-/// The ids that were given up, and until when that is remembered.
+/// The withdrawn IDs, and when each entry expires.
 #[derive(Debug, Default)]
 pub(super) struct Spent {
     marks: Mutex<HashMap<ClaimId, (Mark, BootTime)>>,
-    /// Told whenever an open one is decided.
+    /// Notified whenever an `Open` entry is resolved.
     decided: watch::Sender<()>,
 }
 
@@ -43,18 +44,18 @@ impl Spent {
         marks.insert(id, (mark, now.after(lasting)));
     }
 
-    /// It is being given back somewhere.
+    /// Marks an ID as spent, because it is being released on some node.
     pub(super) fn add(&self, id: ClaimId, now: BootTime, lasting: Duration) {
         self.mark(id, Mark::Spent, now, lasting);
         self.decided.send_replace(());
     }
 
-    /// Late answers will tell whether it has to be.
+    /// Marks an ID as undecided until the late responses arrive.
     pub(super) fn open(&self, id: ClaimId, now: BootTime, lasting: Duration) {
         self.mark(id, Mark::Open, now, lasting);
     }
 
-    /// All answers are there, and nothing of it is anywhere, unless it was added meanwhile.
+    /// Makes an undecided ID reusable once all nodes have responded. A spent ID stays spent.
     pub(super) fn close(&self, id: ClaimId) {
         let mut marks = self.marks();
         if marks.get(&id).is_some_and(|(mark, _)| *mark == Mark::Open) {
@@ -64,7 +65,7 @@ impl Spent {
         self.decided.send_replace(());
     }
 
-    /// Whether it must not be claimed any more.
+    /// Returns whether the ID must not be reused. Waits briefly if it is undecided.
     pub(super) async fn has(&self, id: ClaimId, clock: &Clock) -> bool {
         let mut decided = self.decided.subscribe();
         let end = clock.now().after(PATIENCE);
@@ -75,7 +76,7 @@ impl Spent {
                 _ if fault!("quorum_claims_what_it_gives_back") => return false,
                 None => return false,
                 Some(Mark::Open) if !left.is_zero() => {
-                    // Whoever decides lives as long as this.
+                    // The sender lives as long as `self`.
                     let _ = clock.within(left, decided.changed()).await;
                 }
                 Some(Mark::Open | Mark::Spent) => return true,

@@ -1,4 +1,4 @@
-//! What a quorum looks like: what a majority of its nodes says; and how a wait on it ends.
+//! Read operations on a quorum: inspect and list by majority, and wait for changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,17 +9,17 @@ use leasehold_core::{Closure, Cursor, Entry, LockName, Op, Result, Snapshot};
 use super::Quorum;
 use super::round::{Heard, request};
 
-/// A wait that no node can tell the end of.
+/// Poll interval when no node can report changes.
 const BLIND: Duration = Duration::from_millis(100);
-/// How many names a store gives at once.
+/// The page size of a store's `list`.
 const PAGE: usize = 1000;
 
-/// The cursors of several nodes as one.
+/// Encodes the cursors of several nodes as one cursor.
 pub(super) fn pack(cursors: &[(usize, Cursor)]) -> Cursor {
     let mut bytes = Vec::new();
     for (index, cursor) in cursors {
         let cursor = cursor.as_bytes();
-        // More nodes than 256 or longer cursors make no sense; whoever has them polls.
+        // Skip a node whose index or cursor does not fit. Without any cursor, the waiter polls.
         let (Ok(index), Ok(length)) = (u8::try_from(*index), u16::try_from(cursor.len())) else { continue };
         bytes.push(index);
         bytes.extend(length.to_be_bytes());
@@ -41,7 +41,7 @@ fn unpack(cursor: &Cursor) -> Vec<(usize, Cursor)> {
 }
 
 impl Quorum {
-    /// Waits until some node has news.
+    /// Waits until any node reports a change.
     pub(super) async fn wait(&self, name: &LockName, since: &Cursor) -> Result<()> {
         let cursors = unpack(since);
         let mut waits: FuturesUnordered<_> = cursors
@@ -58,22 +58,9 @@ impl Quorum {
         Ok(())
     }
 
-    /// One name, as a majority has it.
+    /// Returns the state of a lock according to a majority of the nodes.
     pub(super) async fn look(&self, name: &LockName) -> Result<Snapshot> {
-        let mut answers = self.ask(Op::Inspect, Some(name), self.0.node_timeout, |node| {
-            let name = name.clone();
-            request(node, async move |store| store.inspect(&name).await)
-        });
-        let (mut seen, mut heard) = (Vec::new(), Heard::default());
-        while let Some((answer, snapshot)) = answers.good(&mut heard).await {
-            seen.push((answer.index, snapshot));
-            if seen.len() >= self.needed() && self.is_decided(&seen) {
-                break;
-            }
-        }
-        if seen.len() < self.needed() {
-            return Err(self.too_few(Op::Inspect, Some(name), &heard));
-        }
+        let seen = self.snapshots(name, self.0.nodes.len()).await?;
         let cursors: Vec<_> = seen.iter().map(|(index, seen)| (*index, seen.cursor.clone())).collect();
         Ok(Snapshot {
             name: name.clone(),
@@ -85,7 +72,27 @@ impl Quorum {
         })
     }
 
-    /// Whether the nodes that are still to answer can change what is seen.
+    /// Inspects a lock on a majority of the nodes. Reads more responses, up to `enough`, while they can
+    /// change the result.
+    pub(super) async fn snapshots(&self, name: &LockName, enough: usize) -> Result<Vec<(usize, Snapshot)>> {
+        let mut answers = self.ask(Op::Inspect, Some(name), self.0.node_timeout, |node| {
+            let name = name.clone();
+            request(node, async move |store| store.inspect(&name).await)
+        });
+        let (mut seen, mut heard) = (Vec::new(), Heard::default());
+        while let Some((answer, snapshot)) = answers.good(&mut heard).await {
+            seen.push((answer.index, snapshot));
+            if seen.len() >= self.needed() && (seen.len() >= enough || self.is_decided(&seen)) {
+                break;
+            }
+        }
+        if seen.len() < self.needed() {
+            return Err(self.too_few(Op::Inspect, Some(name), &heard));
+        }
+        Ok(seen)
+    }
+
+    /// Returns whether the remaining responses can no longer change the result.
     fn is_decided(&self, seen: &[(usize, Snapshot)]) -> bool {
         let open = self.0.nodes.len() - seen.len();
         let needed = self.needed();
@@ -95,7 +102,7 @@ impl Quorum {
         open == 0 || !(holders.values().any(|entries| undecided(entries.len())) || undecided(shut))
     }
 
-    /// The holders that a majority has, with what is left on the last node that is needed.
+    /// Returns the holders present on a majority, each with the time until it loses that majority.
     fn agreed(&self, seen: &[(usize, Snapshot)]) -> Vec<Entry> {
         let needed = self.needed();
         let agreed = holders(seen).into_values().filter_map(|mut entries| {
@@ -112,12 +119,12 @@ impl Quorum {
         shut.get(self.needed() - 1).map(|closure| (*closure).clone())
     }
 
-    /// Names that a majority has.
+    /// Returns the next page of names that are present on a majority.
     pub(super) async fn names(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
         let mut after = after.cloned();
         loop {
             let (names, horizon) = self.page(prefix, after.as_ref()).await?;
-            // An empty page would be the end.
+            // Do not return an empty page early: the caller takes it as the end of the list.
             if !names.is_empty() || horizon.is_none() {
                 return Ok(names);
             }
@@ -125,7 +132,8 @@ impl Quorum {
         }
     }
 
-    /// A page of names, and up to where all nodes are known to have told theirs, if one had more to tell.
+    /// Returns one page of names. If a node has more pages, also returns the last name up to which all
+    /// responses are complete.
     async fn page(
         &self,
         prefix: &str,
@@ -156,7 +164,7 @@ impl Quorum {
     }
 }
 
-fn holders(seen: &[(usize, Snapshot)]) -> BTreeMap<leasehold_core::ClaimId, Vec<&Entry>> {
+pub(super) fn holders(seen: &[(usize, Snapshot)]) -> BTreeMap<leasehold_core::ClaimId, Vec<&Entry>> {
     let mut by_id = BTreeMap::<_, Vec<&Entry>>::new();
     for entry in seen.iter().flat_map(|(_, snapshot)| &snapshot.holders) {
         by_id.entry(entry.id).or_default().push(entry);

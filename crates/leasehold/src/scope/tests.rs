@@ -1,4 +1,4 @@
-//! What a scope does with shares and permits, and what it remembers.
+//! Tests of lock modes, permits and cleanup in a scope.
 
 use leasehold_core::{Error, Note};
 

@@ -1,5 +1,4 @@
-//! A store, some hosts and a clock in the hands of a test: so that a program's reaction to the loss of a lease is
-//! tested in milliseconds.
+//! A simulated store, hosts and clock, for testing in milliseconds how a program handles a lost lease.
 //!
 //! ```
 //! # leasehold::doc_test(async {
@@ -7,22 +6,22 @@
 //! use leasehold::sim::Sim;
 //! use leasehold::{Error, Lease, Leasehold};
 //!
-//! /// What is to be tested: it works under a lock, and stops if the lease is lost.
+//! /// The code under test. It runs under a lock and stops if the lease is lost.
 //! async fn worker(client: Leasehold) -> Result<(), Error> {
 //!     client.lock("reindex").run(async |_| std::future::pending::<()>().await).await
 //! }
 //!
 //! let sim = Sim::new();
-//! sim.cut_off(&sim.client()); // from now on nothing that it asks arrives
+//! sim.cut_off(&sim.client()); // its requests no longer reach the store
 //! let stopped = sim.until(worker(sim.client())).await;
 //! assert!(matches!(stopped, Err(Error::Store(_))), "it never got the lock");
 //!
 //! sim.mend(&sim.client()).await;
 //! let worker = tokio::spawn(worker(sim.client()));
-//! sim.advance(Duration::from_secs(3600)).await; // an hour passes: the lease is renewed all the time
+//! sim.advance(Duration::from_secs(3600)).await; // the lease is renewed throughout the hour
 //! assert!(!worker.is_finished());
 //! sim.cut_off(&sim.client());
-//! sim.advance(Duration::from_secs(31)).await; // longer than the ttl
+//! sim.advance(Duration::from_secs(31)).await; // longer than the TTL
 //! assert!(matches!(worker.await, Ok(Err(Error::Lost(_)))));
 //! assert!(sim.host("b").lock("reindex").try_acquire().await?.is_some(), "and another host gets in");
 //! # Ok(()) });
@@ -30,20 +29,20 @@
 //!
 //! # Time
 //!
-//! The clock stands still unless the test moves it. [`Sim::advance`] goes from one thing that is due to the next, and
-//! waits each time until every client has done what it does then; so everything that is due within that time has
-//! happened when it returns, in its order, however short the real time is. [`Sim::until`] lets as much time pass as a
-//! future needs.
+//! The clock moves only when the test advances it. [`Sim::advance`] steps from one timer to the next and
+//! waits after each step until all clients are idle. When it returns, everything that was due has happened,
+//! in order. [`Sim::until`] advances time until a future completes.
 //!
-//! What the test's own tasks make of it, they do when their executor polls them: await them. Other clocks, such as
-//! that of `tokio::time::sleep`, are not moved; [`Sim::sleep`] waits by this one.
+//! The test's own tasks run only when their executor polls them, so await them to see their results. Other
+//! clocks, such as that of `tokio::time::sleep`, do not advance; use [`Sim::sleep`] to wait in simulated
+//! time.
 //!
-//! # What it is not
+//! # Limits
 //!
-//! A host is a client with a clock and a wire of its own, not a process: memory is shared, and nothing is killed. Use
-//! [`Wire`] around a real store to see what that store makes of it.
+//! A host is a client with its own clock and connection, not a process: memory is shared and nothing is
+//! killed. To inject faults in front of a real store, wrap it in a [`Wire`].
 //!
-//! It is in every build: like the store in memory it needs nothing that a client does not need anyway.
+//! This module needs no Cargo feature and adds no dependencies.
 
 mod rest;
 mod time;
@@ -64,13 +63,13 @@ use crate::lease::Lease;
 pub(crate) use rest::Rests;
 pub use wire::{Mishap, Wire};
 
-/// The name of the host of [`Sim::client`].
+/// The name of the host behind [`Sim::client`].
 const FIRST: &str = "a";
-/// How long it takes a store to fail over: its clock is beyond every token that it has given when it comes back.
+/// Duration of a failover. It moves the store's clock past every token issued before.
 const FAIL_OVER: Duration = Duration::from_millis(1);
 
-/// A store in memory, any number of hosts, and a clock that stands still unless it is [moved](Self::advance).
-/// Clones share it all.
+/// A simulation with an in-memory store, any number of hosts, and a clock that moves only when
+/// [advanced](Self::advance). Clones share the same simulation.
 ///
 /// See the [module](self) for an example.
 #[derive(Clone)]
@@ -82,9 +81,9 @@ struct World {
     clock: Clock,
     hosts: StdMutex<Vec<Host>>,
     delay: StdMutex<Duration>,
-    /// Rises with whatever happens.
+    /// Counts requests, responses and events, to detect when the simulation is idle.
     activity: Arc<AtomicU64>,
-    /// Whoever moves time moves it alone.
+    /// Serializes clock advances.
     moving: Mutex<()>,
 }
 
@@ -98,9 +97,9 @@ struct Host {
     frozen: bool,
 }
 
-/// Something that tells which host is meant: a client on it, or a lease that it holds.
+/// Identifies a simulated host. Implemented by its client and its leases.
 pub trait OnHost {
-    /// The public id of the client: `host/pid/tag`.
+    /// Returns the client's public ID: `host/pid/tag`.
     fn owner_id(&self) -> String;
 }
 
@@ -123,7 +122,7 @@ impl Default for Sim {
 }
 
 impl Sim {
-    /// An empty store, no host yet, and a clock that stands still.
+    /// Creates a simulation with an empty store, no hosts and a stopped clock.
     #[must_use]
     pub fn new() -> Self {
         let clock = Clock::frozen();
@@ -137,36 +136,36 @@ impl Sim {
         }))
     }
 
-    /// The client of the first host, whose name is `a`.
+    /// Returns the client of the default host, named `a`.
     #[must_use]
     pub fn client(&self) -> Leasehold {
         self.host(FIRST)
     }
 
-    /// The client of the host of this name, which is there from the first time that it is asked for. Hosts are to
-    /// each other what processes on different machines are.
+    /// Returns the client of the host `name`, creating the host on first use. Hosts behave like processes on
+    /// different machines.
     #[must_use]
     pub fn host(&self, name: &str) -> Leasehold {
         let known = self.hosts().iter().find(|host| host.name == name).map(|host| host.client.clone());
         known.unwrap_or_else(|| self.host_with(name, |builder| builder))
     }
 
-    /// A new host whose client has other than the defaults: observers, a namespace, a timeout. Its store, clock and
-    /// owner are the simulation's.
+    /// Creates a host with custom client settings, such as observers, a namespace or a timeout. The
+    /// simulation sets its store, clock and owner.
     ///
     /// # Panics
     ///
-    /// If there is a host of this name already.
+    /// Panics if a host with this name already exists.
     pub fn host_with(&self, name: &str, options: impl FnOnce(Builder) -> Builder) -> Leasehold {
         let mut hosts = self.hosts();
         assert!(
             hosts.iter().all(|host| host.name != name),
-            "there is a host {name} already: ask for it before"
+            "the host {name} already exists: call host_with before its first use"
         );
         let clock = Clock::frozen();
         clock.advance(Duration::from_nanos(u64::try_from(self.0.clock.ahead_nanos()).unwrap_or(0)));
-        // By the host's clock, which moves after the store's: what comes late must not come before the host's own time
-        // has passed.
+        // The wire uses the host's clock, which advances after the store's, so a delayed response cannot
+        // arrive before the delay has passed on the host.
         let wire = Wire::new(Arc::new(self.0.store.clone()), clock.clone(), self.0.activity.clone());
         wire.delay(*self.0.delay.lock().unwrap_or_else(PoisonError::into_inner));
         let (wire, rests) = (Arc::new(wire), Rests::default());
@@ -185,29 +184,30 @@ impl Sim {
         client
     }
 
-    /// The store's clock, which only the simulation should move.
+    /// Returns the store's clock. Only the simulation should advance it.
     #[must_use]
     pub fn clock(&self) -> &Clock {
         &self.0.clock
     }
 
-    /// Nothing gets through between this host and the store any more: requests and answers wait.
+    /// Partitions this host from the store. Requests and responses are held until the host is
+    /// [healed](Self::mend).
     ///
     /// # Panics
     ///
-    /// If it is no host of this simulation; so do the others that take one.
+    /// Panics if the host is not part of this simulation, as do the other methods that take a host.
     pub fn cut_off(&self, host: &impl OnHost) {
         self.find(host).wire.cut();
     }
 
-    /// This host renews nothing any more, though it runs and asks everything else: as a program does whose renewals
-    /// are starved.
+    /// Blocks this host's renewals while other requests still succeed, as in a program whose renewals are
+    /// starved.
     pub fn pause_renewals(&self, host: &impl OnHost) {
         self.find(host).wire.pause_renewals();
     }
 
-    /// This host stands still: its clock stops, and it asks nothing. It goes on believing in its leases, as a frozen
-    /// process does, until it is [mended](Self::mend) and sees the time that has passed.
+    /// Freezes this host: its clock stops and its requests are held. Like a suspended process, it considers
+    /// its leases valid until it is [healed](Self::mend) and sees the elapsed time.
     pub fn freeze(&self, host: &impl OnHost) {
         self.find(host).wire.freeze();
         let id = host.owner_id();
@@ -216,18 +216,18 @@ impl Sim {
         }
     }
 
-    /// The next `times` requests of this host are done, and their answers lost.
+    /// Executes this host's next `times` requests but drops their responses.
     pub fn lose_replies(&self, host: &impl OnHost, times: u32) {
         self.find(host).wire.lose_replies(times);
     }
 
-    /// The wire between this host and the store, for whatever else is to go wrong.
+    /// Returns the connection between this host and the store, for injecting other faults.
     #[must_use]
     pub fn wire(&self, host: &impl OnHost) -> Arc<Wire> {
         self.find(host).wire
     }
 
-    /// Every answer takes so long from now on, for every host.
+    /// Delays every response to every host by `each`.
     pub fn delay(&self, each: Duration) {
         *self.0.delay.lock().unwrap_or_else(PoisonError::into_inner) = each;
         for host in self.hosts().iter() {
@@ -235,11 +235,12 @@ impl Sim {
         }
     }
 
-    /// All is well again for this host: what waited goes on, and a frozen one sees at once how much time has passed.
+    /// Heals this host by clearing its faults. Held requests proceed, and a frozen host's clock jumps to the
+    /// current time.
     ///
     /// # Cancel safety
     ///
-    /// It is mended all the same.
+    /// The host is healed even if the future is dropped after its first poll.
     pub async fn mend(&self, host: &impl OnHost) {
         let Host { wire, clock, .. } = self.find(host);
         let id = host.owner_id();
@@ -252,11 +253,11 @@ impl Sim {
         self.settle().await;
     }
 
-    /// Lets this lease run out, for its holder and in the store, by letting the time pass without a renewal of it.
+    /// Expires this lease, for its holder and in the store, by advancing time while its renewals fail.
     ///
     /// # Cancel safety
     ///
-    /// Some of the time has passed, and the lease may go on without renewals.
+    /// If the future is dropped, time may have partly advanced, and the lease's renewals may keep failing.
     pub async fn expire(&self, lease: &Lease) {
         let wire = self.find(lease).wire;
         wire.unrenewed(lease.name(), true);
@@ -268,34 +269,36 @@ impl Sim {
         wire.unrenewed(lease.name(), false);
     }
 
-    /// Somebody ends this lease behind its holder's back, who hears of it with the next renewal.
+    /// Ends this lease in the store. Its holder finds out at the next renewal.
     ///
     /// # Cancel safety
     ///
-    /// It may have been ended.
+    /// If the future is dropped, the lease may have been ended.
     pub async fn break_lease(&self, lease: &Lease) {
         let wire = self.find(lease).wire;
-        // The store in memory does not fail.
+        // The in-memory store cannot fail.
         drop(wire.end(lease.name(), lease.token()).await);
         self.settle().await;
     }
 
-    /// The store loses everything, and comes back empty a millisecond later: holders hear of it with the next
-    /// renewal, and until then others may get in. Tokens rise all the same, by the clock.
+    /// Simulates a failover that loses all data: the store comes back empty after 1 ms.
+    ///
+    /// Holders find out at their next renewal, and other clients can acquire their locks before that. Tokens
+    /// still increase, because they are derived from the clock.
     ///
     /// # Cancel safety
     ///
-    /// It may have failed over.
+    /// If the future is dropped, the failover may have happened.
     pub async fn fail_over(&self) {
         self.fail_over_losing(Duration::MAX).await;
     }
 
-    /// As [`fail_over`](Self::fail_over), to a copy that lacks what was granted, queued or marked in the last
-    /// `lost`. Releases are not taken back.
+    /// Like [`fail_over`](Self::fail_over), but to a replica that lacks only the grants, queue entries and
+    /// markers of the last `lost`. Releases are not undone.
     ///
     /// # Cancel safety
     ///
-    /// As [`fail_over`](Self::fail_over).
+    /// Same as [`fail_over`](Self::fail_over).
     pub async fn fail_over_losing(&self, lost: Duration) {
         self.advance(FAIL_OVER).await;
         self.0.store.forget(lost.saturating_add(FAIL_OVER));
@@ -309,7 +312,7 @@ impl Sim {
     fn find(&self, host: &impl OnHost) -> Host {
         let id = host.owner_id();
         let found = self.hosts().iter().find(|host| host.client.owner().id() == id).cloned();
-        found.unwrap_or_else(|| panic!("{id} is no host of this simulation: make it with Sim::host"))
+        found.unwrap_or_else(|| panic!("{id} is not a host of this simulation: create it with Sim::host"))
     }
 }
 

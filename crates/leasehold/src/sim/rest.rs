@@ -1,4 +1,4 @@
-//! Knows when a client's thread has nothing more to do, so that a simulation can wait for it.
+//! Detects when a client's engine thread is idle, so that a simulation can wait for it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,11 +8,12 @@ use tokio::sync::watch;
 use crate::client::Client;
 use crate::event::{Event, Observer};
 
-/// Counts how often a client's thread has gone to rest.
+/// Counts how often an engine thread has gone idle.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Rests(Arc<watch::Sender<u64>>);
 
-/// Rings in the thread, and for good once the thread has ended: nobody may wait for it then.
+/// The engine thread's handle to the counter. Dropping it sets the maximum, so no caller waits for a stopped
+/// thread.
 struct Bell(Rests);
 
 impl Drop for Bell {
@@ -22,13 +23,13 @@ impl Drop for Bell {
 }
 
 impl Rests {
-    /// What the thread calls each time that it has run everything there was to run.
+    /// Returns the callback that the engine thread runs each time it goes idle.
     pub(crate) fn bell(&self) -> impl Fn() + Send + Sync + 'static {
         let bell = Bell(self.clone());
         move || bell.0.0.send_modify(|rests| *rests = rests.saturating_add(1))
     }
 
-    /// Returns once the thread has run all that was ready when this was called, and what followed from it.
+    /// Waits until the engine thread has run all tasks that were ready, and those that they woke.
     pub(super) async fn rest(&self, client: &Client) {
         if !client.is_running() {
             return;
@@ -37,14 +38,14 @@ impl Rests {
         let look = move |_| -> futures_util::future::LocalBoxFuture<'static, u64> {
             Box::pin(async move { *rests.borrow() })
         };
-        // A client that was closed does nothing any more.
+        // A closed client is always idle.
         let Ok(so_far) = client.on_engine(look).await else { return };
         let mut rests = self.0.subscribe();
         drop(rests.wait_for(|rests| *rests > so_far).await);
     }
 }
 
-/// Counts what happens: while something does, there may be more to come.
+/// Counts events as activity, since each event may trigger more work.
 #[derive(Debug)]
 pub(super) struct Pulse(pub(super) Arc<AtomicU64>);
 

@@ -1,4 +1,4 @@
-//! Time in a simulation: it goes from one thing that is due to the next, and waits for everybody each time.
+//! Simulated time. It steps from one timer to the next and waits after each step until all clients are idle.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -10,25 +10,25 @@ use leasehold_core::Clock;
 
 use super::Sim;
 
-/// A program that never rests is waited for no longer than this many rounds.
+/// Maximum rounds to wait for a program that never goes idle.
 const MOST_ROUNDS: usize = 1000;
-/// How often the test's own tasks get a chance to run before time moves on.
+/// How often each round yields to the test's own tasks.
 const CHANCES: usize = 3;
 impl Sim {
-    /// Returns once so much time was let pass.
+    /// Waits until simulated time has advanced by `time`. Does not advance it.
     ///
     /// # Cancel safety
     ///
-    /// Nothing happens when it is dropped.
+    /// Dropping the future has no effect.
     pub async fn sleep(&self, time: Duration) {
         self.0.clock.sleep_until(self.0.clock.now().after(time)).await;
     }
 
-    /// Lets time pass: everything that is due meanwhile has happened when it returns.
+    /// Advances simulated time by `time`. Everything due in that interval has happened when it returns.
     ///
     /// # Cancel safety
     ///
-    /// Some of the time has passed.
+    /// If the future is dropped, time may have partly advanced.
     pub async fn advance(&self, time: Duration) {
         self.settle().await;
         let end = self.0.clock.now().after(time);
@@ -41,12 +41,12 @@ impl Sim {
         }
     }
 
-    /// Lets time pass until `future` is ready, as much as it needs and no more: from one thing that is due to the
-    /// next. A future that waits for something that no time brings is waited for in real time.
+    /// Advances simulated time, one timer at a time, until `future` completes. If no timer is pending, waits
+    /// for the future in real time.
     ///
     /// # Cancel safety
     ///
-    /// Some of the time has passed, and `future` is dropped.
+    /// Dropping this drops `future`. Time may have partly advanced.
     pub async fn until<T>(&self, future: impl Future<Output = T>) -> T {
         let mut future = pin!(future);
         loop {
@@ -56,7 +56,7 @@ impl Sim {
             if self.settle().await || self.step(None).await {
                 continue;
             }
-            // Nothing is due: only something outside can wake it.
+            // No timer is pending, so only an external event can wake the future.
             let mut waited = false;
             let woken = poll_fn(|context| match future.as_mut().poll(context) {
                 Poll::Pending if !std::mem::replace(&mut waited, true) => Poll::Pending,
@@ -68,14 +68,14 @@ impl Sim {
         }
     }
 
-    /// Moves time on to what is due next, by `most` at the most, and waits until it has happened; says whether there
-    /// was anything to move to.
+    /// Advances to the next timer, by at most `most`, and waits until all clients are idle. Returns `false`
+    /// if there is neither a timer nor a limit.
     async fn step(&self, most: Option<Duration>) -> bool {
         let moving = self.0.moving.lock().await;
         let clocks = self.running();
         let due = clocks.iter().filter_map(|clock| Some(clock.next_alarm()?.since(clock.now()))).min();
         let Some(by) = due.into_iter().chain(most).min() else { return false };
-        // The store's first: whoever it wakes up asks a store for which it is that late.
+        // The store's clock advances first, so that a woken client sees the store at the new time.
         for clock in clocks {
             clock.advance(by);
         }
@@ -84,14 +84,14 @@ impl Sim {
         true
     }
 
-    /// The clocks that move: the store's and those of the hosts that are not frozen.
+    /// Returns the running clocks: the store's, then those of the hosts that are not frozen.
     fn running(&self) -> Vec<Clock> {
         let hosts = self.hosts();
         let running = hosts.iter().filter(|host| !host.frozen).map(|host| host.clock.clone());
         std::iter::once(self.0.clock.clone()).chain(running).collect()
     }
 
-    /// Returns once no client has anything more to do before time moves on; says whether anything happened.
+    /// Waits until all clients are idle, and returns whether there was any activity.
     pub(super) async fn settle(&self) -> bool {
         let (mut happened, mut quiet) = (false, 0);
         for _ in 0..MOST_ROUNDS {
@@ -103,7 +103,7 @@ impl Sim {
             for _ in 0..CHANCES {
                 give_way().await;
             }
-            // One host may have woken another that was looked at before.
+            // One host may have woken another that was already checked, so require two quiet rounds.
             if self.0.activity.load(Ordering::SeqCst) == before {
                 quiet += 1;
             } else {
@@ -124,7 +124,7 @@ fn ready<T>(poll: Poll<T>) -> Option<T> {
     }
 }
 
-/// Lets other tasks of the same executor run.
+/// Yields to the other tasks on this executor.
 async fn give_way() {
     let mut gave = false;
     poll_fn(|context| {

@@ -1,4 +1,4 @@
-//! What is between a client and its store: a wrapper whose calls go as a test tells them to.
+//! A store wrapper that injects faults.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt;
@@ -9,28 +9,29 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Leave, Ledger, LockName, Op, Release, Renew,
-    Renewal, Result, Snapshot, Standing, Store, StoreError, StoreErrorKind, Together, Token,
+    Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Leave, Ledger, LockName, Op, Owner, Release,
+    Renew, Renewal, Result, Snapshot, Standing, Store, StoreError, StoreErrorKind, Together, Token,
 };
 use tokio::sync::watch;
 
-/// What befalls a call.
+/// A fault to inject into a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mishap {
-    /// Not done, and the store says so.
+    /// The request fails without being executed.
     Refused,
-    /// Done, but the answer is lost: the outcome is unknown.
+    /// The request is executed but its response is lost, so the outcome is unknown.
     ReplyLost,
-    /// Done, but the answer takes so long.
+    /// The request is executed and its response is delayed by this long.
     Late(Duration),
-    /// Not done, and never answered.
+    /// The request is never executed and never gets a response.
     Silent,
 }
 
-/// A store behind a wire that a test can cut: every call goes through until it is told otherwise.
+/// A store wrapper that injects faults. Requests pass through unchanged until a fault is set.
 ///
-/// [`Sim`](super::Sim) has one for each host. By itself it goes around any store, for tests that run in real time.
+/// [`Sim`](super::Sim) has one per host. It can also wrap any store directly, for tests that run in real
+/// time.
 ///
 /// ```
 /// # leasehold::doc_test(async {
@@ -41,7 +42,7 @@ pub enum Mishap {
 /// let wire = Arc::new(Wire::around(Arc::new(MemoryStore::new())));
 /// let client = Leasehold::builder().store(wire.clone());
 /// wire.next(Op::Claim, Mishap::ReplyLost, 2);
-/// let lease = client.lock("x").acquire().await?; // asked again under the same id: granted once
+/// let lease = client.lock("x").acquire().await?; // retried with the same ID, granted once
 /// assert_eq!(wire.asked(Op::Claim), 3);
 /// lease.release().await
 /// # });
@@ -50,9 +51,9 @@ pub struct Wire {
     inner: Arc<dyn Store>,
     clock: Clock,
     state: Mutex<State>,
-    /// Tells those who wait at a cut that something has changed.
+    /// Wakes held requests when the state changes.
     moved: watch::Sender<()>,
-    /// Rises with each call and each answer.
+    /// Incremented on each request and each response.
     activity: Arc<AtomicU64>,
 }
 
@@ -63,7 +64,7 @@ struct State {
     cut: bool,
     frozen: bool,
     no_renewals: bool,
-    /// Names whose renewals are not answered.
+    /// The locks whose renewals fail.
     unrenewed: BTreeSet<LockName>,
     delay: Duration,
     doubts: VecDeque<Doubt>,
@@ -82,7 +83,7 @@ impl State {
             *times = if *times == u32::MAX { u32::MAX } else { *times - 1 };
             return Some(*mishap);
         }
-        // Nobody misses the answer to a wait: it is asked again anyway.
+        // Skip waits: they are repeated anyway, so a lost response would have no effect.
         if self.replies_to_lose > 0 && op != Op::Wait {
             self.replies_to_lose -= 1;
             return Some(Mishap::ReplyLost);
@@ -92,7 +93,7 @@ impl State {
 }
 
 impl Wire {
-    /// A wire to this store, on the machine's clock.
+    /// Wraps `store`, using the system clock.
     #[must_use]
     pub fn around(store: Arc<dyn Store>) -> Self {
         Self::new(store, Clock::system(), Arc::default())
@@ -102,7 +103,7 @@ impl Wire {
         Self { inner, clock, state: Mutex::default(), moved: watch::Sender::new(()), activity }
     }
 
-    /// This befalls the next `times` calls of this kind, instead of what was ordered for them before.
+    /// Injects `mishap` into the next `times` requests of type `op`. Replaces any fault already set for `op`.
     pub fn next(&self, op: Op, mishap: Mishap, times: u32) {
         self.change(|state| {
             state.ordered.retain(|(other, ..)| *other != op);
@@ -110,27 +111,28 @@ impl Wire {
         });
     }
 
-    /// This befalls every call of this kind until it is [mended](Self::mend).
+    /// Injects `mishap` into every request of type `op`, until [`mend`](Self::mend) is called.
     pub fn always(&self, op: Op, mishap: Mishap) {
         self.next(op, mishap, u32::MAX);
     }
 
-    /// The next `times` calls, of whatever kind but a wait, are done and their answers lost.
+    /// Executes the next `times` requests, other than waits, but drops their responses.
     pub fn lose_replies(&self, times: u32) {
         self.change(|state| state.replies_to_lose = times);
     }
 
-    /// Nothing gets through any more in either direction: requests wait, and so do answers that are on their way.
+    /// Cuts the connection in both directions. New requests and in-flight responses are held until it is
+    /// healed.
     pub fn cut(&self) {
         self.change(|state| state.cut = true);
     }
 
-    /// Every answer takes so long from now on.
+    /// Delays every response by `each`.
     pub fn delay(&self, each: Duration) {
         self.change(|state| state.delay = each);
     }
 
-    /// Everything goes through again at once; what waited at a cut goes on.
+    /// Heals the connection by clearing all faults. Held requests and responses proceed.
     pub fn mend(&self) {
         self.change(|state| {
             let asked = std::mem::take(&mut state.asked);
@@ -138,18 +140,18 @@ impl Wire {
         });
     }
 
-    /// Lets the client doubt that the store still has what it granted.
+    /// Signals to the client that the store may have lost its leases.
     pub fn doubts(&self, doubt: Doubt) {
         self.change(|state| state.doubts.push_back(doubt));
     }
 
-    /// How often it was asked for this.
+    /// Returns the number of requests of type `op` so far.
     #[must_use]
     pub fn asked(&self, op: Op) -> usize {
         self.state().asked.get(&op).copied().unwrap_or(0)
     }
 
-    /// The store behind it.
+    /// Returns the wrapped store.
     #[must_use]
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.inner
@@ -163,7 +165,7 @@ impl Wire {
         self.change(|state| state.frozen = true);
     }
 
-    /// Whether renewals of this name go unanswered.
+    /// Sets whether renewals of this lock fail.
     pub(super) fn unrenewed(&self, name: &LockName, unrenewed: bool) {
         self.change(|state| {
             if unrenewed {
@@ -174,7 +176,7 @@ impl Wire {
         });
     }
 
-    /// Ends the lease with this token behind its holder's back.
+    /// Ends the lease with this token without notifying its holder.
     pub(super) async fn end(&self, name: &LockName, token: Token) -> Result<()> {
         let snapshot = self.inner.inspect(name).await?;
         if let Some(holder) = snapshot.holders.iter().find(|holder| holder.token == Some(token)) {
@@ -192,7 +194,7 @@ impl Wire {
         self.moved.send_replace(());
     }
 
-    /// Returns once calls of this kind get through.
+    /// Waits until requests of type `op` can pass.
     async fn open(&self, op: Op) {
         let mut moved = self.moved.subscribe();
         while !self.state().lets_through(op) {
@@ -202,7 +204,7 @@ impl Wire {
     }
 
     async fn go<T>(&self, op: Op, call: impl Future<Output = Result<T>>) -> Result<T> {
-        let error = || StoreError::new(StoreErrorKind::Unavailable, op, self).saying("a test wants it so");
+        let error = || StoreError::new(StoreErrorKind::Unavailable, op, self).saying("simulated failure");
         let mishap = {
             let mut state = self.state();
             *state.asked.entry(op).or_default() += 1;
@@ -221,7 +223,7 @@ impl Wire {
         if !late.is_zero() {
             self.clock.sleep_until(self.clock.now().after(late)).await;
         }
-        // The answer has to come through as well.
+        // A cut also holds the response.
         self.open(op).await;
         self.activity.fetch_add(1, Ordering::SeqCst);
         if mishap == Some(Mishap::ReplyLost) {
@@ -255,6 +257,10 @@ impl Store for Wire {
         self.go(Op::Claim, self.inner.claim(claim)).await
     }
 
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+        self.go(Op::Claim, self.inner.claim_with_allowance(claim, allowance)).await
+    }
+
     async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
         self.go(Op::Claim, self.inner.claim_all(claims)).await
     }
@@ -268,8 +274,7 @@ impl Store for Wire {
         let passes = |renew: &&Renew| !unrenewed.contains(&renew.claim.name);
         let asked: Vec<Renew> = batch.iter().filter(passes).cloned().collect();
         let answers = self.go(Op::Renew, async { Ok(self.inner.renew(&asked).await) }).await;
-        let error =
-            StoreError::new(StoreErrorKind::Unavailable, Op::Renew, self).saying("a test wants it so");
+        let error = StoreError::new(StoreErrorKind::Unavailable, Op::Renew, self).saying("simulated failure");
         let mut answers = answers.map(Vec::into_iter);
         let mut answer = |renew: &Renew| match &mut answers {
             Err(error) => Err(error.clone()),
@@ -283,6 +288,10 @@ impl Store for Wire {
         self.go(Op::Release, self.inner.release(name, id, leave)).await
     }
 
+    async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
+        self.go(Op::Release, self.inner.end_cooldown(name, by)).await
+    }
+
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
         self.go(Op::Inspect, self.inner.inspect(name)).await
     }
@@ -293,6 +302,10 @@ impl Store for Wire {
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
         self.inner.anchor().await
+    }
+
+    fn extra_time(&self) -> Duration {
+        self.inner.extra_time()
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

@@ -1,4 +1,4 @@
-//! Leases that were claimed elsewhere, and those that are about to go to another owner.
+//! Adopts leases that were acquired elsewhere, and prepares leases for handover to another owner.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,22 +9,28 @@ use super::Tenancy;
 use crate::engine::Engine;
 use crate::handover::LeaseTicket;
 use crate::hold::Hold;
+use crate::patience;
 use crate::terms::{self, Limits};
 
-/// Takes over a lease that was claimed elsewhere: renews it at once, and watches it from then on.
+/// Adopts a lease that was acquired elsewhere: renews it immediately and registers it with the watchdog.
 pub(crate) async fn adopt(engine: &Rc<Engine>, ticket: LeaseTicket) -> Result<Arc<Hold>> {
     let LeaseTicket { claim, tenure, given: _ } = ticket;
     let renew = Renew { claim: Arc::new(claim), tenure: tenure.clone(), renewals: 0 };
-    let sent = engine.clock.now();
-    let (name, deadline) = (renew.claim.name.clone(), engine.settings.timeout);
-    let batch = [renew.clone()];
-    let ask = async {
-        let answer = engine.store.renew(&batch).await.pop();
-        answer.unwrap_or_else(|| Err(engine.no_answer(Op::Renew, Some(&name), deadline)))
+    let (name, timeout) = (Some(&renew.claim.name), engine.settings.timeout);
+    let request = || async {
+        let sent = engine.clock.now();
+        let answer = engine.store.renew(std::slice::from_ref(&renew)).await.pop();
+        Ok((sent, answer.unwrap_or_else(|| Err(engine.no_answer(Op::Renew, name, timeout)))?))
     };
-    let Renewal::Kept { ttl, server_time } = engine.call(Op::Renew, Some(&name), deadline, ask).await? else {
+    // After a process was stopped, its first request often fails on a dead connection or an expired session.
+    let (sent, Renewal::Kept { ttl, server_time }) =
+        patience::retry(engine, Op::Renew, name, request).await?
+    else {
         return Err(Lost::new(LostReason::StoreForgot).into());
     };
+    if engine.closing.is_cancelled() {
+        return Err(engine.settings.lines.refusal(&engine.store_name));
+    }
     engine.tick(server_time);
     engine.saw(tenure.token);
     let limits = Limits { grace: terms::default_grace(ttl), max_hold: None };
@@ -36,12 +42,12 @@ pub(crate) async fn adopt(engine: &Rc<Engine>, ticket: LeaseTicket) -> Result<Ar
     Ok(hold)
 }
 
-/// Ends a lease for its holder, and goes on renewing it under another hold until another owner takes it over.
+/// Ends a lease for its holder, but keeps renewing it under a new `Hold` until another owner takes it over.
 pub(crate) fn give(engine: &Rc<Engine>, hold: &Hold) -> Result<(Arc<Hold>, LeaseTicket)> {
     hold.check()?;
     let released = || Error::from(Lost::new(LostReason::Released));
     let tenancy = engine.watchdog.remove(hold).ok_or_else(released)?;
-    // From here on somebody else may hold it: no task of this process gets it without asking the store.
+    // Another owner may hold it from now on, so disable local handoffs.
     let tenancy = Tenancy { run: tenancy.tenure.count, given: true, ..tenancy };
     let ticket = LeaseTicket::new(&tenancy.claim, &tenancy.tenure, true);
     if !fault!("giver_believes_on") {

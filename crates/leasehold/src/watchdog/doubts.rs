@@ -1,19 +1,22 @@
-//! What is done when the store may have forgotten: all leases are asked for at once, and their holders warned.
+//! Responds to suspected data loss in the store: renews all leases immediately, and warns their holders if
+//! the server was replaced.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
-use leasehold_core::{BootTime, Doubt, fault};
+use leasehold_core::{BootTime, Doubt, Op, fault};
 
 use super::Watchdog;
 use crate::engine::Engine;
 use crate::event::Event;
 use crate::hold::Hold;
 
-/// Asks whenever there is reason to, until the engine ends.
+/// Handles each suspicion that the store reports, until the engine shuts down.
 pub(crate) async fn doubts(engine: Rc<Engine>) {
     loop {
-        let doubt = engine.store.doubt().await;
+        // If the store panics here, stop calling it. Regular renewals still detect lost leases.
+        let call = engine.guarded(Op::Wait, None, async { Ok(engine.store.doubt().await) });
+        let Ok(doubt) = call.await else { return };
         if fault!("doubts_nothing") {
             continue;
         }
@@ -27,10 +30,11 @@ pub(crate) async fn doubts(engine: Rc<Engine>) {
 }
 
 impl Watchdog {
-    /// Has every lease renewed now, and warns its holder if told to. Gives those who were warned.
+    /// Schedules an immediate renewal of every lease and, if `warn` is set, marks them endangered. Returns
+    /// the leases that became endangered.
     ///
-    /// Where renewals fail already they are tried again at a pace of their own, which a doubt that each of these tries
-    /// brings up anew must not quicken.
+    /// Leases whose renewals are already failing keep their backoff, because each failed retry may raise a
+    /// new suspicion.
     fn ask_at_once(&self, now: BootTime, warn: bool) -> Vec<Arc<Hold>> {
         let mut inner = self.inner.borrow_mut();
         let mut warned = Vec::new();

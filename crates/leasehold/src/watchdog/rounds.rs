@@ -1,5 +1,5 @@
-//! The one task that keeps all leases of a client: renews them in batches, and tells their holders when they are
-//! endangered and when they are lost.
+//! The watchdog task. It renews all of a client's leases in batches, and notifies holders when a lease is
+//! endangered or lost.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,15 +14,15 @@ use crate::local;
 use crate::terms;
 use crate::timer::Timer;
 
-/// At most so many in one request, so that a store is not blocked for long.
+/// The maximum number of renewals per request, so that one request does not block the store for long.
 const MOST_AT_ONCE: usize = 100;
 
-/// Leases that one request renews.
+/// The leases that one request renews.
 #[derive(Default)]
 struct Batch {
     ids: Vec<u64>,
     renews: Vec<Renew>,
-    /// For how long the shortest of them was granted.
+    /// The shortest granted TTL in the batch.
     shortest: Duration,
 }
 
@@ -34,15 +34,15 @@ impl Batch {
     }
 }
 
-/// What is to be done with a lease right now.
+/// The action that a lease needs now.
 enum Due {
-    /// With for how long it was granted.
+    /// A renewal, with the lease's granted TTL.
     Renew(Renew, Duration),
     Lost,
     Nothing,
 }
 
-/// Watches until the engine ends.
+/// Runs the watchdog until the engine shuts down.
 pub(crate) async fn watch(engine: Rc<Engine>) {
     let timer = Timer::new(engine.clock.clone());
     loop {
@@ -59,8 +59,9 @@ pub(crate) async fn watch(engine: Rc<Engine>) {
                 Due::Renew(renewal, granted) => {
                     batch.add(id, renewal, granted);
                     if batch.ids.len() == MOST_AT_ONCE {
-                        tokio::task::spawn_local(renew(engine.clone(), std::mem::take(&mut batch)));
-                        // After a pause thousands are due: the store begins with these while the next are looked at.
+                        engine.spawn(renew(engine.clone(), std::mem::take(&mut batch)));
+                        // Thousands may be due after a pause. Let the store start on this batch before
+                        // building the next.
                         tokio::task::yield_now().await;
                         now = engine.clock.now();
                     }
@@ -70,17 +71,17 @@ pub(crate) async fn watch(engine: Rc<Engine>) {
             }
         }
         if !batch.ids.is_empty() {
-            tokio::task::spawn_local(renew(engine.clone(), batch));
+            engine.spawn(renew(engine.clone(), batch));
         }
     }
 }
 
-/// When it has been held for as long as its holder allows himself.
+/// Returns when the lease reaches its maximum hold time, if it has one.
 pub(super) fn too_long(hold: &Hold, tenancy: &Tenancy) -> Option<BootTime> {
     Some(hold.begun()?.after(tenancy.limits.max_hold?))
 }
 
-/// Looks at one lease, and says when to look at it again.
+/// Checks one lease and schedules its next check.
 fn look(engine: &Engine, id: u64, now: BootTime) -> Due {
     let mut inner = engine.watchdog.inner.borrow_mut();
     let Some((entry, looks)) = inner.entry_and_looks(id).filter(|(entry, _)| !entry.over) else {
@@ -115,33 +116,35 @@ fn look(engine: &Engine, id: u64, now: BootTime) -> Due {
             let renew = Renew { claim: claim.clone(), tenure: tenure.clone(), renewals: *renewals };
             due = Due::Renew(renew, if fault!("short_grant_forgotten") { claim.ttl } else { granted });
         } else {
-            // Nobody has taken it yet, or looks after it. A future that is never polled again must not keep others out for ever.
+            // The lease has not been received yet, or its future is not being polled. Do not renew it: a
+            // future that is never polled again must not hold the lock forever.
             entry.renew_at = now.after((granted / 20).max(TOGETHER * 2));
         }
     }
     let renew_at = if entry.in_flight { until } else { entry.renew_at };
     let danger = if failing && now < danger { danger } else { until };
     let next = renew_at.min(danger).min(too_long.unwrap_or(until));
-    // Also while it is renewed: the deadline of a request stands still while the machine sleeps, and this does not.
+    // Schedule a check even while a renewal is in flight: the request's timeout stops during suspend, but
+    // this timer does not.
     looks.plan(id, entry, Some(next));
     due
 }
 
-/// Ends a lease for this reason and tells everybody.
+/// Ends a lease for this reason, and notifies its holder, the observers and its local queue.
 pub(crate) fn lose(engine: &Engine, id: u64, reason: LostReason) {
     let (hold, party, ensuring) = {
         let mut inner = engine.watchdog.inner.borrow_mut();
         inner.schedule(id, None);
         let Some(entry) = inner.entries.get_mut(&id) else { return };
         entry.over = true;
-        // Those behind it are gone on with below; whoever gives it back later finds nobody to go on with.
+        // Detach the local queue and resume it below, so that a later release does not resume it again.
         let party = entry.settle();
         (entry.hold.clone(), party, std::mem::take(&mut entry.ensuring))
     };
     let stands = hold.end(reason);
-    // After the end: whoever hears "lost" here must not find that it holds.
+    // Reply only after `end`, so that a caller that gets this error cannot still find the lease valid.
     for reply in ensuring {
-        drop(reply.send(Err(leasehold_core::Lost::new(reason).into())));
+        super::answer(reply, Err(leasehold_core::Lost::new(reason).into()));
     }
     engine.emit(&Event::Lost { name: hold.name.clone(), token: hold.token(), reason: stands.reason });
     if let Some((engine, party)) = engine.me.upgrade().zip(party) {
@@ -152,10 +155,12 @@ pub(crate) fn lose(engine: &Engine, id: u64, reason: LostReason) {
 async fn renew(engine: Rc<Engine>, batch: Batch) {
     let Batch { ids, renews, shortest } = batch;
     let sent = engine.clock.now();
-    // What was granted from the line is much shorter than what was asked for.
+    // Use the granted TTL: a grant after waiting is much shorter than the requested one.
     let deadline = terms::renewal_deadline(shortest, engine.settings.timeout);
-    let answers = engine.clock.within(deadline, engine.store.renew(&renews)).await;
-    // The end of validity is counted from before the request was sent, whenever the reply comes.
+    let call = engine.guarded(Op::Renew, None, async { Ok(engine.store.renew(&renews).await) });
+    let answers = engine.clock.within(deadline, call).await;
+    let answers = answers.map(|answers| answers.unwrap_or_else(|error| vec![Err(error); renews.len()]));
+    // Validity counts from before the request was sent, however late the response is.
     let sent = if fault!("validity_from_reply") { engine.clock.now() } else { sent };
     let mut answers = answers.unwrap_or_default().into_iter();
     let mut told = None;
@@ -177,7 +182,7 @@ async fn renew(engine: Rc<Engine>, batch: Batch) {
     engine.watchdog.hurry();
 }
 
-/// The store knows it no longer.
+/// Handles a renewal that reports that the store no longer has the lease.
 fn gone(engine: &Engine, id: u64) {
     let given = engine.watchdog.inner.borrow().entries.get(&id).is_some_and(|entry| entry.tenancy.given);
     lose(engine, id, if given { LostReason::Superseded } else { LostReason::StoreForgot });
@@ -191,7 +196,7 @@ fn kept(engine: &Engine, id: u64, sent: BootTime, ttl: Duration) {
     let told = engine.is_followed().then(|| (entry.hold.clone(), entry.hold.remaining()));
     let extended = entry.extend(until, ttl);
     if !extended.holds {
-        // Its time ran out before the answer came: the holder may have acted on that.
+        // The lease expired before the response arrived, and the holder may have acted on that.
         drop(inner);
         return lose(engine, id, LostReason::Expired);
     }
@@ -200,7 +205,7 @@ fn kept(engine: &Engine, id: u64, sent: BootTime, ttl: Duration) {
     tenancy.renewals = tenancy.renewals.wrapping_add(1);
     entry.renew_at = if entry.doubted { engine.clock.now() } else { sent.after(terms::renew_after(ttl)) };
     for reply in entry.ensuring.drain(..) {
-        drop(reply.send(Ok(())));
+        super::answer(reply, Ok(()));
     }
     let next = too_long(&entry.hold, &entry.tenancy).map_or(entry.renew_at, |end| end.min(entry.renew_at));
     looks.plan(id, entry, Some(next));
@@ -224,10 +229,10 @@ fn failed(engine: &Engine, id: u64, error: Error) {
     entry.renew_at = now.after(terms::retry_after(tenancy.granted, tenancy.failures));
     tenancy.failures = tenancy.failures.saturating_add(1);
     for reply in entry.ensuring.drain(..) {
-        drop(reply.send(Err(error.clone())));
+        super::answer(reply, Err(error.clone()));
     }
     let (hold, silent) = (entry.hold.clone(), now.since(tenancy.sent));
-    // At once: it may be in danger already.
+    // Check again immediately: the lease may already be endangered.
     looks.plan(id, entry, Some(now));
     drop(inner);
     let remaining = hold.remaining();

@@ -1,8 +1,8 @@
-//! The nodes of a cluster, and what is known of who has which slot.
+//! Redis Cluster support: tracks the nodes and the slot map.
 //!
-//! Each node has a connection of our own, as a single server has: with its deadlines, its check of roles, its doubts. The
-//! client library has one for clusters, which sends again behind our back, and whose silent connections would not be ours to
-//! give up.
+//! Each node has its own `Link`, with the same timeouts, role check and data-loss detection as a single
+//! server. The client library's cluster connection is not used, because it resends requests implicitly and
+//! offers no way to discard a silent connection.
 
 pub(crate) mod route;
 pub(crate) mod slots;
@@ -25,12 +25,12 @@ use crate::wake::Wakes;
 
 use self::slots::{Address, Change, Slots};
 
-/// After so long without an answer another node is asked as well who has what.
+/// How long to wait for a slot map before also asking the next node.
 const NEXT_ONE: Duration = Duration::from_millis(100);
-/// No oftener is that asked because requests meet nodes that have nothing.
+/// The minimum interval between background refreshes of the slot map.
 const RELEARN: Duration = Duration::from_secs(1);
 
-/// The nodes of one cluster.
+/// The client's view of one cluster.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     settings: Settings,
@@ -49,7 +49,7 @@ pub(crate) struct Cluster {
 struct Known {
     slots: Slots,
     nodes: HashMap<Address, Arc<Node>>,
-    /// Why nobody could tell us, when we last asked.
+    /// The error from the last slot map refresh, if it failed.
     failed: Option<Fail>,
 }
 
@@ -77,12 +77,12 @@ impl Cluster {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How long one answer may take.
+    /// Returns the timeout for one request.
     pub(crate) fn limit(&self) -> Duration {
         self.settings.timeout
     }
 
-    /// The node at this address.
+    /// Returns the node at `address`, creating it if necessary.
     fn node(&self, address: &Address) -> Result<Arc<Node>> {
         if let Some(node) = self.known().nodes.get(address) {
             return Ok(node.clone());
@@ -94,31 +94,31 @@ impl Cluster {
     fn link(&self, address: &Address) -> Result<Link> {
         let Address { host, port } = address.clone();
         let site = Site::Fixed(Place::Tcp { host, port, tls: self.tls.clone() });
-        // Two addresses of one node are no two votes here.
+        // A cluster is not a quorum, so one node may have two addresses.
         let settings =
             Settings { label: address.to_string(), site, peers: Peers::default(), ..self.settings.clone() };
         Ok(Link::new(&settings, self.clock.clone())?.doubting(&self.doubts))
     }
 
-    /// Who has this slot, as far as we know.
+    /// Returns the owner of a slot, according to the cached slot map.
     fn owner(&self, slot: u16) -> Option<Address> {
         self.known().slots.owner(slot).cloned()
     }
 
-    /// The slots that nobody has, as far as we know.
+    /// Returns the slot ranges that have no master in the cached slot map.
     pub(crate) fn uncovered(&self) -> Vec<String> {
         let slots = self.known().slots.clone();
         if slots.is_empty() { Vec::new() } else { slots.uncovered() }
     }
 
-    /// All masters that have slots.
+    /// Refreshes the slot map and returns all masters that own slots.
     pub(crate) async fn masters(self: &Arc<Self>) -> Result<Vec<Arc<Node>>> {
         self.learn(None).await?;
         let masters = self.known().slots.masters();
         masters.iter().map(|address| self.node(address)).collect()
     }
 
-    /// This slot is elsewhere, said a node that should know; the others may be as well.
+    /// Applies a `MOVED` redirect and refreshes the slot map, because other slots may have moved too.
     fn moved(self: &Arc<Self>, slot: u16, to: Address) {
         let change = self.known().slots.moved(slot, to);
         if change == Change::Promoted && !fault!("cluster_doubts_nothing") {
@@ -129,7 +129,7 @@ impl Cluster {
         }
     }
 
-    /// Asks in the background who has what, unless that is being done.
+    /// Refreshes the slot map in the background, unless a refresh is running or has just finished.
     fn relearn(self: &Arc<Self>, avoid: Option<Address>) {
         if self.relearning.swap(true, Ordering::SeqCst) {
             return;
@@ -146,8 +146,8 @@ impl Cluster {
         });
     }
 
-    /// Asks one of the nodes who has what, this one last of all. Who waited while somebody else asked is content with
-    /// what he was told.
+    /// Refreshes the slot map, asking `avoid` last. Callers that waited during another refresh share its
+    /// result.
     async fn learn(&self, avoid: Option<&Address>) -> Result<()> {
         let before = self.attempts.load(Ordering::SeqCst);
         let _alone = self.learning.lock().await;
@@ -187,15 +187,16 @@ impl Cluster {
         match change {
             _ if fault!("cluster_doubts_nothing") => {}
             Change::None => {}
-            // It went with all that was in it. Whoever holds something there asks, to be sure.
+            // A migration keeps the slot's keys, but holders verify their leases anyway.
             Change::Moved => self.doubts.raise(Doubt::Cut),
             Change::Promoted => self.doubts.raise(Doubt::Replaced),
         }
     }
 
-    /// In no certain order, so that not all clients ask the same node; and more of them, where one does not answer soon.
+    /// Fetches the slot map. Tries nodes in random order to spread the load, and asks another one whenever a
+    /// node is slow to respond.
     async fn ask(&self, avoid: Option<&Address>) -> Result<Slots> {
-        // Those first to whom there is a connection.
+        // Try known masters before seeds, because they may already be connected.
         let mut order = self.known().slots.masters();
         fastrand::shuffle(&mut order);
         let mut seeds = self.seeds.clone();
@@ -210,13 +211,13 @@ impl Cluster {
             if let Some(address) = order.next() {
                 asking.push(self.ask_one(address));
             } else if asking.is_empty() {
-                return Err(failed.unwrap_or_else(|| Fail::garbled("a cluster without nodes")));
+                return Err(failed.unwrap_or_else(|| Fail::garbled("the cluster has no nodes")));
             }
             let more = order.len() > 0;
             tokio::select! {
                 Some(told) = asking.next() => match told {
                     Ok(slots) => return Ok(slots),
-                    // What will not pass by itself says more than that somebody else is away.
+                    // A permanent error is more informative than an unavailable node.
                     Err(fail) => failed = Some(match failed {
                         Some(worse) if !worse.is_away() => worse,
                         _ => fail,
@@ -238,15 +239,15 @@ impl Cluster {
         let slots = told.map_err(Fail::no_cluster).and_then(|told| Slots::parse(told, &address));
         let slots = slots.map_err(|fail| fail.not_sent().at(&address))?;
         if slots.is_empty() {
-            let message = "this node belongs to no cluster that has slots yet";
+            let message = "this node is not part of a cluster with assigned slots";
             return Err(Fail::new(StoreErrorKind::Unavailable, message)
-                .help("make one: `redis-cli --cluster create`")
+                .help("create a cluster: `redis-cli --cluster create`")
                 .at(&address));
         }
         Ok(slots)
     }
 
-    /// Gives all connections up.
+    /// Closes all connections.
     pub(crate) async fn close(&self) {
         let nodes = std::mem::take(&mut self.known().nodes);
         for node in nodes.into_values() {

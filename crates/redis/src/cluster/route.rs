@@ -1,7 +1,7 @@
-//! The way of one request through a cluster: where it goes next after a node has refused it, and when to give up.
+//! Redirects and retries for one request in a cluster.
 //!
-//! What a node refused was not executed, so the very same request may be made at another, or again. What nobody knows of
-//! is never made again here: only whoever asked knows whether that does harm.
+//! A rejected request was not executed, so it can be sent again to the same or another node. A request with
+//! an unknown outcome is never retried here, because only the caller knows whether that is safe.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,26 +16,27 @@ use crate::servers::Visit;
 use super::Cluster;
 use super::slots::Address;
 
-/// How long to wait before a request is made again that was refused for now; it doubles up to [`MOST_PAUSE`].
+/// The initial backoff after a temporary rejection. It doubles up to [`MOST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const MOST_PAUSE: Duration = Duration::from_millis(200);
-/// How often it is asked whether a node that lets nobody connect has been replaced.
+/// How often to refresh the slot map while waiting to connect, in case the node has been replaced.
 const LOOK_EVERY: Duration = Duration::from_millis(300);
-/// So often a request is sent on at once. Nodes that do not agree send it to and fro.
+/// The client backs off after this many consecutive redirects, because nodes that disagree can redirect in a
+/// loop.
 const MOST_SENT_ON: u32 = 4;
 
-/// What follows from a failure.
+/// The action to take after a failure.
 #[derive(Debug, PartialEq, Eq)]
 enum Next {
-    /// The slot is there, from now on.
+    /// The slot has moved permanently to this address.
     Moved(u16, Address),
-    /// This one key is there already, while the slot is on its way.
+    /// The slot is migrating, and this request must go to the importing node.
     Ask(Address),
-    /// The slot is on its way, and some of the keys have arrived.
+    /// The slot is migrating, and the request's keys are split between two nodes.
     Wait,
-    /// Nobody, or somebody else, has the slot now.
+    /// The slot may have no owner or a new one, so the slot map needs a refresh.
     Look,
-    /// That is what there is to say.
+    /// The error is final.
     Over,
 }
 
@@ -58,16 +59,16 @@ fn judge(fail: &Fail, asked: &Address) -> Next {
     if passes { Next::Look } else { Next::Over }
 }
 
-/// The stops of one request.
+/// The redirect and retry state of one request.
 #[derive(Debug)]
 pub(crate) struct Hops<'a> {
     cluster: &'a Arc<Cluster>,
     slot: u16,
-    /// The next stop, if it is not with the owner of the slot.
+    /// The target of an `ASK` redirect, used for the next attempt instead of the slot's owner.
     asks: Option<Address>,
     sent_on: u32,
     pauses: u32,
-    /// The end of patience; it counts from the first refusal.
+    /// The retry deadline, which counts from the first backoff.
     end: Option<Pin<Box<Sleep>>>,
 }
 
@@ -76,7 +77,7 @@ impl<'a> Hops<'a> {
         Self { cluster, slot, asks: None, sent_on: 0, pauses: 0, end: None }
     }
 
-    /// A node that can be reached, and has the slot as far as we know.
+    /// Connects to the slot's owner or the `ASK` target, retrying while it is unavailable.
     pub(crate) async fn here(&mut self) -> Result<Visit> {
         loop {
             let asks = self.asks.take();
@@ -90,7 +91,8 @@ impl<'a> Hops<'a> {
                 continue;
             };
             let node = self.cluster.node(&address)?;
-            // One that hangs takes connections, and says nothing. Its place may be somebody else's before we give up.
+            // A hung node accepts connections but never responds. It may be replaced before the attempt times
+            // out.
             let live = tokio::select! {
                 biased;
                 live = node.link.live() => live,
@@ -104,7 +106,7 @@ impl<'a> Hops<'a> {
         }
     }
 
-    /// Returns once the slot is no longer with this node, which is asked for now and then.
+    /// Polls the slot map until the slot no longer belongs to `address`.
     async fn replaced(&self, address: &Address) {
         while self.cluster.owner(self.slot).as_ref() == Some(address) {
             tokio::time::sleep(LOOK_EVERY).await;
@@ -126,6 +128,8 @@ impl<'a> Hops<'a> {
                 self.sent_on(fail).await
             }
             Next::Wait => {
+                // The redirects so far led to the right node, so they are no sign of a loop.
+                self.sent_on = 0;
                 let fail = Fail::in_two_places(self.slot, self.cluster.limit()).at(asked);
                 self.pause(fail, None).await
             }
@@ -135,7 +139,7 @@ impl<'a> Hops<'a> {
             }
             Next::Over => {
                 if fail.outcome_unknown() {
-                    // It may be dead, and somebody else in its place soon.
+                    // The node may be down and about to be replaced.
                     self.cluster.relearn(Some(asked.clone()));
                 }
                 Err(fail)
@@ -146,17 +150,17 @@ impl<'a> Hops<'a> {
     async fn sent_on(&mut self, fail: Fail) -> Result<()> {
         self.sent_on += 1;
         if self.sent_on.is_multiple_of(MOST_SENT_ON) {
-            let message = "the nodes of the cluster do not agree who has this slot";
+            let message = "the cluster nodes disagree about which node owns this slot";
             let fail = Fail::new(StoreErrorKind::Unavailable, message)
-                .help("see what each of them says: `redis-cli --cluster check`")
+                .help("compare their slot maps: `redis-cli --cluster check`")
                 .after(fail);
             return self.pause(fail, None).await;
         }
         Ok(())
     }
 
-    /// Waits a moment, and asks who has what, a node other than this one if there is one; until there is no time left
-    /// for that.
+    /// Backs off with jitter. If `avoid` is given, also refreshes the slot map, preferably from another node.
+    /// Returns `fail` once the retry deadline has passed.
     async fn pause(&mut self, fail: Fail, avoid: Option<&Address>) -> Result<()> {
         let limit = self.cluster.limit();
         let end = self.end.get_or_insert_with(|| Box::pin(tokio::time::sleep(limit)));
@@ -175,16 +179,15 @@ impl<'a> Hops<'a> {
         }
     }
 
-    /// What to say when the cluster has nobody for this slot.
+    /// Returns the error for a cluster that cannot serve this slot.
     fn uncovered(&self) -> Fail {
         let uncovered = self.cluster.uncovered();
         let message = if uncovered.is_empty() {
-            format!("the cluster is down, also for slot {}", self.slot)
+            format!("the cluster is down, including slot {}", self.slot)
         } else {
-            format!("the cluster is down: nobody has the slots {}", uncovered.join(", "))
+            format!("the cluster is down: no master serves slots {}", uncovered.join(", "))
         };
-        Fail::new(StoreErrorKind::Unavailable, message).help(
-            "look at it: `redis-cli --cluster check`; `redis-cli --cluster fix` gives slots to somebody",
-        )
+        Fail::new(StoreErrorKind::Unavailable, message)
+            .help("run `redis-cli --cluster check`; `redis-cli --cluster fix` assigns uncovered slots")
     }
 }

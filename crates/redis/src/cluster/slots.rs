@@ -1,4 +1,4 @@
-//! Who has which slot of a cluster, as one of its nodes tells it.
+//! The cluster's slot map, parsed from `CLUSTER SLOTS`.
 
 use std::fmt;
 
@@ -10,10 +10,10 @@ use crate::fail::{Fail, Result};
 use crate::keys::SLOTS;
 use crate::script::{Answer, text};
 
-/// No master has it.
+/// Marks a slot that has no master.
 const NOBODY: u16 = u16::MAX;
 
-/// Where a node listens.
+/// The address of a cluster node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Address {
     pub(crate) host: String,
@@ -21,8 +21,8 @@ pub(crate) struct Address {
 }
 
 impl Address {
-    /// Reads what stands in MOVED and ASK. A node that does not know what the other is called from here leaves its host
-    /// out: it is then the one that was asked.
+    /// Parses the address in a `MOVED` or `ASK` redirect. If the redirect has no host, uses that of the node
+    /// that sent it.
     pub(crate) fn parse(text: &str, asked: &Self) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
@@ -38,7 +38,7 @@ impl Address {
     }
 }
 
-/// How a node calls another whose name it does not know.
+/// Returns whether `host` is a placeholder for an unknown host name.
 fn is_unknown(host: &str) -> bool {
     matches!(host, "" | "?")
 }
@@ -53,57 +53,57 @@ impl fmt::Display for Address {
     }
 }
 
-/// A master, and who copies it.
+/// A master and its replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Master {
     address: Address,
     replicas: Vec<Address>,
 }
 
-/// Who has which slot.
+/// The mapping from slots to masters.
 #[derive(Debug, Clone)]
 pub(crate) struct Slots {
     masters: Vec<Master>,
-    /// For each slot the place of its master.
+    /// For each slot, the index of its master in `masters`.
     owner: Vec<u16>,
 }
 
-/// What a newer map says that the older did not.
+/// The difference between two slot maps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Change {
-    /// Nothing.
+    /// No slot changed its owner.
     None,
-    /// Slots went to another master, with what is in them.
+    /// Slots were migrated to another master, together with their keys.
     Moved,
-    /// A replica took the slots of its master over, with what it had of them.
+    /// A replica took over its master's slots, possibly without the latest writes.
     Promoted,
 }
 
 impl Slots {
-    /// Nobody has anything.
+    /// Creates a map in which no slot has an owner.
     pub(crate) fn nobodys() -> Self {
         Self { masters: Vec::new(), owner: vec![NOBODY; SLOTS] }
     }
 
-    /// Reads what CLUSTER SLOTS says, which this node was asked for.
+    /// Parses the `CLUSTER SLOTS` response of node `asked`.
     pub(crate) fn parse(value: Value, asked: &Address) -> Result<Self> {
         let mut slots = Self::nobodys();
         for range in Answer::new(value)?.rest() {
             let mut range = Answer::new(range)?;
             let (first, last) = (range.natural()?, range.natural()?);
             let mut nodes = range.rest().map(|node| address(node, asked));
-            let address = nodes.next().ok_or_else(|| Fail::garbled("slots without a node"))??;
+            let address = nodes.next().ok_or_else(|| Fail::garbled("a slot range has no node"))??;
             let replicas = nodes.collect::<Result<Vec<_>>>()?;
             let at = slots.master(address);
             slots.masters[usize::from(at)].replicas = replicas;
             let range = usize::try_from(first).ok().zip(usize::try_from(last).ok());
             let range = range.and_then(|(first, last)| slots.owner.get_mut(first..=last));
-            range.ok_or_else(|| Fail::garbled("a slot out of range"))?.fill(at);
+            range.ok_or_else(|| Fail::garbled("a slot is out of range"))?.fill(at);
         }
         Ok(slots)
     }
 
-    /// The place of this master.
+    /// Returns the index of a master, adding it if necessary.
     fn master(&mut self, address: Address) -> u16 {
         let at = self.masters.iter().position(|master| master.address == address);
         let at = at.unwrap_or_else(|| {
@@ -113,7 +113,7 @@ impl Slots {
         u16::try_from(at).unwrap_or(NOBODY)
     }
 
-    /// Who has this slot.
+    /// Returns the address of the slot's master.
     pub(crate) fn owner(&self, slot: u16) -> Option<&Address> {
         self.of(usize::from(slot)).map(|master| &master.address)
     }
@@ -122,7 +122,7 @@ impl Slots {
         self.masters.get(usize::from(*self.owner.get(slot)?))
     }
 
-    /// One slot went elsewhere, as a node said that had it.
+    /// Reassigns one slot after a `MOVED` redirect.
     pub(crate) fn moved(&mut self, slot: u16, to: Address) -> Change {
         let from = self.of(usize::from(slot)).cloned();
         let copied = from.as_ref().is_some_and(|from| from.replicas.contains(&to));
@@ -135,18 +135,18 @@ impl Slots {
         if copied { Change::Promoted } else { Change::Moved }
     }
 
-    /// All masters that have slots.
+    /// Returns all masters that own slots.
     pub(crate) fn masters(&self) -> Vec<Address> {
         let has = |at: &usize| self.owner.iter().any(|owner| usize::from(*owner) == *at);
         (0..self.masters.len()).filter(has).map(|at| self.masters[at].address.clone()).collect()
     }
 
-    /// Whether anybody has anything.
+    /// Returns whether no slot has an owner.
     pub(crate) fn is_empty(&self) -> bool {
         self.owner.iter().all(|owner| *owner == NOBODY)
     }
 
-    /// What is new in this map.
+    /// Returns the most severe change since `older`.
     pub(crate) fn since(&self, older: &Self) -> Change {
         let change = |slot| {
             let (Some(now), Some(then)) = (self.of(slot), older.of(slot)) else { return Change::None };
@@ -161,7 +161,7 @@ impl Slots {
         (0..SLOTS).map(change).max().unwrap_or(Change::None)
     }
 
-    /// The slots that nobody has, as people write them.
+    /// Returns the slots without an owner, formatted as ranges such as `0-100`.
     pub(crate) fn uncovered(&self) -> Vec<String> {
         let mut ranges: Vec<(usize, usize)> = Vec::new();
         for slot in (0..SLOTS).filter(|slot| self.of(*slot).is_none()) {
@@ -175,19 +175,19 @@ impl Slots {
     }
 }
 
-/// Where a node listens: its name or address, its port, its id, and what else it is called. One that does not know its
-/// own name, or was told to keep it back, is found where the one is that was asked.
+/// Parses a node entry: host, port, id and metadata. If the node does not know its host or is configured to
+/// hide it, falls back to the IP address in the metadata or the host of `asked`.
 fn address(node: Value, asked: &Address) -> Result<Address> {
     let mut node = Answer::new(node)?;
     let host = match node.next()? {
         Value::Nil => String::new(),
         told => text(told)?,
     };
-    let port = u16::try_from(node.natural()?).map_err(|_| Fail::garbled("a port out of range"))?;
+    let port = u16::try_from(node.natural()?).map_err(|_| Fail::garbled("a port is out of range"))?;
     if port == 0 {
-        // What it has for clients without TLS, which is nothing.
-        let message = "the nodes of this cluster announce no port at which they speak TLS";
-        return Err(Fail::new(StoreErrorKind::Protocol, message).help("set tls-cluster yes on each of them"));
+        // A TLS-only node announces its plaintext port, 0, unless `tls-cluster` is enabled.
+        let message = "the cluster nodes do not announce a TLS port";
+        return Err(Fail::new(StoreErrorKind::Protocol, message).help("set tls-cluster yes on every node"));
     }
     if !is_unknown(&host) {
         return Ok(Address { host, port });
@@ -283,7 +283,7 @@ mod tests {
         assert_eq!(moved.since(&before), Change::Moved);
         let promoted = map(vec![range(0, 9, vec![b.clone()]), range(10, 19, vec![c.clone()])]);
         assert_eq!(promoted.since(&before), Change::Promoted);
-        // A new replica, which we had not heard of, took over, and the old master came back as its copy.
+        // A previously unknown replica took over, and the old master rejoined as its replica.
         let swapped = map(vec![range(0, 9, vec![a, b]), range(10, 19, vec![node(text("d"), 1), c])]);
         assert_eq!(swapped.since(&before), Change::Promoted);
     }

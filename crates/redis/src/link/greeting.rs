@@ -1,4 +1,4 @@
-//! The first words with a server: whether it is one to be asked for leases, and whether it may grant any yet.
+//! The connection handshake, which checks the server's role, identity and uptime.
 
 use std::time::Duration;
 
@@ -9,20 +9,20 @@ use super::live::Live;
 use crate::fail::{Fail, Result};
 use crate::script::{Answer, MEMBERS, text};
 
-/// What a server says of itself.
+/// Fields from `INFO server`.
 #[derive(Debug, Default)]
 struct Told {
-    /// Which process it is.
+    /// The id of the server process.
     run_id: Option<String>,
-    /// For how long it has run.
+    /// The time since the server started.
     uptime: Option<Duration>,
 }
 
 impl Link {
-    /// Learns what server this is, and refuses one that is not to be asked for leases. Gives which process it is.
+    /// Identifies the server and rejects it if it must not be used for leases. Returns its `run_id`.
     pub(super) async fn greet(&self, live: &mut Live) -> Result<Option<String>> {
         let door = live.at.door.clone();
-        // A server that does not want this client may say so, or hang up, at the first request only.
+        // A server may reject the client, or disconnect it, only at the first request.
         let first = |fail: Fail| door.failed(fail);
         self.refuse_replicas(live).await.map_err(first)?;
         let Told { run_id, uptime } = self.ask_itself(live).await.map_err(first)?;
@@ -36,9 +36,9 @@ impl Link {
                     StoreErrorKind::Denied,
                     "restart_delay= needs to know when the server was started",
                 )
-                .help("give this user the right +info"));
+                .help("grant this user the +info permission"));
             };
-            // It tells whole seconds, of which the last may just have begun.
+            // Uptime is reported in whole seconds and can be up to one second too high.
             let left = (self.restart_delay + Duration::from_secs(1)).saturating_sub(uptime);
             live.shut_until = (!left.is_zero()).then(|| self.clock.now().after(left));
         }
@@ -48,7 +48,7 @@ impl Link {
     async fn refuse_replicas(&self, live: &Live) -> Result<()> {
         let mut answer = match self.call_on(live, &redis::cmd("ROLE")).await {
             Ok(value) => Answer::new(value)?,
-            // Not every user may ask; then the first write tells.
+            // Without permission for `ROLE`, the first write detects a replica.
             Err(fail) if fail.is("NOPERM") => return Ok(()),
             Err(fail) => return Err(fail),
         };
@@ -56,13 +56,13 @@ impl Link {
             "master" => return Ok(()),
             "slave" if fault!("sentinel_trusts_role") => return Ok(()),
             "slave" => format!("a replica of {}:{}", answer.text()?, answer.natural()?),
-            role => format!("no master: its role is {role}"),
+            role => format!("not a master: its role is {role}"),
         };
         self.doubts.replaced.notify_one();
         Err(live
             .at
             .told(Fail::new(StoreErrorKind::Unavailable, format!("this server is {what}")).word("READONLY"))
-            .help("name the master in the URL, or let Sentinel find it: redis+sentinel:"))
+            .help("use the master's address in the URL, or use redis+sentinel: to find it"))
     }
 
     async fn ask_itself(&self, live: &Live) -> Result<Told> {
@@ -81,8 +81,8 @@ impl Link {
         }
     }
 
-    /// Compares the list of nodes with those that other clients came with, where this is one of them. A server on which
-    /// that cannot be noted (by its rights, or for want of memory) keeps locks all the same.
+    /// Compares this client's quorum node list with those of other clients. A server that cannot store the
+    /// list, for lack of permissions or memory, can still be used for locks.
     async fn agree(&self, live: &Live) -> Result<()> {
         let Some(members) = &self.members else { return Ok(()) };
         let (keys, words) = members.words();
@@ -93,7 +93,7 @@ impl Link {
         }
     }
 
-    /// Whether the server, which was started a short while ago, may grant anything yet.
+    /// Returns an error if the server started less than `restart_delay` ago.
     pub(crate) fn may_grant(&self, live: &Live) -> Result<()> {
         if fault!("redis_grants_at_once") {
             return Ok(());
@@ -103,14 +103,13 @@ impl Link {
             return Ok(());
         }
         let message = format!(
-            "the server was started a moment ago, and may have forgotten what is held: nothing is granted for another \
+            "the server started recently and may have lost held locks: nothing is granted for another \
              {left:.1?} (restart_delay={:?})",
             self.restart_delay,
         );
-        Err(Fail::new(StoreErrorKind::Unavailable, message)
-            .help(
-                "wait: what was granted before has run out by then; restart_delay=0s is for a server that keeps each \
-                 write at once (appendfsync always)",
-            ))
+        Err(Fail::new(StoreErrorKind::Unavailable, message).help(
+            "wait for earlier leases to expire; use restart_delay=0s only if the server syncs every \
+                 write to disk (appendfsync always)",
+        ))
     }
 }

@@ -1,7 +1,7 @@
-//! One connection: when it counts as dead; and what speaks against what the server at its other end granted.
+//! The health of one connection, and signals of suspected data loss.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock, Doubt};
@@ -12,11 +12,11 @@ use tokio::task::AbortHandle;
 use crate::config::Place;
 use crate::sentinel::Found;
 
-/// After so many requests without an answer a connection counts as dead: no client library notices one on which
-/// nothing arrives any more.
+/// A connection is considered dead after this many consecutive unanswered requests. The client library does
+/// not detect a silent connection.
 const MOST_MISSES: u32 = 2;
 
-/// What speaks against the server still having what it granted.
+/// Signals that the server may have lost leases.
 #[derive(Debug, Default)]
 pub(crate) struct Doubts {
     pub(super) cut: Notify,
@@ -24,7 +24,7 @@ pub(crate) struct Doubts {
 }
 
 impl Doubts {
-    /// Raises one.
+    /// Signals suspected data loss.
     pub(crate) fn raise(&self, doubt: Doubt) {
         match doubt {
             Doubt::Cut => self.cut.notify_one(),
@@ -32,7 +32,7 @@ impl Doubts {
         }
     }
 
-    /// Returns once there is one.
+    /// Waits for the next signal.
     pub(crate) async fn next(&self) -> Doubt {
         tokio::select! {
             biased;
@@ -42,16 +42,19 @@ impl Doubts {
     }
 }
 
-/// One connection.
+/// An open connection.
 pub(crate) struct Live {
     pub(super) connection: MultiplexedConnection,
     pub(super) at: Found,
-    pub(super) misses: AtomicU32,
-    /// Given up by us. The task that drives it knows, too: then its end is no news.
+    misses: AtomicU32,
+    /// When the last request that got a reply was sent, in nanoseconds of the boot clock.
+    last_used: AtomicU64,
+    /// Whether the connection is dead. Shared with the driver task, which does not report a deliberate close
+    /// as a disconnect.
     pub(super) dead: Arc<AtomicBool>,
-    /// That task, where it is ours.
+    /// The driver task, unless the client library owns it.
     driver: Option<AbortHandle>,
-    /// Until then the server may have forgotten what was granted before its start, and is still held.
+    /// The end of `restart_delay`. Until then, leases that the server lost in a restart may still be in use.
     pub(super) shut_until: Option<BootTime>,
 }
 
@@ -63,13 +66,13 @@ impl Drop for Live {
     }
 }
 
-/// A request under way. Who has a deadline of his own drops it before ours: that it was not answered counts all the
-/// same, or a connection that has gone silent would be kept for ever.
+/// Tracks a request in flight. A request cancelled by the caller's own deadline still counts as unanswered;
+/// otherwise a silent connection would be kept forever.
 pub(super) struct Asking<'a> {
     pub(super) live: &'a Live,
     pub(super) clock: &'a Clock,
     pub(super) since: BootTime,
-    /// Shorter waits say nothing. `None` once it is over.
+    /// The minimum wait for a cancellation to count as unanswered. `None` once the request has finished.
     pub(super) least: Option<Duration>,
 }
 
@@ -88,7 +91,18 @@ impl Live {
         dead: Arc<AtomicBool>,
         driver: Option<AbortHandle>,
     ) -> Self {
-        Self { connection, at, misses: AtomicU32::new(0), dead, driver, shut_until: None }
+        let (misses, last_used) = (AtomicU32::new(0), AtomicU64::new(0));
+        Self { connection, at, misses, last_used, dead, driver, shut_until: None }
+    }
+
+    /// Records a reply to a request that was sent at this time.
+    pub(super) fn answered(&self, sent: BootTime) {
+        self.misses.store(0, Ordering::SeqCst);
+        self.last_used.store(sent.as_nanos(), Ordering::Relaxed);
+    }
+
+    pub(super) fn last_used(&self) -> BootTime {
+        BootTime::from_nanos(self.last_used.load(Ordering::Relaxed))
     }
 
     pub(super) fn miss(&self) {
@@ -97,12 +111,12 @@ impl Live {
         }
     }
 
-    /// Whoever asks next gets a new one.
+    /// Marks the connection as dead, so that the next request reconnects.
     pub(crate) fn give_up(&self) {
         self.dead.store(true, Ordering::SeqCst);
     }
 
-    /// Where the server is.
+    /// Returns the server's address.
     pub(crate) fn place(&self) -> &Place {
         self.at.door.place()
     }

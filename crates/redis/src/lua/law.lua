@@ -182,6 +182,8 @@ local function replace_holder(holds, m)
   redis.call('ZREM', H, holders[holds])
   redis.call('ZADD', H, place, m)
   holders[holds] = m
+  -- Removing the only member deleted the key, and its expiry with it. ZADD cannot come first: a full server refuses it.
+  if #holders == 1 then keep(left * 1000) end
 end
 local function set_token(id, holds, first, run)
   if holds then
@@ -274,6 +276,11 @@ function DO.raise(c, v)
 end
 function DO.less(c, v)
   local holds = v[2]
+  -- WAIT covers only this connection's writes, and the grant may have been made over another one. So a repeated claim
+  -- always writes: it sets the expiry of a key again, which needs no memory.
+  local key = holds and I or c.x
+  local life = math.max(redis.call('PTTL', key), left, 1)
+  if redis.call('PEXPIRE', key, num(life)) == 0 then bury(c.x, left * 1000 + c.ttl + TOMB) end
   give_up(c, holds)
   if holds then
     if take_of(holders[holds]) ~= c.take then freed = true end

@@ -114,9 +114,10 @@ local function mark()
   if last > now then
     if stands == OCCUPIED then
       redis.call('PEXPIRE', K, ms(last - now))
-    elseif not stands then
+      left = (last - now) / 1000
+    elseif not stands and #holders == 0 then
       redis.call('SET', K, OCCUPIED, 'PX', ms(last - now))
-      stands = OCCUPIED
+      stands, left = OCCUPIED, (last - now) / 1000
     end
     keep(last - now)
   elseif stands == OCCUPIED then
@@ -204,6 +205,14 @@ local function sweep()
   if freed and #holders == 0 and not shut then mark() end
 end
 
+-- Drops holders that have lost the plain key and have no deadline. Older clients can leave the holders key without an
+-- expiry, so that it outlives the other keys of the line.
+local function drop_orphans()
+  for at = #holders, 1, -1 do
+    if not redis.call('ZSCORE', U, id_of(holders[at])) then drop_holder(at) end
+  end
+end
+
 -- How all keys of a line start, of which this is the one that tells most of it.
 local function base_of(index) return string.sub(index, 1, -3) end
 -- Reads the name whose plain key this is, and what is known of its line. Answers what to tell instead, if there is no
@@ -227,6 +236,7 @@ local function begin(key, index)
   end
   waiters, holders = redis.call('ZRANGE', P, 0, -1), redis.call('ZRANGE', H, 0, -1)
   read_shut()
+  if stands ~= OCCUPIED then drop_orphans() end
   if #waiters + #holders > 0 then
     cut()
     sweep()
@@ -277,10 +287,11 @@ local function first_to_lapse(mine)
 end
 
 -- Tells a process, and answers whether surely nobody heard it. In a cluster a channel of the slot is told where those
--- who listen are; where there is none, they may be at another node.
+-- who listen are; where there is none, they may be at another node. If this user may not publish, the waiter keeps its
+-- queue entry and finds out when it next polls.
 local function tell(channel, id)
-  if string.sub(channel, 1, 9) == 'lh:wake:{' then return redis.call('SPUBLISH', channel, id) == 0 end
-  return redis.call('PUBLISH', channel, id) == 0 and string.sub(channel, 9, 9) ~= '~'
+  if string.sub(channel, 1, 9) == 'lh:wake:{' then return redis.pcall('SPUBLISH', channel, id) == 0 end
+  return redis.pcall('PUBLISH', channel, id) == 0 and string.sub(channel, 9, 9) ~= '~'
 end
 
 -- Tells whose turn has come, and only those. A place whose process does not listen is no place.

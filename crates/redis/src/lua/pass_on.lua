@@ -15,7 +15,7 @@ local function pass_on(key, index)
   if run == 0 then
     local kind = string.sub(known[2], 9, 9)
     -- By such a channel nobody knows who heard.
-    if kind == '~' or redis.call(kind == '{' and 'SPUBLISH' or 'PUBLISH', known[2], id) == 0 then return nil end
+    if kind == '~' or redis.pcall(kind == '{' and 'SPUBLISH' or 'PUBLISH', known[2], id) == 0 then return nil end
     redis.call('DEL', key)
     return true
   end
@@ -40,7 +40,8 @@ local function pass_on(key, index)
   redis.call('ZREM', ends, id)
   redis.call('HDEL', index, id, 'c' .. id)
   local grant = id .. '|' .. token .. '|' .. run .. '|' .. lasting .. '|' .. string.sub(first, 98)
-  if redis.call('PUBLISH', known[2], grant) > 0 then return true end
+  -- If this user may not publish, the grant stands and the waiter finds it when it next polls.
+  if redis.pcall('PUBLISH', known[2], grant) ~= 0 then return true end
   -- A place whose process does not listen is no place.
   redis.call('DEL', key, base .. 'x:' .. id)
   return false

@@ -4,7 +4,8 @@ local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 local id = string.format('%.0f', math.max(tonumber(redis.call('GET', KEYS[1]) or 0) + 1, now))
 redis.call('SET', KEYS[1], id)
-redis.call('HSET', KEYS[3], id, table.concat({string.format('%.0f', now), ARGV[1], ARGV[2], ARGV[3], ARGV[4]}, '\31'))
+-- The leading zero says that the record belongs to the prefix of these keys alone; see ledger/records.rs.
+redis.call('HSET', KEYS[3], id, table.concat({string.format('0%.0f', now), ARGV[1], ARGV[2], ARGV[3], ARGV[4]}, '\31'))
 redis.call('ZADD', KEYS[2], id, id)
 redis.call('ZADD', KEYS[4], id, id)
 local function forget(old, ids)

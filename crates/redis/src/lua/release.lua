@@ -3,7 +3,7 @@ local no = begin(KEYS[1], KEYS[2])
 if no then return no end
 local id, lasting, note, x = ARGV[1], (ARGV[3] or 0) * 1000, ARGV[4], KEYS[3]
 local holds, waits = index_of(holders, id), index_of(waiters, id)
-local answer = 'O'
+local answer, lost = 'O', holds and broken()
 if plain and plain.id == id then
   -- What needs memory comes first: without it nothing has happened.
   if lasting > 0 then
@@ -35,6 +35,7 @@ if answer == 'R' and not (stands or shut) and #holders == 0 and waiters[1] and h
   freed = not heard
 end
 if freed then wake() end
+if lost then answer = 'O' end
 -- It has a tombstone since its grant, so that this needs no memory.
 if answer == 'R' and redis.call('PEXPIRE', x, 9999) == 1 then return {answer} end
 if redis.call('PTTL', x) < 9999 and redis.call('PEXPIRE', x, 9999) == 0 then

@@ -27,7 +27,11 @@ for at = 1, #ARGV / 4 do
     became[at] = 2
   else
     -- Whoever is told so holds nothing, whatever becomes of the mark.
-    if holds then drop_holder(holds) end
+    if holds then
+      drop_holder(holds)
+      -- A cooldown takes the plain key back once the last lost holder has gone.
+      mark()
+    end
     became[at] = 0
   end
   if freed then wake() end

@@ -1,4 +1,4 @@
-//! What the sentinels tell of themselves: whether there are enough of them, and of replicas, for another to take over.
+//! Checks whether there are enough sentinels and replicas for a failover.
 
 use leasehold_core::{Check, Code};
 use tokio::time::timeout;
@@ -9,18 +9,18 @@ use crate::transport::Door;
 
 const NAME: &str = "sentinels";
 
-/// What one of them says of the master.
+/// Fields from one sentinel's `SENTINEL MASTER` response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Told {
-    /// How many must agree that it is down.
+    /// How many sentinels must agree that the master is down.
     quorum: u32,
-    /// How many sentinels there are besides this one.
+    /// The number of other sentinels.
     others: u32,
     replicas: u32,
 }
 
 impl Lookout {
-    /// Whether another server will take over when this one is gone.
+    /// Checks whether a replica can take over if the master fails.
     pub(crate) async fn check(&self) -> Check {
         let mut told = Vec::new();
         let mut silent = Vec::new();
@@ -56,37 +56,42 @@ fn judge(told: &[Told], silent: &[String]) -> Check {
     let (Some(quorum), Some(others), Some(replicas)) =
         (most(|told| told.quorum), most(|told| told.others), most(|told| told.replicas))
     else {
-        let says = "not told: no sentinel says more than where the master is";
-        return Check::unknown(NAME, says, "look: redis-cli -p 26379 SENTINEL MASTERS");
+        let says = "cannot check: no sentinel reports more than the master's address";
+        return Check::unknown(NAME, says, "run: redis-cli -p 26379 SENTINEL MASTERS");
     };
     let there_are = others + 1;
     let warn = |says: String, fix: &str| Check::warning(NAME, Code::FAILOVER, says, fix);
     if quorum > there_are {
-        let says =
-            format!("{quorum} of {there_are} sentinels must agree that the master is down: they never do");
+        let says = format!(
+            "{quorum} of {there_are} sentinels must agree that the master is down: failover is impossible"
+        );
         return Check::failed(NAME, Code::FAILOVER, says, "SENTINEL SET name quorum 2   (of three)");
     }
     if replicas == 0 {
-        let says = "the master has no replica: nobody can take over, and locks are down with it".to_owned();
-        return warn(says, "give it two replicas, each on a machine of its own");
+        let says =
+            "the master has no replica: failover is impossible, so locks are unavailable while it is down"
+                .to_owned();
+        return warn(says, "add two replicas, each on a separate machine");
     }
     if there_are < 3 {
-        let says = format!("there are {there_are} sentinels: when one is gone, no failover is agreed on");
-        return warn(says, "three sentinels, each on a machine of its own");
+        let says = format!("there are {there_are} sentinels: if one is down, failover is impossible");
+        return warn(says, "run three sentinels, each on a separate machine");
     }
     if !silent.is_empty() {
-        let says = format!("{} of {listed} sentinels answer; not {}", told.len(), silent.join(", "));
-        return warn(says, "bring them back: most of them must be there for a failover");
+        let says =
+            format!("{} of {listed} sentinels respond; no response from {}", told.len(), silent.join(", "));
+        return warn(says, "restore them: a failover needs a majority of the sentinels");
     }
     if listed < 3 {
-        let says =
-            format!("the URL names {listed} of {there_are} sentinels: without these the master is not found");
-        return warn(says, "name all of them in the URL");
+        let says = format!(
+            "the URL lists {listed} of {there_are} sentinels: if those are down, the master cannot be found"
+        );
+        return warn(says, "list all sentinels in the URL");
     }
     let replicas = if replicas == 1 { "1 replica".to_owned() } else { format!("{replicas} replicas") };
     Check::ok(
         NAME,
-        format!("{listed} of {listed} answer, {quorum} must agree that the master is down; {replicas}"),
+        format!("{listed} of {listed} respond, {quorum} must agree that the master is down; {replicas}"),
     )
 }
 
@@ -105,14 +110,19 @@ mod tests {
                 all(2, 2, 2),
                 vec![],
                 Health::Ok,
-                "3 of 3 answer, 2 must agree that the master is down; 2 replicas",
+                "3 of 3 respond, 2 must agree that the master is down; 2 replicas",
             ),
             (all(4, 2, 2), vec![], Health::Failed, "4 of 3 sentinels"),
             (all(2, 2, 0), vec![], Health::Warning, "no replica"),
             (all(1, 1, 1)[..2].to_vec(), vec![], Health::Warning, "there are 2 sentinels"),
-            (two(), vec!["s3:26379".to_owned()], Health::Warning, "2 of 3 sentinels answer; not s3:26379"),
-            (two(), vec![], Health::Warning, "the URL names 2 of 3"),
-            (vec![], vec!["s1:1".to_owned()], Health::Unknown, "not told"),
+            (
+                two(),
+                vec!["s3:26379".to_owned()],
+                Health::Warning,
+                "2 of 3 sentinels respond; no response from s3:26379",
+            ),
+            (two(), vec![], Health::Warning, "the URL lists 2 of 3"),
+            (vec![], vec!["s1:1".to_owned()], Health::Unknown, "cannot check"),
         ] {
             let check = judge(&told, &silent);
             assert_eq!(check.health, health, "{says}");

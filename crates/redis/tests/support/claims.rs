@@ -1,9 +1,9 @@
-//! A claim as these tests state it; what matters to a test it changes.
+//! The default claim for these tests. Each test overrides the fields that it cares about.
 
 use leasehold_conformance::by_hand;
 use leasehold_core::{Claim, Turn};
 
-/// An exclusive claim of its own for this name, held for half a minute.
+/// Creates an exclusive claim with a fresh ID and a 30 s TTL.
 pub(crate) fn claim(text: &str, turn: Turn) -> Claim {
     Claim { turn, ..by_hand::claim(text) }
 }

@@ -1,4 +1,4 @@
-//! What a store is held to its contract on: a server, or a cluster of several, which go by the clock of a test.
+//! The server or cluster that the conformance suite runs against, with a test-controlled clock.
 
 use std::io;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use leasehold_harness::servers::redis::{Redis, ask};
 use super::server::Server;
 use super::ways::Way;
 
-/// A server, or several.
+/// A single server or a cluster.
 #[derive(Debug)]
 pub(crate) enum Host {
     Server(Server),
@@ -18,7 +18,7 @@ pub(crate) enum Host {
 }
 
 impl Host {
-    /// Starts a cluster. Nobody there ever counts as failed, since its time goes by leaps.
+    /// Starts a cluster. Its node timeout is very long because the test clock jumps.
     pub(crate) fn cluster() -> io::Result<Self> {
         let redis = Redis { clock: Some(clock::library().map_err(io::Error::other)?), ..Redis::default() };
         let node_timeout = Duration::from_secs(30 * 24 * 3600);
@@ -28,7 +28,7 @@ impl Host {
         Ok(Self::Cluster(cluster, clocks))
     }
 
-    /// The clocks that say there what time it is.
+    /// Returns the controllable clock of each server.
     pub(crate) fn clocks(&self) -> io::Result<Vec<ToldClock>> {
         match self {
             Self::Server(server) => Ok(vec![ToldClock::of(server.running())?]),
@@ -36,7 +36,7 @@ impl Host {
         }
     }
 
-    /// Says what time it is, in microseconds since 1970.
+    /// Sets the time, in microseconds since the Unix epoch.
     pub(crate) fn set_time(&self, micros: u64) {
         match self {
             Self::Server(server) => server.set_time(micros),
@@ -44,24 +44,24 @@ impl Host {
         }
     }
 
-    /// The URL of the store in it, by this way.
+    /// Returns the store URL for this connection mode.
     pub(crate) fn url(&self, way: Way) -> String {
         match self {
             Self::Server(server) => way.url(server),
-            // A machine with many other things to do may be slow to answer.
+            // A busy machine may respond slowly.
             Self::Cluster(cluster, _) if way == Way::OneSlot => cluster.url("?timeout=10s&prefix={suite}:"),
             Self::Cluster(cluster, _) => cluster.url("?timeout=10s"),
         }
     }
 
-    /// Takes all away that is in it.
+    /// Deletes all data.
     pub(crate) fn empty(&self) -> io::Result<()> {
         match self {
             Self::Server(server) => {
                 redis::cmd("FLUSHALL").exec(&mut server.connect()).map_err(io::Error::other)
             }
             Self::Cluster(cluster, _) => {
-                // Replicas refuse it, and get it from their masters.
+                // Replicas reject the command but receive it from their masters.
                 cluster.servers.iter().try_for_each(|server| ask(server, &["FLUSHALL"]).map(drop))
             }
         }

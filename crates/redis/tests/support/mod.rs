@@ -1,4 +1,4 @@
-//! What the tests of this store share.
+//! Shared helpers for the Redis store tests.
 #![expect(dead_code, reason = "each test uses a part of it")]
 
 pub(crate) mod claims;

@@ -1,4 +1,5 @@
-//! Servers for the cases of the suite: each has one to itself, and the next case gets it emptied.
+//! A server pool for the conformance suite. Each case has exclusive use of a server, which is emptied before
+//! reuse.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,19 +7,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::host::Host;
 use super::ways::Way;
 
-/// Servers that no case uses now, by the way to them.
+/// The idle servers, by connection mode.
 static IDLE: Mutex<Vec<(Way, Host)>> = Mutex::new(Vec::new());
 
 fn idle() -> MutexGuard<'static, Vec<(Way, Host)>> {
     IDLE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A server for one case. It goes back once this is dropped and nobody else has it.
+/// A server lent to one case. It returns to the pool on drop if no other reference remains.
 #[derive(Debug)]
 pub(crate) struct Borrowed(Way, Option<Arc<Host>>);
 
 impl Borrowed {
-    /// An idle one, emptied, or one that `start` starts.
+    /// Takes an idle server and empties it, or calls `start` for a new one.
     pub(crate) fn or_start(
         way: Way,
         start: impl FnOnce() -> io::Result<Host>,
@@ -37,14 +38,14 @@ impl Borrowed {
 
 impl Drop for Borrowed {
     fn drop(&mut self) {
-        // A case that hung still has it, and may go on to use it.
+        // A hung case still holds a reference and may keep using the server.
         if let Some(server) = self.1.take().and_then(|server| Arc::try_unwrap(server).ok()) {
             idle().push((self.0, server));
         }
     }
 }
 
-/// Ends all idle servers: what is static is never dropped.
+/// Stops all idle servers. Needed because statics are never dropped.
 pub(crate) fn end() {
     idle().clear();
 }

@@ -1,17 +1,17 @@
-//! A Redis server of a test's own: the harness's, with what tests of this crate ask it for.
+//! A per-test Redis server: the harness's server plus helpers for this crate's tests.
 
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use leasehold_harness::servers as harness;
 use leasehold_harness::servers::clock::{self, ToldClock};
 use leasehold_harness::servers::redis::{self as servers, Redis};
 use leasehold_harness::servers::sentinel::{Shape, Watched};
-use leasehold_harness::servers::{self as harness, NoServer};
 use rustix::process::Signal;
 
-/// A server; it ends when this is dropped.
+/// A server that stops on drop.
 #[derive(Debug)]
 pub(crate) struct Server {
     running: harness::Server,
@@ -19,7 +19,7 @@ pub(crate) struct Server {
     watched: Option<Beside>,
 }
 
-/// Who watch over a server: they name it, as long as nobody takes over.
+/// The sentinels that monitor a server. They resolve to it until a failover.
 #[derive(Debug)]
 struct Beside {
     url: String,
@@ -27,24 +27,23 @@ struct Beside {
 }
 
 impl Server {
-    /// Starts one without persistence, with these options besides.
+    /// Starts a server without persistence, with these extra options.
     pub(crate) fn start(options: &[&str]) -> io::Result<Self> {
         Self::like(with(options))
     }
 
-    /// Starts one whose clock a test tells.
+    /// Starts a server with a test-controlled clock.
     pub(crate) fn with_clock(options: &[&str]) -> io::Result<Self> {
         Self::like(told(with(options))?)
     }
 
-    /// Starts one like this.
+    /// Starts a server with this configuration.
     pub(crate) fn like(redis: Redis) -> io::Result<Self> {
         let has_clock = redis.clock.is_some();
-        let redis = Redis { program: redis.program.or(program()), ..redis };
         Self::of(redis.start().map_err(io::Error::other)?, has_clock, None)
     }
 
-    /// Starts one like this with two replicas, and three sentinels that let nobody take over.
+    /// Starts a server with this configuration, two replicas, and three sentinels that do not fail over.
     pub(crate) fn watched(redis: Redis) -> io::Result<Self> {
         let has_clock = redis.clock.is_some();
         let shape = Shape { redis, down_after: Duration::from_secs(600), ..Shape::default() };
@@ -59,53 +58,54 @@ impl Server {
         Ok(Self { running, clock, watched })
     }
 
-    /// What runs.
+    /// Returns the harness's server.
     pub(crate) fn running(&self) -> &harness::Server {
         &self.running
     }
 
-    /// Its folder.
+    /// Returns the server's directory.
     pub(crate) fn home(&self) -> &Path {
         self.running.folder()
     }
 
-    /// Where it listens.
+    /// Returns the path of the Unix socket.
     pub(crate) fn socket(&self) -> PathBuf {
         servers::socket(&self.running)
     }
 
-    /// The URL of a store in it.
+    /// Returns the store URL for the Unix socket.
     pub(crate) fn url(&self) -> String {
         servers::socket_url(&self.running)
     }
 
-    /// The same, found by sentinels.
+    /// Returns the store URL that goes through the sentinels.
     pub(crate) fn sentinel_url(&self) -> &str {
         &self.watched.as_ref().unwrap().url
     }
 
-    /// A plain connection, as another program has one.
+    /// Opens a plain connection, as a third-party client would.
     pub(crate) fn connect(&self) -> redis::Connection {
         let url = format!("unix://{}", self.socket().display());
         redis::Client::open(url).unwrap().get_connection().unwrap()
     }
 
-    /// Says what time it is, in microseconds since 1970.
+    /// Sets the time, in microseconds since the Unix epoch.
     pub(crate) fn set_time(&self, micros: u64) {
         self.clock.as_ref().unwrap().set(micros).unwrap();
     }
 
-    /// Moves its clock away from the machine's.
+    /// Offsets the server's clock from the machine's.
     pub(crate) fn step(&self, seconds: i64) {
         self.clock.as_ref().unwrap().step(seconds * 1_000_000_000).unwrap();
     }
 
-    /// Signals it.
+    /// Sends a signal to the server.
     pub(crate) fn signal(&self, signal: Signal) {
         self.running.signal(signal).unwrap();
     }
 
-    /// Kills it, and starts it again in the same folder. It listens again then; it may still be loading its data.
+    /// Kills the server and restarts it in the same directory. Returns once it listens; it may still be
+    /// loading data.
     pub(crate) fn restart(&mut self) {
         self.running.start_again().unwrap();
         while UnixStream::connect(self.socket()).is_err() {
@@ -115,7 +115,7 @@ impl Server {
     }
 }
 
-/// A server as most tests want it, with more lines of its configuration: `--name` and its values.
+/// Returns the default test configuration plus `options`, each given as `--name` followed by its values.
 fn with(options: &[&str]) -> Redis {
     let mut lines: Vec<String> = Vec::new();
     for option in options {
@@ -128,24 +128,12 @@ fn with(options: &[&str]) -> Redis {
     Redis { lines, ..Redis::default() }
 }
 
-/// The same, by a clock that a test tells.
+/// Adds a test-controlled clock to a configuration.
 pub(crate) fn told(redis: Redis) -> io::Result<Redis> {
     Ok(Redis { clock: Some(clock::library().map_err(io::Error::other)?), ..redis })
 }
 
-/// Whether there is a server to start; if not, why not.
+/// Returns the reason if no server binary is available.
 pub(crate) fn missing() -> Option<String> {
-    missing_program(program().unwrap_or("redis-server"))
-}
-
-/// Whether there is this one.
-pub(crate) fn missing_program(tool: &'static str) -> Option<String> {
-    if harness::find(tool).is_some() { None } else { Some(NoServer::Missing(tool).to_string()) }
-}
-
-/// The server under test where a test names none: another one, such as a valkey-server, if `LEASEHOLD_REDIS_SERVER`
-/// names it.
-fn program() -> Option<&'static str> {
-    static TOLD: std::sync::OnceLock<Option<String>> = std::sync::OnceLock::new();
-    TOLD.get_or_init(|| std::env::var("LEASEHOLD_REDIS_SERVER").ok()).as_deref()
+    harness::require("redis-server").err().map(|missing| missing.to_string())
 }

@@ -1,4 +1,4 @@
-//! A store whose servers go by the clock of a test, over each way to them.
+//! A store whose servers follow the test's clock, for each connection mode.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use leasehold_redis::RedisStore;
 use super::host::Host;
 use super::ways::Way;
 
-/// The store in this server, or in this cluster.
+/// Opens the store on this server or cluster.
 pub(crate) fn synced(host: &Arc<Host>, way: Way, clock: &Clock) -> Synced {
     let store = RedisStore::open_with(&host.url(way).parse().unwrap(), clock.clone()).unwrap();
     let synced = Synced::new(Arc::new(store), host.clocks().unwrap(), clock, host.clone());

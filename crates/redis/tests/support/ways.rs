@@ -1,82 +1,73 @@
-//! The ways to a server on which the store is held to its contract: each with a server, and the URL of a store in it.
+//! The connection modes that the conformance suite covers, each with its server setup and store URL.
 
 use std::io;
 use std::sync::LazyLock;
 
-use leasehold_harness::servers::redis::{self as servers, Redis, VALKEY};
+use leasehold_harness::servers::redis::{self as servers, Redis};
 
 use super::host::Host;
-use super::server::{Server, missing, missing_program, told};
+use super::server::{Server, told};
 
-/// A way to a server.
+/// A connection mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// At its port, without anything.
+    /// Plain TCP without options.
     Plain,
-    /// At a socket of this machine.
+    /// A Unix socket.
     Socket,
-    /// Over TLS, with the authority named in the URL; in a database and under a prefix of its own.
+    /// TLS with the CA named in the URL, a non-default database and a key prefix.
     Tls,
-    /// As a user who may do what the documentation says is needed, and nothing else; in a database of its own.
+    /// An ACL user with only the documented permissions, in a non-default database.
     LeastRights,
-    /// A Valkey.
-    Valkey,
-    /// A cluster, with names in all slots.
+    /// A Unix socket, with the real clock.
+    RealTime,
+    /// A cluster, with locks spread over all slots.
     Cluster,
-    /// A cluster, with all names in one slot.
+    /// A cluster, with all locks in one slot.
     OneSlot,
-    /// Found by sentinels, with replicas.
+    /// Sentinel discovery, with replicas.
     Sentinel,
 }
 
 impl Way {
-    /// Why it cannot be tested, if it cannot.
-    pub(crate) fn missing(self) -> Option<String> {
-        match self {
-            Self::Valkey => missing_program(VALKEY),
-            _ => missing(),
-        }
-    }
-
-    /// Starts a server for it, which goes by the clock of a test.
+    /// Starts a server for this mode. All modes except `RealTime` use a test-controlled clock.
     pub(crate) fn start(self) -> io::Result<Host> {
         let redis = match self {
             Self::Sentinel => return Server::watched(told(Redis::default())?).map(Host::Server),
             Self::Plain | Self::Socket => Redis::default(),
             Self::Tls => Redis { tls: true, ..Redis::default() },
             Self::LeastRights => Redis::default().line(format!("user {}", *LEAST_RIGHTS)),
-            Self::Valkey => Redis { program: Some(VALKEY), ..Redis::default() },
+            Self::RealTime => return Server::start(&[]).map(Host::Server),
             Self::Cluster | Self::OneSlot => return Host::cluster(),
         };
         Ok(Host::Server(Server::like(told(redis)?)?))
     }
 
-    /// The URL of the store in such a server.
+    /// Returns the store URL for a server started for this mode.
     pub(crate) fn url(self, server: &Server) -> String {
         let running = server.running();
         match self {
             Self::Plain => servers::url(running),
-            Self::Socket => server.url(),
+            Self::Socket | Self::RealTime => server.url(),
             Self::Tls => servers::tls_url(running).replace('?', "/5?prefix=app:&"),
             Self::LeastRights => format!("redis://locks:password@{}/3", running.address()),
             Self::Sentinel => server.sentinel_url().to_owned(),
-            Self::Valkey => format!("valkey://{}", running.address()),
             Self::Cluster | Self::OneSlot => unreachable!("a cluster is no one server"),
         }
     }
 }
 
-/// The user of the documentation, as a configuration has it: its name, and what it may.
+/// The ACL user from the docs, in config file syntax: its name and permissions.
 pub(crate) static LEAST_RIGHTS: LazyLock<String> = LazyLock::new(|| {
-    let page = include_str!("../../../../docs/design/redis.md");
+    let page = include_str!("../../../../docs/stores/redis.md");
     let (_, after) = page.split_once("ACL SETUSER ").unwrap();
     let (user, _) = after.split_once("```").unwrap();
     user.split_whitespace().collect::<Vec<_>>().join(" ")
 });
 
-/// What it may besides in a cluster.
+/// The additional permissions that a cluster needs.
 pub(crate) static CLUSTER_RIGHTS: LazyLock<String> = LazyLock::new(|| {
-    let page = include_str!("../../../../docs/design/redis.md");
+    let page = include_str!("../../../../docs/stores/redis.md");
     let (_, after) = page.split_once("In a cluster also\n\n```\n").unwrap();
     after.split_once("\n```").unwrap().0.trim().to_owned()
 });

@@ -1,4 +1,4 @@
-//! What became of the command and of what it left behind, for `run` to hear.
+//! Reports state changes of the command and its leftover processes to `run`.
 
 use std::io::Read as _;
 
@@ -6,7 +6,8 @@ use rustix::process::Pid;
 
 use super::{Guard, Guarded};
 use crate::guard::link::News;
-use crate::guard::orphans;
+use crate::guard::{orphans, tree};
+use crate::sys::{self, Sender};
 
 impl Guard {
     pub(super) fn drain_changes(&mut self) {
@@ -14,14 +15,14 @@ impl Guard {
         while matches!((&self.changes).read(&mut bytes), Ok(count) if count > 0) {}
     }
 
-    /// Reaps what was adopted, but not the command itself; tells what is left.
+    /// Reaps adopted processes other than the command, and returns those still running.
     pub(super) fn reap_strays(&self) -> Vec<Pid> {
         let command = self.guarded.filter(|guarded| !guarded.attached).map(|guarded| guarded.pid);
         orphans::reap(command.as_slice())
     }
 
-    /// Tells what became of the command. The guard stays: should `run` be frozen before it gives the lease back,
-    /// somebody must let others in.
+    /// Reports the command's state. The guard keeps running after the command exits, so that it can free the
+    /// lock if `run` freezes before releasing it.
     pub(super) fn look_at_children(&mut self) {
         self.drain_changes();
         let Some(Guarded { pid, attached: false, ended }) = self.guarded else {
@@ -29,6 +30,21 @@ impl Guard {
             return;
         };
         let (end, left) = orphans::look(pid, &[pid]);
+        // Check between polling and reporting: a signal that ended the command has reached this process by
+        // now.
+        for signal in sys::KEYBOARD {
+            let typed = match sys::take_sender(signal) {
+                Sender::Terminal => true,
+                // A nested `run` relays what was typed at its own command.
+                Sender::Process(sender) => {
+                    self.run.is_some_and(|run| sender != run && tree::have_same_name(sender, run))
+                }
+                Sender::Unknown => false,
+            };
+            if typed {
+                let _ = self.link.tell(&News::Typed(signal));
+            }
+        }
         match end {
             _ if ended => {
                 if left.is_empty() && !self.done {
@@ -44,8 +60,8 @@ impl Guard {
                 let _ = self.link.tell(&News::Ended { status, by_guard, left, names });
             }
             None => {
-                if orphans::was_stopped(pid) {
-                    let _ = self.link.tell(&News::Stopped);
+                if let Some(signal) = orphans::stop_signal(pid) {
+                    let _ = self.link.tell(&News::Stopped(signal));
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! How the guard kills the command's tree: again and again, until nothing is left.
+//! Kills the command's process tree, repeating until no process is left.
 
 use std::time::Duration;
 
@@ -7,21 +7,25 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Signal, getpid, getppid, kill_process_group};
 
 use super::{Guard, Guarded};
+use crate::guard::carry::Carried;
 use crate::guard::cgroup::Shelter;
+use crate::guard::link::Release;
 use crate::guard::tree::Roots;
 
-/// Between two rounds of killing: what was killed needs a moment to be gone.
+/// Delay between rounds, because a killed process takes a moment to exit.
 const ROUND: Duration = Duration::from_millis(5);
-/// After so many rounds something is there that cannot be killed: look less often.
+/// After this many rounds, assume that a process cannot be killed and poll less often.
 const QUICK_ROUNDS: u32 = 200;
 const SLOW_ROUND: Duration = Duration::from_millis(250);
+/// Time allowed for connecting and taking over a lease, in store timeouts. It takes several requests.
+const TAKEOVER_TIMEOUTS: u32 = 3;
 
 impl Guard {
-    /// Where all that belongs to the command is found.
+    /// Returns where to search for the command's processes.
     pub(super) fn roots(&self) -> Roots {
         match self.guarded {
             Some(Guarded { pid, attached: true, .. }) => {
-                // Once `run` is gone, what it had adopted is somebody else's.
+                // Once `run` is gone, its adopted children have a different parent.
                 let below = self.run.filter(|run| getppid() == Some(*run));
                 Roots { below, command: Some(pid), except: Some(getpid()) }
             }
@@ -29,7 +33,7 @@ impl Guard {
         }
     }
 
-    /// Kills until nothing is left.
+    /// Kills the process tree and returns once no process is left.
     pub(super) fn kill_tree(&mut self) {
         if fault!("guard_walks_no_tree") {
             if let Some(Guarded { pid, .. }) = self.guarded {
@@ -38,7 +42,7 @@ impl Guard {
             return;
         }
         for round in 0_u32.. {
-            // Anew each time: `run` may die meanwhile.
+            // Recompute each round, because `run` may die in the meantime.
             let roots = self.roots();
             if let Some(shelter) = &self.shelter {
                 shelter.kill();
@@ -51,14 +55,37 @@ impl Guard {
             let pause = if round < QUICK_ROUNDS { ROUND } else { SLOW_ROUND };
             let mut polled = [PollFd::new(&self.changes, PollFlags::IN)];
             let pause = rustix::time::Timespec::try_from(pause).unwrap_or_default();
-            // For the pause alone: what changed is looked at by the walk.
+            // Only a delay. The next walk finds what has changed.
             let _ = poll(&mut polled, Some(&pause));
             self.drain_changes();
         }
     }
 
-    /// Lets others in although `run` is frozen and so has the life open: the lock on it is of the file as we
-    /// share it, and ends for all who do. Nothing is left that it would protect.
+    /// Releases the lease of a `run` that was killed. The tree must be dead.
+    pub(super) fn release_lease(&mut self) {
+        let (release, carried) = (self.on_death.take(), self.carried.take());
+        // A replacement guard without a cgroup cannot see what left the command's group, so the TTL has to pass.
+        if self.guarded.is_some_and(|guarded| guarded.attached) && self.shelter.is_none() {
+            return carried.into_iter().for_each(Carried::keep);
+        }
+        let Some(Release { lease, timeout, cooldown }) = release else {
+            return carried.into_iter().for_each(|carried| carried.release(None));
+        };
+        let carried = match carried {
+            // The kernel ends an anchored lease when this process exits.
+            None if self.life.is_some() => None,
+            None => Carried::take(lease, Some(timeout), timeout.saturating_mul(TAKEOVER_TIMEOUTS)),
+            carried => carried,
+        };
+        if let Some(carried) = carried {
+            // A command that never started leaves no cooldown.
+            carried.release(cooldown.filter(|_| self.guarded.is_some()));
+        }
+    }
+
+    /// Frees the lock although a frozen `run` still has the liveness fd open. The `flock` belongs to the
+    /// shared open file description, so unlocking it here affects every holder. The process tree must be
+    /// dead.
     pub(super) fn end_life(&self) {
         if let Some(life) = &self.life {
             let _ = rustix::fs::flock(life, rustix::fs::FlockOperation::Unlock);

@@ -1,0 +1,64 @@
+//! Makes `acquire` and `try` respect `leasehold pause`.
+
+use std::time::Duration;
+
+use leasehold::config::Origin;
+use leasehold::{BootTime, Code, Leasehold, Mark};
+
+use super::NOTHING_TAKEN;
+use crate::args::Global;
+use crate::failure::Failure;
+use crate::plan::Plan;
+use crate::talk::Talk;
+use crate::{books, exit, hold, human, pause, settings};
+
+/// How often to poll a pause. It can be resumed early, and no store sends a notification for that.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Returns the pause that currently covers the lock. An unresponsive store costs one timeout.
+pub(super) async fn current(client: &Leasehold, plan: &Plan) -> leasehold::Result<Option<Mark>> {
+    let look = books::look(client, &plan.name, None, false);
+    Ok(hold::silence::within(plan, client.clock().now(), plan.store.timeout.value, look).await?.paused)
+}
+
+/// Returns once the lock is no longer paused, or fails when the plan's wait ends at `deadline`.
+pub(super) async fn wait_out(
+    client: &Leasehold,
+    plan: &Plan,
+    first: Mark,
+    deadline: Option<BootTime>,
+    global: &Global,
+    talk: Talk,
+) -> Result<(), Failure> {
+    let clock = client.clock();
+    let left = || deadline.map_or(Duration::MAX, |deadline| deadline.since(clock.now()));
+    if plan.wait.is_none() || left().is_zero() {
+        return Err(refused(client, plan, &first, global));
+    }
+    talk.notice("", format_args!("waiting: {} is {}", plan.name, pause::said(&first, clock)));
+    loop {
+        tokio::time::sleep(POLL_INTERVAL.min(left())).await;
+        match current(client, plan).await {
+            Ok(None) => return Ok(()),
+            Ok(Some(mark)) if left().is_zero() => return Err(refused(client, plan, &mark, global)),
+            Err(error) if left().is_zero() || !hold::is_down(&error) || !rides_out_outages(plan) => {
+                return Err(hold::failure(&error, NOTHING_TAKEN, false));
+            }
+            Ok(Some(_)) | Err(_) => {}
+        }
+    }
+}
+
+/// Returns whether to keep waiting through an outage. An explicit store timeout limits an outage even during
+/// a wait.
+fn rides_out_outages(plan: &Plan) -> bool {
+    plan.store.timeout.origin == Origin::Default
+}
+
+fn refused(client: &Leasehold, plan: &Plan, mark: &Mark, global: &Global) -> Failure {
+    let code = if plan.wait.is_some() { Code::TIMED_OUT } else { Code::BUSY };
+    let message = format!("{} is {}", plan.name, pause::said(mark, client.clock()));
+    let failure = Failure { retryable: true, ..Failure::new(code, exit::TEMPFAIL, message) };
+    let resume = settings::command(global, &["resume", &human::harmless(&mark.key)]);
+    failure.row("effect", NOTHING_TAKEN).hint(format!("{resume}   ends the pause"))
+}

@@ -1,0 +1,52 @@
+//! `leasehold break` on a lock with no holder: ends its cooldown.
+
+use leasehold::{Closure, Code};
+use serde_json::json;
+
+use super::Breaking;
+use crate::failure::Failure;
+use crate::human::{harmless, millis, rough};
+use crate::talk::print;
+use crate::{books, exit, hold};
+
+impl Breaking<'_> {
+    pub(super) async fn end_cooldown(&self, cooldown: &Closure, asks: bool) -> Result<u8, Failure> {
+        let Self { client, name, talk, .. } = self;
+        let (left, started_by) = (rough(cooldown.left), cooldown.by.id());
+        if asks {
+            let why = cooldown.note.text().map_or_else(String::new, |note| format!(" ({note})"));
+            self.confirm(&[
+                format!("{name} is in cooldown for another {left}, started by {}{why}", cooldown.by.host),
+                "  Nobody holds it. Ending the cooldown lets the next job start at once.".to_owned(),
+            ])?;
+        }
+        let by = client.owner();
+        let ended = client.end_cooldown(name, &cooldown.by).await.map_err(|error| {
+            let effect =
+                if hold::is_down(&error) { "the cooldown may have ended" } else { "the cooldown remains" };
+            hold::failure(&error, effect, false).also(&self.status_hint())
+        })?;
+        if !ended {
+            let message = format!("there is nothing to break: the cooldown of {name} has ended already");
+            return Err(Failure::new(Code::STALE_TOKEN, exit::TEMPFAIL, message).hint(self.status_hint()));
+        }
+        let text = json!({
+            "event": "broken", "token": null, "holder": started_by, "user": by.user, "host": by.host,
+            "note": self.note.text(), "cooldown_ms": millis(cooldown.left),
+        });
+        let recorded = self.recorded(books::event(client, name, &text).await);
+        if talk.json {
+            let object = json!({
+                "v": 1, "name": name.as_str(), "token": null, "holder": started_by,
+                "cooldown_ms": millis(cooldown.left),
+            });
+            print(&format!("{object}\n"));
+        } else if talk.level >= 0 {
+            print(&format!(
+                "{}\n",
+                harmless(&format!("ended the cooldown of {name} {left} early{recorded}"))
+            ));
+        }
+        Ok(exit::OK)
+    }
+}

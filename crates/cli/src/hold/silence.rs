@@ -1,0 +1,170 @@
+//! Distinguishes a silent store from a slow one, so that a deadline cuts off only a silent store.
+//!
+//! One library call can take many round trips (connect, TLS, login, queries), so completed calls are too
+//! coarse a sign of life. Data received on a TCP connection counts as well. The state is global because
+//! connections are inspected per process, and a process that takes a lease talks to one store.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use leasehold::config::{Wait, exact};
+use leasehold::{BootTime, Clock, Error, Op, Result, StoreError, StoreErrorKind};
+
+use crate::human::rough;
+use crate::plan::Plan;
+use crate::sys;
+
+/// A store that sends nothing for this long counts as silent. Twice the slowest supported round trip.
+pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(2);
+/// Requests are further apart on a slow link, so the threshold grows with their duration, up to this.
+const MAX_SILENT_AFTER: Duration = Duration::from_secs(5);
+/// Lets the library's own deadline expire first, because its error is more specific.
+const MARGIN: Duration = Duration::from_millis(200);
+/// How long a store that keeps sending can postpone a deadline.
+pub(crate) const MAX_OVERRUN: Duration = Duration::from_secs(30);
+/// A timer this late means that the process was stopped or starved, and could not read responses.
+const OVERSLEPT: Duration = Duration::from_millis(500);
+
+struct Contact {
+    /// When the last successful request ended, and how long it took.
+    answer: Option<(BootTime, Duration)>,
+    /// The last outage error since then.
+    error: Option<Error>,
+    /// Whether a request was abandoned since then.
+    abandoned: bool,
+}
+
+fn contact() -> MutexGuard<'static, Contact> {
+    static CONTACT: Mutex<Contact> = Mutex::new(Contact { answer: None, error: None, abandoned: false });
+    CONTACT.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Records the outcome of a request to the store.
+pub(crate) fn observe(took: Duration, error: Option<&Error>) {
+    match error {
+        None => {
+            *contact() =
+                Contact { answer: Some((Clock::system().now(), took)), error: None, abandoned: false };
+        }
+        Some(error) if super::is_down(error) => contact().error = Some(error.clone()),
+        Some(_) => {}
+    }
+}
+
+/// Whether any request has succeeded.
+pub(super) fn has_answered() -> bool {
+    contact().answer.is_some()
+}
+
+/// Whether the latest request found the store down, or was abandoned.
+pub(crate) fn is_failing() -> bool {
+    let contact = contact();
+    contact.error.is_some() || contact.abandoned
+}
+
+/// A generous estimate of the time that a request takes on this link.
+pub(crate) fn slow_request() -> Duration {
+    contact().answer.map_or(Duration::ZERO, |(_, took)| took.saturating_mul(4).min(MAX_SILENT_AFTER))
+}
+
+/// Whether data was ever seen on a connection, which may be closed by now.
+static RECEIVED: AtomicBool = AtomicBool::new(false);
+
+/// The time since any open TCP connection last received data.
+fn since_last_data() -> Option<Duration> {
+    let descriptors = std::fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
+    // Sockets only: no call here may touch the file of a store that hangs.
+    let is_socket = |link: std::path::PathBuf| link.as_os_str().as_encoded_bytes().starts_with(b"socket:");
+    let sockets = descriptors.filter(|entry| std::fs::read_link(entry.path()).is_ok_and(is_socket));
+    let numbers = sockets.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    // Standard input and output may be sockets, but not to the store.
+    let idle = numbers.filter(|number| *number > 2).filter_map(sys::tcp_idle_time).min();
+    RECEIVED.fetch_or(idle.is_some(), Ordering::Relaxed);
+    idle
+}
+
+/// Whether the store has shown no sign of life at all, not even in a handshake.
+pub(crate) fn was_never_reached() -> bool {
+    !has_answered() && since_last_data().is_none() && !RECEIVED.load(Ordering::Relaxed)
+}
+
+/// When the store will count as silent, unless it sends something before.
+fn silent_at(now: BootTime, silent_after: Duration) -> Option<BootTime> {
+    let answered = contact().answer.map(|(at, _)| at);
+    let last = since_last_data().map(|idle| now.before(idle)).max(answered);
+    last.map(|last| last.after(silent_after.max(slow_request())))
+}
+
+/// Runs `work`, and abandons it once `deadline` has passed and the store has sent nothing for `silent_after`.
+/// `work` is polled at least once.
+pub(crate) async fn bounded<T>(
+    deadline: BootTime,
+    silent_after: Duration,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let silence = async {
+        let clock = Clock::system();
+        let mut due = deadline.max(clock.now());
+        let mut limit = due.after(MAX_OVERRUN);
+        loop {
+            tokio::time::sleep(due.since(clock.now())).await;
+            let now = clock.now();
+            if now.since(due) > OVERSLEPT {
+                due = now.after(silent_after);
+                limit = limit.max(due);
+                continue;
+            }
+            match silent_at(now, silent_after).map(|at| at.min(limit)) {
+                Some(at) if at > now => due = at,
+                _ => return,
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        done = work => Some(done),
+        () = silence => {
+            contact().abandoned = true;
+            None
+        }
+    }
+}
+
+/// Runs `work`, and fails as an outage if the store is silent once `limit` has passed since `start`.
+pub(crate) async fn within<T>(
+    plan: &Plan,
+    start: BootTime,
+    limit: Duration,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let timeout = plan.store.timeout.value;
+    if let Some(done) = bounded(start.after(limit).after(MARGIN), SILENT_AFTER.min(timeout), work).await {
+        return done;
+    }
+    let (message, help) = if limit == timeout {
+        (format!("no response in {}", exact(timeout)), "raise --timeout to wait longer for a response")
+    } else {
+        let waited = rough(Clock::system().now().since(start));
+        (
+            format!("no response when the wait ended, after {waited}"),
+            "raise --wait to outlast a longer outage",
+        )
+    };
+    let error = StoreError::new(StoreErrorKind::Unavailable, Op::Claim, &plan.store).about(&plan.name);
+    let seen = contact().error.clone();
+    Err(seen.unwrap_or_else(|| error.saying(message).help(help).into()))
+}
+
+/// Runs `work`, and fails as an outage if the store is silent at the end of a wait that began at `start`.
+pub(crate) async fn within_wait<T>(
+    plan: &Plan,
+    start: BootTime,
+    wait: Option<Wait>,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    match wait {
+        Some(Wait::For(wait)) => within(plan, start, wait.max(SILENT_AFTER), work).await,
+        Some(Wait::Forever) | None => work.await,
+    }
+}

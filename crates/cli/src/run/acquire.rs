@@ -1,0 +1,71 @@
+//! Acquires the lease of a run, replacing the holder first if asked to.
+
+use std::time::Duration;
+
+use futures_util::future::maybe_done;
+use leasehold::config::{OnBusy, Wait, exact};
+use leasehold::{Expiry, Leasehold, Result};
+
+use super::Run;
+use crate::hold::{self, silence};
+use crate::leases::Leases;
+use crate::{replace, stand_in};
+
+impl Run<'_> {
+    pub(super) async fn acquire(&self, client: &Leasehold) -> Result<Leases> {
+        let plan = self.plan;
+        self.requested.set(true);
+        let mut stopping = Vec::new();
+        if plan.busy == OnBusy::Replace {
+            stopping = replace::make_way(client, plan, self.talk).await?;
+        }
+        let left = plan.wait.map(|wait| hold::remaining(wait, self.clock.now().since(self.began)));
+        if stopping.is_empty() {
+            return self.queue(client, left).await;
+        }
+        // `--wait` is suspended while the replaced command stops: giving up then would leave neither command running.
+        let mut stopped = std::pin::pin!(maybe_done(replace::have_stopped(client, &stopping, self.talk)));
+        let wait_ends = async {
+            stopped.as_mut().await;
+            match left {
+                Some(Wait::For(left)) => tokio::time::sleep(left.max(silence::SILENT_AFTER)).await,
+                _ => std::future::pending().await,
+            }
+        };
+        let granted = tokio::select! {
+            biased;
+            granted = self.queue(client, Some(Wait::Forever)) => Some(granted),
+            () = wait_ends => None,
+        };
+        let Some(granted) = granted else { return self.queue(client, Some(Wait::For(Duration::ZERO))).await };
+        let holder_stops = async |_: &Leases| {
+            stopped.await;
+            Ok(())
+        };
+        granted?.unused_during(holder_stops).await
+    }
+
+    async fn queue(&self, client: &Leasehold, wait: Option<Wait>) -> Result<Leases> {
+        let (answer, life) = stand_in::acquire(client, self.plan, wait, self.global, self.talk).await;
+        self.life.replace(life);
+        answer
+    }
+
+    /// Warns if the server has capped the TTL. Only leases that end with a session, as on ZooKeeper, can be capped.
+    pub(super) async fn warn_of_capped_ttl(&self, client: &Leasehold, lease: &Leases) {
+        let plan = self.plan;
+        if client.capabilities().expiry != Expiry::Session || lease.first().remaining() > plan.ttl / 20 * 19 {
+            return;
+        }
+        let Ok(snapshot) = client.inspect(&plan.name).await else { return };
+        let ours = snapshot.holders.iter().find(|holder| holder.token == Some(lease.token()));
+        if let Some(granted) = ours.map(|holder| holder.ttl).filter(|granted| *granted < plan.ttl) {
+            self.talk.warn(format_args!(
+                "{}: the TTL is {}, not {}: the ZooKeeper server limits sessions (maxSessionTimeout)",
+                plan.name,
+                exact(granted),
+                exact(plan.ttl)
+            ));
+        }
+    }
+}

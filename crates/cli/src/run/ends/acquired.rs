@@ -1,0 +1,183 @@
+//! Runs a command under a lease that an earlier `leasehold acquire` of the same script took.
+//!
+//! Nothing supervises such a lease, so this process renews it and stops the command if it is lost. The script still
+//! owns it: it is never released here.
+
+use std::ffi::OsString;
+use std::sync::Arc;
+
+use leasehold::config::Config;
+use leasehold::{Builder, Clock, Code, Entry, Lease, Leasehold, LockName, Lost, LostReason};
+
+use super::{is_typed, lost_failure, warn_of_ignored};
+use crate::args::Global;
+use crate::failure::Failure;
+use crate::human::{self, harmless};
+use crate::listener::Listener;
+use crate::plan::Plan;
+use crate::run::{Done, Run};
+use crate::script::exports::Exported;
+use crate::script_args::Nested;
+use crate::signals::Signals;
+use crate::supervise::Why;
+use crate::talk::Talk;
+use crate::timetable::Timetable;
+use crate::{breaking, exit, hold};
+
+/// What an inherited lease means for a run.
+enum Found {
+    /// It has ended, or is in another store or namespace.
+    Nothing,
+    Usable(Lease),
+    Refused(Failure),
+}
+
+/// Returns `None` if no inherited lease holds any of the plan's locks.
+pub(super) async fn run(
+    plan: &mut Plan,
+    config: &Config,
+    words: &[OsString],
+    global: &Global,
+    signals: &mut Signals,
+    talk: Talk,
+) -> Option<Result<u8, Failure>> {
+    let mut inherited = Exported::inherited();
+    inherited.retain(|lease| plan.names().any(|name| name.as_str() == lease.name));
+    if inherited.is_empty() {
+        return None;
+    }
+    let listener = Arc::new(Listener::new(talk));
+    let search = async {
+        let client = hold::open_as(config, &plan.store, &listener, talk, Builder::detached).await?;
+        let found = find(&client, plan, &inherited, talk).await?;
+        leasehold::Result::Ok((client, found))
+    };
+    let search = hold::silence::within(plan, Clock::system().now(), plan.store.timeout.value, search);
+    let searched = tokio::select! {
+        biased;
+        signal = signals.next_ending() => return Some(Ok(exit::signalled(signal))),
+        searched = search => searched,
+    };
+    let (client, found) = match searched {
+        Ok(searched) => searched,
+        Err(error) => {
+            let run = Run::new(plan, words, global, &listener, talk, None);
+            return Some(run.without_store(&error, signals).await);
+        }
+    };
+    let result = match found {
+        Found::Nothing => {
+            if let Some(other) = inherited.iter().find_map(|lease| lease.other_store(&plan.store)) {
+                talk.warn(format_args!(
+                    "this script acquired {} in {}, but this run locks it in {}; pass the same --store",
+                    plan.name,
+                    harmless(other),
+                    plan.store
+                ));
+            }
+            None
+        }
+        Found::Refused(failure) => Some(Err(failure)),
+        Found::Usable(lease) => {
+            let applies = |flag: &str| match flag {
+                "--once" => plan.options.once.is_some(),
+                "--at-least" => !plan.options.at_least.is_zero(),
+                "--ttl" => is_typed(words, flag) && plan.ttl > lease.ttl(),
+                _ => false,
+            };
+            warn_of_ignored(plan, applies, talk);
+            plan.nested = Nested::Borrowed;
+            plan.ttl = lease.ttl();
+            plan.grace = plan.grace.min(Timetable::most_grace(plan.ttl));
+            let run = Run::new(plan, words, global, &listener, talk, None);
+            Some(supervise(&run, &client, lease, signals).await)
+        }
+    };
+    hold::close(client, plan.store.timeout.value, talk).await;
+    result
+}
+
+async fn find(
+    client: &Leasehold,
+    plan: &Plan,
+    inherited: &[Exported],
+    talk: Talk,
+) -> leasehold::Result<Found> {
+    for name in plan.names() {
+        let holders = client.inspect(name).await?.holders;
+        let ours = inherited.iter().filter(|lease| lease.name == name.as_str()).find_map(|lease| {
+            let is_it = |entry: &&Entry| entry.token == Some(lease.token) && entry.owner.id() == lease.holder;
+            Some((lease, holders.iter().find(is_it)?))
+        });
+        let Some((exported, entry)) = ours else { continue };
+        let who = harmless(&format!("{}, token {}", exported.holder, exported.token));
+        if let Some(why) = conflict(plan, name, entry) {
+            let message = format!("{name} is held by an earlier `leasehold acquire` of this script: {why}");
+            let failure = Failure::new(Code::NESTED, exit::TEMPFAIL, message).row("holder", who);
+            return Ok(Found::Refused(failure.hint("release that lease first, or use another name")));
+        }
+        if plan.options.dry_run {
+            talk.notice(
+                "",
+                format_args!("{name} is held by this script ({who}): the command would run under its lease"),
+            );
+            return Ok(Found::Nothing);
+        }
+        let Some(ticket) = client.find(name, exported.token).await? else { continue };
+        match client.resume(ticket).await {
+            Ok(lease) => {
+                talk.explain(format_args!("{name} is held by this script ({who}): running under its lease"));
+                return Ok(Found::Usable(lease));
+            }
+            Err(leasehold::Error::Lost(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(Found::Nothing)
+}
+
+/// Returns why the plan cannot use the script's lease on `held`, if it cannot.
+fn conflict(plan: &Plan, held: &LockName, entry: &Entry) -> Option<String> {
+    if plan.nested == Nested::Fail {
+        return Some("--nested fail".to_owned());
+    }
+    if let Some(other) = plan.names().find(|name| *name != held) {
+        return Some(format!("this run also needs {other}, and both must be acquired together"));
+    }
+    (entry.share != plan.share)
+        .then(|| format!("its lock mode is {}, but this run requests {}", entry.share, plan.share))
+}
+
+async fn supervise(
+    run: &Run<'_>,
+    client: &Leasehold,
+    lease: Lease,
+    signals: &mut Signals,
+) -> Result<u8, Failure> {
+    let (name, token, started) = (&run.plan.name, lease.token(), run.clock.now());
+    // Without a client, the guard cannot release the lease when this process is killed.
+    let done = run.command(Some(lease.into()), None, &human::store(client.store()), signals).await;
+    let (stands, ended, lease) = match done {
+        Ok(Done::Ended { stands, ended, lease }) => (stands, ended, lease),
+        Ok(Done::Signalled(signal)) => return Ok(exit::signalled(signal)),
+        Err(failure) if failure.code == Code::NOT_STARTED => {
+            return Err(Failure { rows: Vec::new(), ..failure });
+        }
+        Err(failure) => return Err(failure),
+    };
+    if let Some(lease) = lease {
+        lease.keep();
+    }
+    let stopped = ended.stopped.map(|(why, _)| why).filter(|why| why.lost());
+    let reason = match (stopped, stands) {
+        (None, Ok(())) => return Ok(ended.code()),
+        (Some(Why::Gone(reason)), _) | (None, Err(Lost { reason, .. })) => reason,
+        (Some(_), _) => LostReason::Expired,
+    };
+    let reason = breaking::broken_by(client, name, token).await.unwrap_or_else(|| reason.to_string());
+    if stopped.is_none() && ended.code() != exit::OK {
+        run.talk.warn(format_args!("{name}: the lease was lost before the command ended: {reason}"));
+        return Ok(ended.code());
+    }
+    Err(lost_failure(name, Some(token), run.clock.now().since(started), &reason))
+}

@@ -1,0 +1,89 @@
+//! The requests that follow the outcome of a run. On a silent store they share one `--timeout`.
+
+use leasehold::{BootTime, Error, Leasehold, Token};
+
+use super::Run;
+use crate::account::Skipped;
+use crate::failure::Failure;
+use crate::hold::{self, silence};
+use crate::leases::Leases;
+use crate::script_args::Nested;
+use crate::talk::Talk;
+use crate::{breaking, replace};
+
+impl Run<'_> {
+    /// The end of the shared timeout, which starts with the first call.
+    fn cleanup_deadline(&self) -> BootTime {
+        let fresh = || self.clock.now().after(self.plan.store.timeout.value);
+        let deadline = self.cleanup_deadline.get().unwrap_or_else(fresh);
+        self.cleanup_deadline.set(Some(deadline));
+        deadline
+    }
+
+    /// Counts the shared timeout as spent if `error` is an outage, which has taken one timeout already.
+    pub(super) fn note_failure(&self, error: &Error) {
+        if hold::is_down(error) {
+            self.cleanup_deadline.set(Some(self.clock.now()));
+        }
+    }
+
+    /// Runs a request under the shared timeout. `None` if it was abandoned.
+    pub(super) async fn cleanup<T>(&self, request: impl Future<Output = T>) -> Option<T> {
+        let silent_after = silence::SILENT_AFTER.min(self.plan.store.timeout.value);
+        silence::bounded(self.cleanup_deadline(), silent_after, request).await
+    }
+
+    /// Releases a lease under which no command ran.
+    pub(super) async fn give_back(&self, lease: Leases) {
+        if self.plan.nested == Nested::Borrowed {
+            return lease.keep();
+        }
+        // If it is abandoned, closing the client tries again and warns.
+        if let Some(Err(error)) = self.cleanup(lease.unused().release()).await {
+            self.talk.warn(format_args!("{}: the lease could not be released: {error}", self.plan.name));
+        }
+    }
+
+    /// Ends the cooldown after a lost lease, in case `--busy replace` broke it.
+    pub(super) async fn report_stopped(&self, client: &Leasehold) {
+        if let Some(Err(error)) = self.cleanup(replace::report_stopped(client, self.plan)).await {
+            self.talk.explain(format_args!("cannot report that the command has stopped: {error}"));
+        }
+    }
+
+    /// Describes who broke one of the leases, if that was recorded.
+    pub(super) async fn broken_by(&self, client: &Leasehold, tokens: &[Token]) -> Option<String> {
+        for (name, token) in self.plan.names().zip(tokens) {
+            if let Some(text) = self.cleanup(breaking::broken_by(client, name, *token)).await? {
+                return Some(text);
+            }
+        }
+        None
+    }
+
+    /// Closes the client. A store that is down and holds nothing of ours is not waited for.
+    pub(super) async fn close(&self, client: Leasehold) {
+        if !self.requested.get() && silence::is_failing() {
+            // Dropping it would start to close it, and the process would wait for that at exit.
+            return std::mem::forget(client);
+        }
+        // A store that never completed a handshake was sent no claim, and `--store-down skip` is silent.
+        let skipped = self.beside.account().skipped == Some(Skipped::StoreDown);
+        let quiet = skipped && self.talk.level == 0 && silence::was_never_reached();
+        let talk = if quiet { Talk { level: -1, ..self.talk } } else { self.talk };
+        hold::close(client, self.cleanup_deadline().since(self.clock.now()), talk).await;
+    }
+
+    /// Writes the history record.
+    pub(crate) async fn conclude(&self, client: &Leasehold, result: &Result<u8, Failure>) {
+        let limit = self.plan.store.timeout.value + silence::MAX_OVERRUN;
+        let written = self.cleanup(self.beside.conclude(client, result, limit)).await;
+        // A failure has been reported already.
+        if written.is_none() && result.is_ok() && self.beside.account().status.is_some() {
+            self.talk.warn(format_args!(
+                "{}: this run may be missing from the history: the store did not respond",
+                self.plan.name
+            ));
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! Runs the `sh` samples of the README and the guides.
+
+use std::os::unix::fs::symlink;
+use std::path::Path;
+
+use crate::fixture::{Fixture, Process, binary};
+use crate::tools::has;
+
+fn run_samples(page: &str) {
+    if !has("bash") {
+        return;
+    }
+    let text =
+        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page)).unwrap();
+    let samples: Vec<&str> =
+        text.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
+    assert!(!samples.is_empty(), "{page} has no sample");
+    for sample in samples {
+        let fixture = Fixture::sqlite();
+        symlink(binary(), fixture.path("leasehold")).unwrap();
+        let script = format!("PATH=$HOME:$PATH\n{sample}");
+        let finished = Process::spawn(fixture.command("bash").args(["-ec", &script])).wait();
+        assert_eq!(finished.code, Some(0), "{page}:\n{sample}{finished:?}");
+    }
+}
+
+#[test]
+fn readme() {
+    run_samples("README.md");
+}
+
+#[test]
+fn guides() {
+    for page in ["cli", "fencing", "operations"] {
+        run_samples(&format!("docs/guide/{page}.md"));
+    }
+}

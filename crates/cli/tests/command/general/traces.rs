@@ -1,0 +1,138 @@
+//! The spans that a run exports. An unreachable or hanging collector does not affect the run.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::sync::{Arc, Mutex};
+
+use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
+    TraceService, TraceServiceServer,
+};
+use opentelemetry_proto::tonic::collector::trace::v1::{
+    ExportTraceServiceRequest, ExportTraceServiceResponse,
+};
+use opentelemetry_proto::tonic::common::v1::KeyValue;
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use tonic::{Request, Response, Status};
+
+use crate::stage::{PROMPTLY, Place, code, stderr, stdout, timed};
+use crate::tools::has;
+
+/// A trace collector on its own port, which runs until the test process exits.
+#[derive(Debug, Clone, Default)]
+struct Collector(Arc<Mutex<Vec<ExportTraceServiceRequest>>>);
+
+#[tonic::async_trait]
+impl TraceService for Collector {
+    async fn export(
+        &self,
+        request: Request<ExportTraceServiceRequest>,
+    ) -> Result<Response<ExportTraceServiceResponse>, Status> {
+        self.0.lock().unwrap().push(request.into_inner());
+        Ok(Response::new(ExportTraceServiceResponse::default()))
+    }
+}
+
+impl Collector {
+    fn start() -> (Self, SocketAddr) {
+        let (collector, listener) = (Self::default(), TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
+        let address = listener.local_addr().unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let service = TraceServiceServer::new(collector.clone());
+        std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            runtime.block_on(async {
+                let listener = tokio::net::TcpListener::from_std(listener).unwrap();
+                let accepted = futures_util::stream::unfold(listener, async |listener| {
+                    let accepted = listener.accept().await.map(|(stream, _)| stream);
+                    Some((accepted, listener))
+                });
+                tonic::transport::Server::builder().serve_with_incoming(service, accepted).await.unwrap();
+            });
+        });
+        (collector, address)
+    }
+}
+
+fn attributes(of: &[KeyValue]) -> BTreeMap<String, String> {
+    let text = |value: &Value| match value {
+        Value::StringValue(text) => text.clone(),
+        Value::IntValue(number) => number.to_string(),
+        other => format!("{other:?}"),
+    };
+    let value = |pair: &KeyValue| pair.value.as_ref()?.value.as_ref().map(text);
+    of.iter().map(|pair| (pair.key.clone(), value(pair).unwrap_or_default())).collect()
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+#[test]
+fn a_run_is_a_span_between_its_caller_and_its_command() {
+    let place = Place::sqlite();
+    let (collector, address) = Collector::start();
+    let (trace, caller) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
+    let mut run =
+        place.leasehold(["run", "demo", "--", "sh", "-c", "echo $TRACEPARENT $LEASE_TOKEN; exit 3"]);
+    run.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{address}"));
+    run.env("OTEL_RESOURCE_ATTRIBUTES", "deployment.environment=test");
+    let output = run.env("TRACEPARENT", format!("00-{trace}-{caller}-01")).output().unwrap();
+    assert_eq!((code(output.status), stderr(&output).as_str()), (3, ""), "{output:?}");
+    let requests = collector.0.lock().unwrap();
+    let resources: Vec<_> = requests.iter().flat_map(|request| &request.resource_spans).collect();
+    let resource = attributes(&resources[0].resource.as_ref().unwrap().attributes);
+    assert_eq!(resource["service.name"], "leasehold");
+    assert_eq!(resource["deployment.environment"], "test");
+    let spans = resources.iter().flat_map(|resource| &resource.scope_spans).flat_map(|scope| &scope.spans);
+    let spans: BTreeMap<_, _> = spans.map(|span| (span.name.as_str(), span)).collect();
+    let ours = spans["run under a lock"];
+    assert_eq!((hex(&ours.trace_id).as_str(), hex(&ours.parent_span_id).as_str()), (trace, caller));
+    let told = stdout(&output);
+    let (parent, token) = told.trim().split_once(' ').unwrap();
+    assert_eq!(parent, format!("00-{trace}-{}-01", hex(&ours.span_id)));
+    let said = attributes(&ours.attributes);
+    for (key, value) in
+        [("lease.name", "demo"), ("lease.token", token), ("outcome", "failed"), ("process.exit.code", "3")]
+    {
+        assert_eq!(said.get(key).map(String::as_str), Some(value), "{key}: {said:?}");
+    }
+    assert_eq!(ours.status.as_ref().map(|status| status.code), Some(2), "an error");
+    for name in ["leasehold.acquire", "leasehold.lease"] {
+        assert_eq!(spans[name].parent_span_id, ours.span_id, "{name}");
+    }
+}
+
+#[test]
+fn a_collector_that_is_away_or_hangs_does_no_harm() {
+    let place = Place::sqlite();
+    // A collector that accepts connections and never responds.
+    let deaf = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let gone = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
+    for address in [deaf.local_addr().unwrap(), gone] {
+        for (flag, told) in [("-q", false), ("-v", true)] {
+            let mut run = place.leasehold([flag, "run", "demo", "--", "true"]);
+            run.env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", format!("http://{address}"));
+            let (output, took) = timed(|| run.output().unwrap());
+            assert_eq!(code(output.status), 0, "{output:?}");
+            assert_eq!(stderr(&output).contains("leasehold: traces were lost: "), told, "{output:?}");
+            assert!(took < PROMPTLY, "{address}: {took:?}");
+        }
+    }
+}
+
+#[test]
+fn without_a_collector_nothing_is_started() {
+    if !has("ps") {
+        return;
+    }
+    let place = Place::sqlite();
+    let threads = |variable: &str| {
+        let script = "ps -L -o comm= -p $(ps -o ppid= -p $PPID) || exit 99";
+        let mut run = place.leasehold(["run", "demo", "--", "sh", "-c", script]);
+        run.env(variable, "http://127.0.0.1:1").env("TRACEPARENT", "theirs");
+        stdout(&run.output().unwrap())
+    };
+    let (without, with) = (threads("OTEL_NOTHING"), threads("OTEL_EXPORTER_OTLP_ENDPOINT"));
+    assert!(!without.contains("leasehold-trace"), "{without}");
+    assert!(with.contains("leasehold-trace"), "{with}");
+}

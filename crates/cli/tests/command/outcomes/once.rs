@@ -1,0 +1,68 @@
+//! `--once`, pauses and their markers.
+
+mod outages;
+mod pauses;
+mod periods;
+
+use leasehold_harness::servers::redis::{Redis, ask};
+use leasehold_harness::servers::there;
+
+use crate::fixture::{Finished, Fixture, Kind};
+
+/// Runs a job that adds a line to the file `ran`.
+fn job(store: &Fixture, name: &str, flags: &[&str]) -> Finished {
+    store.run(&[&["run", name], flags, &["--", "sh", "-c", "echo >> ran"]].concat())
+}
+
+fn runs(store: &Fixture) -> usize {
+    store.read("ran").lines().count()
+}
+
+fn write_config(store: &Fixture, text: &str) {
+    std::fs::create_dir_all(store.path(".config/leasehold")).unwrap();
+    std::fs::write(store.path(".config/leasehold/config.toml"), text).unwrap();
+}
+
+#[test]
+fn config_show_lists_every_key_that_a_file_accepts_on_sqlite() {
+    let store = Fixture::sqlite();
+    let shown = store.run(&["config", "show"]).stdout;
+    let shown: Vec<_> = shown.lines().filter_map(|line| line.split_whitespace().next()).collect();
+    // The error for an unknown key lists the known ones, straight from the parser.
+    for table in ["", "[run]\n", "[[lock]]\nmatch = 'a'\n"] {
+        write_config(&store, &format!("{table}unknown = 1\n"));
+        let error = store.run(&["config", "show"]).stderr;
+        let known = error.split_once("expected one of").unwrap().1.lines().next().unwrap();
+        let known: Vec<_> = known.split('`').skip(1).step_by(2).collect();
+        assert!(known.len() >= 7, "{error}");
+        for key in known.iter().filter(|key| !["stores", "run", "lock", "match"].contains(key)) {
+            assert!(shown.contains(key), "{key} is not in {shown:?}");
+        }
+    }
+}
+
+#[test]
+fn a_record_that_cannot_be_written_is_a_warning_on_redis() {
+    let Some(store) = Fixture::start(Kind::Redis) else { return };
+    ask(store.server(), &["SET", "leasehold:{records}:last", "not a number"]).unwrap();
+    let run = job(&store, "j", &["--overdue", "1h"]);
+    assert_eq!((run.code, runs(&store)), (Some(0), 1), "{run:?}");
+    assert!(run.stderr.contains("missing from the history, and --overdue was not checked"), "{run:?}");
+}
+
+#[test]
+fn a_marker_or_pause_that_may_be_evicted_is_a_warning_on_redis() {
+    let redis = Redis::default().line("maxmemory 64mb").line("maxmemory-policy volatile-lru");
+    let Some(server) = there(redis.start()) else { return };
+    let store = Fixture::with_server(Kind::Redis, server);
+    for finished in [job(&store, "j", &["--once", "k"]), store.run(&["pause", "p", "--for", "1h"])] {
+        assert_eq!(finished.code, Some(0), "{finished:?}");
+        assert!(
+            finished.stderr.contains("may evict") && finished.stderr.contains("volatile-lru"),
+            "{finished:?}"
+        );
+    }
+    assert_eq!(job(&store, "j", &["--once", "k"]).stderr, "", "a skip writes no marker");
+    ask(store.server(), &["CONFIG", "SET", "maxmemory-policy", "noeviction"]).unwrap();
+    assert_eq!(job(&store, "j", &["--once", "other"]).stderr, "");
+}

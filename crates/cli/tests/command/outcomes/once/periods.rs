@@ -1,0 +1,157 @@
+//! What `--once` takes as a schedule, and in which time zone.
+
+use futures_util::future::BoxFuture;
+use jiff::Timestamp;
+use leasehold::{AsyncLedger, Clock, Leasehold, Ledger, LockName, Mark, MarkKind};
+use serde_json::Value;
+
+use super::{job, runs, write_config};
+use crate::fixture::{Finished, Fixture, Kind, Process};
+use crate::tools::{has, tool};
+
+struct Markers(LockName);
+
+impl AsyncLedger<Vec<Mark>> for Markers {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, leasehold::Result<Vec<Mark>>> {
+        Box::pin(async move { ledger.marks(MarkKind::Once, &self.0).await })
+    }
+}
+
+/// The keys of a lock's `--once` markers, aliases included, in order.
+pub(super) fn marker_keys(store: &Fixture, name: &str) -> Vec<String> {
+    let marks = tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+        let client = Leasehold::connect(&store.direct_url()).await.unwrap();
+        client.with_ledger(Markers(LockName::parse(name).unwrap())).await.unwrap()
+    });
+    let mut keys: Vec<_> = marks.into_iter().map(|mark| mark.key).collect();
+    keys.sort();
+    keys
+}
+
+/// A store whose jobs run at a chosen wall clock time.
+struct Calendar(Fixture);
+
+impl Calendar {
+    /// Returns `None`, and reports a skip, where a process cannot be given its own clock.
+    fn new() -> Option<Self> {
+        if !has("cc") {
+            return None;
+        }
+        let store = Fixture::start(Kind::Redis)?;
+        std::fs::write(store.path("shim.c"), include_str!("../../clock_shim.c")).unwrap();
+        let mut cc = tool("cc");
+        cc.args(["-shared", "-fPIC", "-o", "shim.so", "shim.c", "-ldl"]).current_dir(store.path(""));
+        let calendar = Self(store);
+        assert!(cc.status().unwrap().success());
+        if calendar.at("2027-01-01T00:00:00Z", "UTC", &["--version"]).code == Some(99) {
+            eprintln!("skipped: the clock shim does not work here");
+            return None;
+        }
+        Some(calendar)
+    }
+
+    fn at(&self, time: &str, host_zone: &str, args: &[&str]) -> Finished {
+        let now = i64::try_from(Clock::system().wall_micros() / 1000).unwrap();
+        let shift = time.parse::<Timestamp>().unwrap().as_millisecond() - now;
+        let mut command = self.0.leasehold(args);
+        command.env("LD_PRELOAD", self.0.path("shim.so")).env("CLOCK_SHIM_MS", shift.to_string());
+        Process::spawn(command.env("TZ", host_zone)).wait()
+    }
+
+    /// Returns whether the job ran, and stderr.
+    fn job(&self, name: &str, flags: &[&str], time: &str, host_zone: &str) -> (bool, String) {
+        let run = self.at(time, host_zone, &[&["run", name], flags, &["--", "echo", "ran"]].concat());
+        assert_eq!(run.code, Some(0), "{run:?}");
+        (run.stdout == "ran\n", run.stderr)
+    }
+}
+
+const RAN: (bool, String) = (true, String::new());
+const SKIPPED: (bool, String) = (false, String::new());
+
+#[test]
+fn crontab_spellings_run_once_in_every_slot_on_redis() {
+    let Some(calendar) = Calendar::new() else { return };
+    for (name, period, same, next) in [
+        ("nickname", "@daily", "2027-01-05T23:00:00Z", "2027-01-06T07:00:01Z"),
+        ("padded", "daily ", "2027-01-05T23:00:00Z", "2027-01-06T07:00:01Z"),
+        ("steps", "*/15 * * * *", "2027-01-05T07:13:00Z", "2027-01-05T07:15:01Z"),
+        ("host-zone", "0 2 * * *", "2027-01-06T06:58:00Z", "2027-01-06T07:00:01Z"),
+    ] {
+        let run = |time| calendar.job(name, &["--once", period], time, "America/New_York");
+        assert_eq!([run("2027-01-05T07:00:01Z"), run(same), run(next)], [RAN, SKIPPED, RAN], "{period}");
+    }
+    assert_eq!(marker_keys(&calendar.0, "nickname"), ["2027-01-05", "2027-01-06", "@daily"]);
+}
+
+#[test]
+fn a_key_that_looks_like_a_schedule_warns_on_every_run_on_sqlite() {
+    let store = Fixture::sqlite();
+    job(&store, "creates-the-store", &[]);
+    for (flag, key, warns) in [
+        ("--once", "24H", true),
+        ("--once", "weekdays", true),
+        ("--once", "order-17", false),
+        ("--once", "10017", false),
+        ("--once-key", "24H ", false),
+        ("--once-key", "daily", false),
+        ("--once-key", "dayly", false),
+    ] {
+        let before = runs(&store);
+        for _ in 0..2 {
+            let run = job(&store, "j", &[flag, key]);
+            assert_eq!((run.code, run.stderr.contains("constant key")), (Some(0), warns), "{key}: {run:?}");
+        }
+        assert_eq!(runs(&store), before + 1, "{key}");
+        assert!(marker_keys(&store, "j").contains(&key.to_owned()), "{key}");
+    }
+    let status: Value = serde_json::from_str(&store.run(&["status", "j", "--json"]).stdout).unwrap();
+    assert_eq!((&status["once"]["slot"], &status["once"]["done"]), (&"dayly".into(), &true.into()));
+    assert!(store.run(&["forget", "j", "--once-key", "daily"]).stdout.starts_with("forgot"));
+    for refused in [&["--once", "dayly"][..], &["--once-key", ""], &["--once-key", "a", "--shared"]] {
+        assert_eq!(job(&store, "j", refused).code, Some(64), "{refused:?}");
+    }
+}
+
+#[test]
+fn once_key_in_a_file_is_literal_and_a_stronger_once_replaces_it_on_sqlite() {
+    let store = Fixture::sqlite();
+    write_config(&store, "[run]\nonce_key = '@yearly'\n[[lock]]\nmatch = 'b'\nonce = '0 0 1 1 *'\n");
+    for name in ["a", "b"] {
+        assert_eq!(job(&store, name, &[]).code, Some(0));
+    }
+    assert_eq!(marker_keys(&store, "a"), ["@yearly"]);
+    assert_eq!(marker_keys(&store, "b").len(), 2, "a slot and its alias");
+    write_config(&store, "[run]\nonce_key = 'k'\nonce = 'daily'\n");
+    assert_eq!(job(&store, "a", &[]).code, Some(78));
+}
+
+#[test]
+fn a_skip_caused_by_a_change_of_the_utc_offset_warns_and_tz_local_avoids_it_on_redis() {
+    let Some(calendar) = Calendar::new() else { return };
+    let (march, april) = ("2027-03-01T00:00:01+00:00", "2027-04-01T00:00:01+01:00");
+    let utc = |time| calendar.job("utc", &["--once", "monthly"], time, "Europe/London");
+    assert_eq!([utc(march), utc("2027-03-30T00:00:01+01:00")], [RAN, SKIPPED]);
+    let (ran, said) = utc(april);
+    assert!(!ran && said.contains("from +00:00 to +01:00") && said.contains("--tz local"), "{said}");
+    let local = |time| calendar.job("local", &["--once", "monthly", "--tz", "local"], time, "Europe/London");
+    assert_eq!([local(march), local(april), local(april)], [RAN, RAN, SKIPPED]);
+}
+
+#[test]
+fn a_duration_follows_tz_on_redis() {
+    let Some(calendar) = Calendar::new() else { return };
+    let run =
+        |length, time| calendar.job(length, &["--once", length, "--tz", "America/New_York"], time, "UTC");
+    let day = ["2027-01-05T09:00:00-05:00", "2027-01-05T17:00:00-05:00", "2027-01-05T20:00:00-05:00"];
+    assert_eq!(day.map(|time| run("12h", time)), [RAN, RAN, SKIPPED]);
+    let repeated_hour = ["2027-11-07T01:10:00-04:00", "2027-11-07T01:10:00-05:00"];
+    assert_eq!(repeated_hour.map(|time| run("1h", time)), [RAN, RAN]);
+}
+
+#[test]
+fn the_same_hour_is_one_slot_in_every_zone_on_redis() {
+    let Some(calendar) = Calendar::new() else { return };
+    let run = |zone| calendar.job("j", &["--once", "hourly", "--tz", zone], "2027-01-05T09:10:00Z", "UTC");
+    assert_eq!(["UTC", "Etc/UTC", "Europe/Berlin"].map(run), [RAN, SKIPPED, SKIPPED]);
+}

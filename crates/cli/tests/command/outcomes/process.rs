@@ -1,0 +1,60 @@
+//! The command as a process: what happens when the wrapper is killed, and what the command sees when wrapped.
+
+mod killed;
+mod lead;
+mod terminal;
+mod wrapped;
+
+use std::os::unix::process::CommandExt as _;
+
+use crate::fixture::{Fixture, Process, wait_until};
+use crate::tools::kill_command;
+
+/// Starts `leasehold` in its own process group, so that a terminal that the tests run at plays no part.
+fn spawn(fixture: &Fixture, args: &[&str]) -> Process {
+    Process::spawn(fixture.leasehold(args).process_group(0))
+}
+
+/// Waits until the command has written a pid to this file.
+fn pid_in(fixture: &Fixture, file: &str) -> u32 {
+    wait_until(&format!("{file} holds a pid"), || fixture.read(file).ends_with('\n'));
+    fixture.read(file).trim().parse().unwrap()
+}
+
+/// The state letter of a process; `None` once it is gone.
+fn state(pid: u32) -> Option<char> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    stat.rsplit_once(") ")?.1.chars().next()
+}
+
+fn is_alive(pid: u32) -> bool {
+    state(pid).is_some_and(|state| !matches!(state, 'Z' | 'X'))
+}
+
+fn kill(signal: &str, pid: u32) {
+    assert!(kill_command().args(["-s", signal, &pid.to_string()]).status().unwrap().success());
+}
+
+fn status(fixture: &Fixture, name: &str) -> serde_json::Value {
+    serde_json::from_str(&fixture.run(&["status", name, "--json"]).stdout).unwrap()
+}
+
+fn wait_for_waiter(fixture: &Fixture, name: &str) {
+    wait_until("a waiter is queued", || status(fixture, name)["waiters"].as_array().unwrap().len() == 1);
+}
+
+fn guard_of(wrapper: u32) -> Option<u32> {
+    let children = std::fs::read_to_string(format!("/proc/{wrapper}/task/{wrapper}/children")).ok()?;
+    let name = |pid: u32| std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+    let mut children = children.split_whitespace().map(|pid| pid.parse().unwrap());
+    children.find(|pid| name(*pid) == "leasehold-guard\n" && is_alive(*pid))
+}
+
+/// Kills a wrapper and its guard so that neither can react to the other's death.
+fn kill_with_guard(wrapper: u32) {
+    let guard = guard_of(wrapper).unwrap();
+    kill("STOP", wrapper);
+    wait_until("the wrapper is stopped", || state(wrapper) == Some('T'));
+    kill("KILL", guard);
+    kill("KILL", wrapper);
+}

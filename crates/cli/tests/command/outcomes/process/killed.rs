@@ -1,0 +1,94 @@
+//! SIGKILL of the wrapper, of its guard, or of both.
+
+use super::{guard_of, is_alive, kill, kill_with_guard, pid_in, spawn, status, wait_for_waiter};
+use crate::fixture::{Fixture, Kind, wait_until};
+
+/// A command with a child in its process group. Both outlast every wait of a test.
+const JOB: &str = "sleep 100 & echo $! > child; echo $$ > command; wait";
+
+#[test]
+fn the_process_group_dies_with_the_wrapper_and_its_guard_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    let wrapper = spawn(&fixture, &["run", "job", "-c", JOB]);
+    let pids = ["command", "child"].map(|file| pid_in(&fixture, file));
+    kill_with_guard(wrapper.pid());
+    wait_until("the group is dead", || !pids.into_iter().any(is_alive));
+}
+
+#[test]
+fn the_command_survives_its_guard_alone_and_dies_with_the_replacement_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let wrapper = spawn(&fixture, &["run", "job", "-c", JOB]);
+    let pids = ["command", "child"].map(|file| pid_in(&fixture, file));
+    let first = guard_of(wrapper.pid()).unwrap();
+    kill("KILL", first);
+    wait_until("the guard is replaced", || guard_of(wrapper.pid()).is_some_and(|guard| guard != first));
+    assert!(pids.into_iter().all(is_alive));
+    kill_with_guard(wrapper.pid());
+    wait_until("the group is dead", || !pids.into_iter().any(is_alive));
+}
+
+#[test]
+fn released_descendants_outlive_a_clean_exit_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let job = "echo $PPID > guard; (until [ -e go ]; do sleep 0.02; done; touch survived) > /dev/null 2>&1 &";
+    let finished = spawn(&fixture, &["run", "job", "--descendants", "release", "-c", job]).wait();
+    assert_eq!(finished.code, Some(0), "{finished:?}");
+    let guard = pid_in(&fixture, "guard");
+    wait_until("the guard has exited", || !is_alive(guard));
+    std::fs::write(fixture.path("go"), "").unwrap();
+    wait_until("the descendant goes on", || fixture.path("survived").exists());
+}
+
+fn the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead(kind: Kind) {
+    let Some(fixture) = Fixture::start(kind) else { return };
+    let job = "setsid sh -c 'echo $$ > escaped; exec sleep 100' & wait";
+    let wrapper = spawn(&fixture, &["run", "a", "--also", "b", "--ttl", "5m", "-c", job]);
+    pid_in(&fixture, "escaped");
+    let waiter = spawn(&fixture, &["run", "b", "--wait", "40s", "-c", "! kill -0 $(cat escaped)"]);
+    wait_for_waiter(&fixture, "b");
+    wrapper.signal("KILL");
+    let finished = waiter.wait();
+    assert_eq!(finished.code, Some(0), "{kind:?}: {finished:?}");
+    wait_until("the first lock is free", || status(&fixture, "a")["state"] == "free");
+    wait_until("the history shows the run", || fixture.run(&["history", "a"]).stdout.contains("unknown"));
+}
+
+#[test]
+fn the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead_on_redis() {
+    the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead(Kind::Redis);
+}
+
+#[test]
+fn the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead_on_etcd() {
+    the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead(Kind::Etcd);
+}
+
+#[test]
+fn the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead_on_zookeeper() {
+    the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead(Kind::Zookeeper);
+}
+
+#[test]
+fn the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead_on_postgres() {
+    the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead(Kind::Postgres);
+}
+
+#[test]
+fn the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead_on_mariadb() {
+    the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead(Kind::Mysql);
+}
+
+#[test]
+fn the_guard_keeps_the_cooldown_unless_failures_release_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    for (on_fail, state) in [("hold", "cooling"), ("release", "free")] {
+        let job = format!("echo $$ > {on_fail}; exec sleep 100");
+        let args = ["run", on_fail, "--ttl", "5m", "--at-least", "1h", "--on-fail", on_fail, "-c", &job];
+        let wrapper = spawn(&fixture, &args);
+        pid_in(&fixture, on_fail);
+        wrapper.signal("KILL");
+        wait_until("the lease has ended", || status(&fixture, on_fail)["state"] != "held");
+        assert_eq!(status(&fixture, on_fail)["state"], state);
+    }
+}

@@ -1,0 +1,90 @@
+//! `lead` with a standby: leftover processes, signals and outages.
+
+use leasehold_harness::faults::proxy::Mode;
+
+use super::{is_alive, kill, pid_in, spawn, status, wait_for_waiter};
+use crate::fixture::{Fixture, Kind, Process, wait_until};
+
+fn standby(fixture: &Fixture, job: &str) -> Process {
+    let standby = spawn(fixture, &["lead", "svc", "-c", job]);
+    wait_for_waiter(fixture, "svc");
+    standby
+}
+
+#[test]
+fn leftovers_of_a_failed_leader_are_stopped_before_the_standby_starts_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    // The child process records SIGTERM and keeps running, so SIGKILL has to follow.
+    let job = "sh -c 'trap \"touch asked\" TERM; echo $$ > helper; while :; do sleep 0.02; done' & \
+               until [ -e fail ]; do sleep 0.02; done; exit 1";
+    let leader = spawn(&fixture, &["lead", "svc", "--grace", "2s", "--backoff", "10m", "-c", job]);
+    pid_in(&fixture, "helper");
+    let standby = standby(&fixture, "kill -0 $(cat helper) && touch overlap; true");
+    std::fs::write(fixture.path("fail"), "").unwrap();
+    assert_eq!(standby.wait().code, Some(0));
+    assert!(fixture.path("asked").exists() && !fixture.path("overlap").exists());
+    leader.signal("TERM");
+    let stderr = leader.wait().stderr;
+    assert!(stderr.contains("--descendants wait|release") && stderr.contains("--grace"), "{stderr}");
+}
+
+#[test]
+fn descendants_wait_keeps_leading_for_leftovers_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let job = "echo $$ > command; (until [ -e done ]; do sleep 0.02; done; touch finished) &";
+    let leader = spawn(&fixture, &["lead", "svc", "--descendants", "wait", "-c", job]);
+    let command = pid_in(&fixture, "command");
+    wait_until("the command has ended", || !is_alive(command));
+    assert_eq!(status(&fixture, "svc")["state"], "held");
+    std::fs::write(fixture.path("done"), "").unwrap();
+    assert_eq!(leader.wait().code, Some(0));
+    assert!(fixture.path("finished").exists());
+}
+
+#[test]
+fn the_standby_does_not_wait_out_the_ttl_of_a_killed_leader_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    let leader = spawn(&fixture, &["lead", "svc", "--ttl", "5m", "-c", "echo $$ > first; exec sleep 100"]);
+    let first = pid_in(&fixture, "first");
+    let _standby = standby(&fixture, "echo $$ > second; exec sleep 100");
+    leader.signal("KILL");
+    pid_in(&fixture, "second");
+    assert!(!is_alive(first));
+}
+
+#[test]
+fn without_a_terminal_a_command_that_dies_of_any_signal_is_restarted_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let job = "echo $$ >> terms; exec sleep 100";
+    let mut command = fixture.command("setsid");
+    command.arg(crate::fixture::binary()).args(["lead", "svc", "--backoff", "10ms", "-c", job]);
+    let mut leader = Process::spawn(&mut command);
+    let term = |index: usize| fixture.read("terms").lines().nth(index).map(|pid| pid.parse::<u32>().unwrap());
+    for (index, signal) in ["HUP", "INT", "TERM", "KILL"].into_iter().enumerate() {
+        wait_until("the command runs", || term(index).is_some());
+        kill(signal, term(index).unwrap());
+        wait_until("the command is restarted", || term(index + 1).is_some() || !leader.is_running());
+        assert!(leader.is_running(), "lead ended after SIG{signal}");
+    }
+    let children = std::fs::read_to_string(format!("/proc/{0}/task/{0}/children", leader.pid())).unwrap();
+    assert!(children.split_whitespace().count() < 4, "old guards are not reaped: {children}");
+}
+
+#[test]
+fn one_of_two_leads_again_after_an_outage_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    let args = ["lead", "svc", "--ttl", "3s", "--timeout", "1s", "-c", "echo $$ >> terms; exec sleep 100"];
+    let first = spawn(&fixture, &args);
+    let command = pid_in(&fixture, "terms");
+    let mut both = [first, spawn(&fixture, &args)];
+    wait_for_waiter(&fixture, "svc");
+    fixture.proxy().set(Mode::Refuse);
+    fixture.proxy().cut();
+    wait_until("the command is stopped", || !is_alive(command));
+    fixture.proxy().set(Mode::Pass);
+    wait_until("somebody leads again", || fixture.read("terms").lines().count() > 1);
+    wait_for_waiter(&fixture, "svc");
+    assert!(both.iter_mut().all(Process::is_running));
+    let terms = fixture.read("terms");
+    assert!(terms.lines().filter(|pid| is_alive(pid.parse().unwrap())).count() <= 1, "{terms}");
+}

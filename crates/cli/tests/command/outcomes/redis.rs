@@ -1,0 +1,63 @@
+//! Outcomes that are specific to Redis and Valkey.
+
+use leasehold_harness::servers::redis::{Redis, ask, tls_url, url};
+use leasehold_harness::servers::there;
+
+use crate::fixture::{Fixture, Kind, Process};
+
+#[test]
+fn fail_open_does_not_cover_a_wrong_scheme_database_or_trust_store() {
+    let Some(plain) = Fixture::start(Kind::Redis) else { return };
+    let Some(secure) = there(Redis { tls: true, ..Redis::default() }.start()) else { return };
+    let secure_port = secure.address().port();
+    let tls_to_plain = tls_url(&secure)
+        .replace(&format!(":{secure_port}"), &format!(":{}", plain.server().address().port()));
+    for (store, certificates, cause) in [
+        (url(&secure), None, "requires TLS"),
+        (tls_to_plain, None, "TLS"),
+        (format!("rediss://localhost:{secure_port}"), Some("missing.pem"), "cannot set up TLS"),
+        (format!("{}/99", plain.url()), None, "no database"),
+    ] {
+        let mut command =
+            plain.leasehold(&["run", "job", "--store-down", "run", "--timeout", "30s", "--", "echo", "ran"]);
+        command.env("LEASEHOLD_STORE", &store).envs(certificates.map(|file| ("SSL_CERT_FILE", file)));
+        let run = Process::spawn(&mut command).wait();
+        assert_eq!((run.code, run.stdout.as_str()), (Some(77), ""), "{store}: {run:?}");
+        assert!(run.stderr.contains(cause), "{store}: {run:?}");
+    }
+}
+
+#[test]
+fn a_marker_or_pause_in_a_newer_format_stops_the_job() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    for key in ["lh:{lock:job}:m:once", "lh:{lock:lh:pauses}:m:pause"] {
+        ask(fixture.server(), &["FLUSHALL"]).unwrap();
+        ask(fixture.server(), &["HSET", key, "job", "v2|1|2|me|"]).unwrap();
+        let run = fixture.run(&["run", "job", "--once", "daily", "--", "echo", "ran"]);
+        assert_eq!((run.code, run.stdout.as_str()), (Some(76), ""), "{key}: {run:?}");
+    }
+}
+
+#[test]
+fn a_good_run_under_one_prefix_does_not_silence_the_alarm_of_another() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    let run = |prefix: &str, command: &str| {
+        let store = format!("{}?prefix={prefix}", fixture.url());
+        fixture.run(&["-s", &store, "run", "job", "--overdue", "1s", "--", command])
+    };
+    assert_eq!(run("prod:", "false").code, Some(1));
+    // The limit has to pass.
+    std::thread::sleep(std::time::Duration::from_millis(1100));
+    assert_eq!(run("staging:", "true").code, Some(0));
+    let prod = run("prod:", "false");
+    assert!(prod.stderr.contains("job is overdue: no successful run"), "{prod:?}");
+}
+
+#[test]
+fn too_few_replicas_are_named_as_the_cause() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    let store = format!("{}?min_replicas=1", fixture.url());
+    let run = fixture.run(&["-s", &store, "run", "job", "--", "echo", "ran"]);
+    assert_eq!((run.code, run.stdout.as_str()), (Some(69), ""), "{run:?}");
+    assert!(run.stderr.contains("fewer than 1 replicas"), "{run:?}");
+}

@@ -1,0 +1,108 @@
+//! How `run` acquires, waits, skips and gives up.
+
+mod limits;
+mod outages;
+mod replace;
+
+use leasehold_harness::servers::there;
+use leasehold_harness::servers::zookeeper::ZooKeeper;
+use serde_json::Value;
+
+use crate::fixture::{Fixture, Kind, Process, wait_until};
+
+/// Runs until the file `finish` exists, or the test's directory is gone.
+const HOLD: &str = "touch held; while [ -e held ] && [ ! -e finish ]; do sleep 0.05; done";
+
+/// Starts a run that holds the lock until [`finish`], and bypasses the proxy.
+fn hold(fixture: &Fixture, name: &str, flags: &[&str]) -> Process {
+    let url = fixture.direct_url();
+    let holder = fixture.spawn(&[&["run", name, "-s", &url], flags, &["-c", HOLD]].concat());
+    wait_until("the holder runs", || fixture.path("held").exists());
+    holder
+}
+
+fn finish(fixture: &Fixture) {
+    std::fs::write(fixture.path("finish"), "").unwrap();
+}
+
+fn status(fixture: &Fixture, name: &str) -> Value {
+    let status = fixture.run(&["status", name, "--json", "-s", &fixture.direct_url()]);
+    serde_json::from_str(&status.stdout).unwrap_or_else(|_| panic!("{status:?}"))
+}
+
+fn wait_for_waiters(fixture: &Fixture, name: &str, count: usize) {
+    wait_until("the waiters are queued", || {
+        status(fixture, name)["waiters"].as_array().unwrap().len() == count
+    });
+}
+
+#[test]
+fn a_skip_with_timeout_points_to_wait_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let _holder = hold(&fixture, "job", &[]);
+    let skipped = fixture.run(&["run", "job", "-v", "--timeout", "10s", "--", "true"]);
+    assert_eq!(skipped.code, Some(0), "{skipped:?}");
+    assert!(skipped.stderr.contains("--wait waits for the lock"), "{skipped:?}");
+}
+
+#[test]
+fn a_skip_warns_if_the_lock_is_only_reserved_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let _holder = hold(&fixture, "b", &[]);
+    let _waiter = fixture.spawn(&["run", "a", "--also", "b", "--wait", "60s", "--", "true"]);
+    wait_for_waiters(&fixture, "b", 1);
+    let skipped = fixture.run(&["run", "a", "--", "echo", "ran"]);
+    assert_eq!((skipped.code, skipped.stdout.as_str()), (Some(0), ""), "{skipped:?}");
+    assert!(skipped.stderr.contains("warning: skipped, a is reserved by "), "{skipped:?}");
+    assert_eq!(fixture.run(&["run", "b", "--", "true"]).stderr, "");
+}
+
+#[test]
+fn a_dead_waiter_does_not_make_a_run_skip_a_free_lock_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    let holder = hold(&fixture, "job", &[]);
+    let waiter = fixture.spawn(&["run", "job", "--fair", "--wait", "60s", "--", "true"]);
+    wait_for_waiters(&fixture, "job", 1);
+    waiter.signal("STOP");
+    finish(&fixture);
+    holder.wait();
+    let next = fixture.run(&["run", "job", "--", "echo", "ran"]);
+    assert_eq!((next.code, next.stdout.as_str()), (Some(0), "ran\n"), "{next:?}");
+}
+
+#[test]
+fn a_command_starts_under_the_full_ttl_after_a_wait_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    let _holder = hold(&fixture, "job", &[]);
+    let waiter = fixture.spawn(&["run", "job", "-vv", "--ttl", "60s", "--wait", "60s", "--", "true"]);
+    wait_for_waiters(&fixture, "job", 1);
+    finish(&fixture);
+    let waiter = waiter.wait();
+    assert_eq!(waiter.code, Some(0), "{waiter:?}");
+    let (before_start, _) = waiter.stderr.split_once("job held (token").unwrap();
+    // After a slow grant the library renews the lease itself, before it reports it as acquired.
+    let renewed = ["job: renewed, 5", "request to renew job: ok"];
+    assert!(renewed.iter().any(|message| before_start.contains(message)), "{waiter:?}");
+}
+
+#[test]
+fn a_wait_that_runs_out_does_not_call_an_exited_holder_alive_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    assert_eq!(fixture.run(&["acquire", "job", "--ttl", "5m"]).code, Some(0));
+    let late = fixture.run(&["run", "job", "--wait", "100ms", "--", "true"]);
+    assert_eq!(late.code, Some(75), "{late:?}");
+    assert!(late.stderr.contains("the lease ends in 4m") && !late.stderr.contains("alive"), "{late:?}");
+}
+
+#[test]
+fn a_ttl_that_zookeeper_caps_is_reported() {
+    let Some(server) = there(ZooKeeper::default().line("maxSessionTimeout=40000").start()) else { return };
+    let fixture = Fixture::with_server(Kind::Zookeeper, server);
+    let capped = fixture.run(&["run", "job", "--ttl", "20m", "--", "echo", "ran"]);
+    assert_eq!((capped.code, capped.stdout.as_str()), (Some(0), "ran\n"), "{capped:?}");
+    for part in ["the TTL is 40s, not 20m", "maxSessionTimeout"] {
+        assert!(capped.stderr.contains(part), "{capped:?}");
+    }
+    let within = fixture.run(&["run", "job", "--ttl", "30s", "--", "true"]);
+    assert_eq!((within.code, within.stderr.as_str()), (Some(0), ""));
+}

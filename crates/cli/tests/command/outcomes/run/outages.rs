@@ -1,0 +1,100 @@
+//! A store that goes down or silent before, during and after a wait.
+
+use std::time::Duration;
+
+use leasehold::Clock;
+use leasehold_harness::faults::proxy::Mode;
+
+use super::{HOLD, finish, hold, wait_for_waiters};
+use crate::fixture::{Fixture, Kind, wait_until};
+
+fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let clock = Clock::system();
+    let start = clock.now();
+    let done = work();
+    (done, clock.now().since(start))
+}
+
+#[test]
+fn a_queued_waiter_outlasts_an_outage_unless_it_has_a_timeout_or_a_policy_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    let _holder = hold(&fixture, "job", &[]);
+    let waiter = |flags: &[&str]| fixture.spawn(&[&["run", "job"], flags, &["--", "echo", "ran"]].concat());
+    let patient = [waiter(&["--wait", "60s"]), waiter(&["--wait", "forever"])];
+    let with_policy = waiter(&["--wait", "60s", "--store-down", "skip"]);
+    // Longer than the default, so the outage has outlasted that when this one gives up.
+    let with_timeout = waiter(&["--wait", "60s", "--timeout", "8s"]);
+    wait_for_waiters(&fixture, "job", 4);
+    fixture.proxy().set(Mode::Refuse);
+    let (with_policy, with_timeout) = (with_policy.wait(), with_timeout.wait());
+    assert_eq!((with_policy.code, with_policy.stdout.as_str()), (Some(0), ""), "{with_policy:?}");
+    assert_eq!(with_timeout.code, Some(69), "{with_timeout:?}");
+    fixture.proxy().set(Mode::Pass);
+    finish(&fixture);
+    for waiter in patient.map(|waiter| waiter.wait()) {
+        assert_eq!((waiter.code, waiter.stdout.as_str()), (Some(0), "ran\n"), "{waiter:?}");
+    }
+}
+
+#[test]
+fn a_wait_that_ends_in_an_outage_reports_the_outage_and_what_may_remain_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    let _holder = hold(&fixture, "job", &[]);
+    let waiter = fixture.spawn(&["run", "job", "--ttl", "10m", "--wait", "4s", "--", "true"]);
+    wait_for_waiters(&fixture, "job", 1);
+    fixture.proxy().set(Mode::Freeze);
+    let waiter = waiter.wait();
+    assert_eq!(waiter.code, Some(69), "{waiter:?}");
+    assert!(waiter.stderr.contains("job may remain locked for up to "), "{waiter:?}");
+}
+
+#[test]
+fn the_wait_bounds_connecting_to_a_silent_store_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    fixture.proxy().set(Mode::Freeze);
+    let (run, took) = timed(|| fixture.run(&["run", "job", "--wait", "0", "--timeout", "30s", "--", "true"]));
+    assert_eq!(run.code, Some(69), "{run:?}");
+    assert!((Duration::from_secs(2)..Duration::from_secs(10)).contains(&took), "{took:?}");
+}
+
+#[test]
+fn skipping_a_store_that_was_never_reached_is_silent_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    fixture.proxy().set(Mode::Freeze);
+    let run = fixture.run(&["run", "job", "--timeout", "1s", "--store-down", "skip", "--", "echo", "ran"]);
+    assert_eq!((run.code, run.stdout.as_str(), run.stderr.as_str()), (Some(0), "", ""));
+}
+
+#[test]
+fn a_zero_wait_completes_its_attempt_on_a_slow_link_on_postgres() {
+    let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
+    assert_eq!(fixture.run(&["run", "job", "--", "true"]).code, Some(0));
+    // Connecting alone takes longer than the 2 s that a silent store gets.
+    fixture.proxy().set(Mode::Delay(Duration::from_millis(300)));
+    let run = fixture.run(&["run", "job", "--wait", "0", "--timeout", "30s", "--", "echo", "ran"]);
+    assert_eq!((run.code, run.stdout.as_str(), run.stderr.as_str()), (Some(0), "ran\n", ""));
+}
+
+#[test]
+fn everything_after_the_command_shares_one_timeout_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    let run = fixture.spawn(&["run", "job", "--ttl", "10m", "--timeout", "6s", "-c", HOLD]);
+    wait_until("the command runs", || fixture.path("held").exists());
+    fixture.proxy().set(Mode::Freeze);
+    finish(&fixture);
+    let (run, took) = timed(|| run.wait());
+    assert_eq!(run.code, Some(0), "{run:?}");
+    assert!(took < Duration::from_secs(11), "two timeouts would be 12s, but it took {took:?}");
+    assert!(run.stderr.contains("job may remain locked for up to 9m"), "{run:?}");
+}
+
+#[test]
+fn fail_open_does_not_cover_a_refused_login_on_postgres() {
+    let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
+    let url = fixture.url().replace("locks@", "nobody@");
+    for policy in ["skip", "run"] {
+        let run =
+            fixture.run(&["run", "job", "-s", &url, "--wait", "0", "--store-down", policy, "-c", "echo ran"]);
+        assert_eq!((run.code, run.stdout.as_str()), (Some(77), ""), "{run:?}");
+    }
+}

@@ -1,0 +1,171 @@
+//! `acquire`, `try` and the commands that use their lease.
+
+use leasehold_harness::faults::proxy::Mode;
+use leasehold_harness::servers::redis::Redis;
+use leasehold_harness::servers::there;
+use leasehold_harness::servers::zookeeper::ZooKeeper;
+
+use super::{expect, hold, run, shell, spawn, spawn_to_files, status, write_config};
+use crate::fixture::{Fixture, Kind, Process, wait_until};
+
+fn run_uses_the_lease_of_an_earlier_acquire_and_leaves_it_held(kind: Kind) {
+    let Some(fixture) = Fixture::start(kind) else { return };
+    expect(&shell(&fixture, "$LH acquire dep --ttl 5m --print sh > vars"), 0, "");
+    let token = status(&fixture, "dep")["token"].to_string();
+    for (line, code, text) in [
+        ("$LH run dep -c 'echo under $LEASE_TOKEN; $LH check'", 0, format!("under {token}")),
+        ("$LH run dep --wait 20s -c 'exit 9'", 9, String::new()),
+        ("$LH run other -- $LH run dep -c 'echo under $LEASE_TOKEN'", 0, format!("under {token}")),
+        ("eval \"$($LH acquire b --print sh)\"; $LH run dep -- echo ran; $LH release", 0, "ran".to_owned()),
+        ("$LH run dep -- ./missing", 127, "not found".to_owned()),
+        ("$LH run dep --nested fail -- true", 75, "LH0042".to_owned()),
+        ("$LH run dep --also c --wait 20s -- true", 75, "LH0042".to_owned()),
+        ("$LH acquire dep --wait 100ms", 75, "an earlier acquire of this script".to_owned()),
+        ("LEASE_HOLDER=other $LH run dep --busy fail -- true", 75, "LH0011".to_owned()),
+    ] {
+        expect(&shell(&fixture, &format!(". ./vars; {line}")), code, &text);
+        assert_eq!(status(&fixture, "dep")["token"].to_string(), token, "{line}");
+    }
+    let after = shell(&fixture, ". ./vars; $LH release && $LH run dep -c 'echo $LEASE_TOKEN'");
+    assert!(after.stdout.trim().parse::<u64>().unwrap() > token.parse().unwrap(), "{after:?}");
+}
+
+#[test]
+fn run_uses_the_lease_of_an_earlier_acquire_and_leaves_it_held_on_sqlite() {
+    run_uses_the_lease_of_an_earlier_acquire_and_leaves_it_held(Kind::Sqlite);
+}
+
+#[test]
+fn run_uses_the_lease_of_an_earlier_acquire_and_leaves_it_held_on_redis() {
+    run_uses_the_lease_of_an_earlier_acquire_and_leaves_it_held(Kind::Redis);
+}
+
+#[test]
+fn run_renews_the_lease_of_a_script_and_stops_when_it_is_broken_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let script = "eval \"$($LH acquire dep --ttl 6s --print sh)\"; exec $LH run dep -c 'touch up; sleep 50'";
+    let running = Process::spawn(fixture.command("sh").args(["-c", script]));
+    wait_until("the command runs", || fixture.path("up").exists());
+    let before = status(&fixture, "dep");
+    let renewals = |status: &serde_json::Value| status["holders"][0]["renewals"].as_u64();
+    wait_until("the lease is renewed", || renewals(&status(&fixture, "dep")) > renewals(&before));
+    expect(&run(&fixture, &format!("break dep --yes --note stuck --token {}", before["token"])), 0, "broken");
+    expect(&running.wait(), 79, "(\"stuck\")");
+}
+
+#[test]
+fn a_nested_dry_run_runs_nothing_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    for outer in ["$LH run a --", "eval \"$($LH acquire a --print sh)\";"] {
+        expect(&shell(&fixture, &format!("{outer} $LH run a --dry-run -- touch ran")), 0, "nothing is run");
+        assert!(!fixture.path("ran").exists(), "{outer}");
+    }
+}
+
+#[test]
+fn a_nested_run_warns_of_flags_that_it_ignores_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    for outer in ["$LH run a --", "eval \"$($LH acquire a --print sh)\";"] {
+        let nested =
+            shell(&fixture, &format!("{outer} $LH run a --once daily --at-least=1h --ttl 5m -- true"));
+        for flag in ["--once", "--at-least", "--ttl"] {
+            expect(&nested, 0, &format!("{flag} has no effect"));
+        }
+    }
+}
+
+#[test]
+fn release_finds_the_store_and_namespace_of_its_lease_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let script = "set -e
+        eval \"$($LH -s sqlite:first.db --namespace ns acquire x --print sh)\"
+        eval \"$($LH -s sqlite:second.db acquire y --print sh)\"
+        cd /
+        $LH check x; $LH renew x; $LH release x
+        $LH run z -- $LH status z --json
+        LEASEHOLD_NAMESPACE=other $LH release";
+    // Other locks stay in the usual store.
+    expect(&shell(&fixture, script), 0, "locks.db");
+    expect(&run(&fixture, "-s sqlite:first.db --namespace ns status x"), 1, "FREE");
+    expect(&run(&fixture, "-s sqlite:second.db status y"), 1, "FREE");
+}
+
+#[test]
+fn exports_have_no_password_and_release_uses_the_configured_one_on_redis() {
+    let Some(server) = there(Redis::default().start()) else { return };
+    leasehold_harness::servers::redis::ask(&server, &["CONFIG", "SET", "requirepass", "hunter2"]).unwrap();
+    let fixture = Fixture::with_server(Kind::Redis, server);
+    let url = fixture.url().replace("//", "//:hunter2@");
+    let exports = run(&fixture, &format!("-s {url} acquire x --print sh")).stdout;
+    assert!(!exports.contains("hunter2") && !exports.contains("LEASEHOLD_"), "{exports}");
+    let release = format!("{exports} LEASEHOLD_STORE=sqlite:other.db $LH release");
+    expect(&shell(&fixture, &release), 77, "LEASE_STORE has no password");
+    write_config(&fixture, &format!("[stores.main]\nurl = '{url}'\n"));
+    expect(&shell(&fixture, &release), 0, "");
+    expect(&run(&fixture, "-s main status x"), 1, "FREE");
+}
+
+#[test]
+fn try_refuses_a_paused_lock_and_acquire_waits_for_the_pause_to_end_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    expect(&run(&fixture, "pause dep* --for 10m"), 0, "");
+    for line in ["try dep1", "acquire dep1 --no-wait", "acquire dep1 --wait 0", "acquire dep1 --wait 300ms"] {
+        let refused = run(&fixture, line);
+        expect(&refused, 75, "dep1 is paused until");
+        assert_eq!(refused.stdout, "");
+        assert_eq!(status(&fixture, "dep1")["state"], "paused", "{line}");
+    }
+    let waiter = spawn_to_files(&fixture, "acquire dep1 --wait 50s");
+    wait_until("it waits", || fixture.read("err").contains("paused until"));
+    expect(&run(&fixture, "resume dep*"), 0, "");
+    expect(&waiter.wait(), 0, "");
+    assert_eq!(status(&fixture, "dep1")["token"].to_string(), fixture.read("out").trim());
+}
+
+#[test]
+fn acquire_respects_a_pause_that_begins_while_it_waits_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let holder = hold(&fixture, "dep");
+    let waiter = spawn_to_files(&fixture, "acquire dep");
+    wait_until("it queues", || status(&fixture, "dep")["waiters"][0].is_object());
+    expect(&run(&fixture, "pause dep --for 10m"), 0, "");
+    std::fs::write(fixture.path("done"), "").unwrap();
+    expect(&holder.wait(), 0, "");
+    wait_until("it sees the pause", || fixture.read("err").contains("paused until"));
+    waiter.signal("TERM");
+    expect(&waiter.wait(), 143, "");
+    assert_eq!((fixture.read("out").as_str(), &status(&fixture, "dep")["state"]), ("", &"paused".into()));
+}
+
+#[test]
+fn acquire_keeps_waiting_through_an_outage_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    let direct = fixture.direct_url();
+    let token = run(&fixture, &format!("-s {direct} acquire a --ttl 5m")).stdout;
+    let mut waiter = spawn(&fixture, "acquire a --wait 50s");
+    wait_until("it queues", || status(&fixture, "a")["waiters"][0].is_object());
+    fixture.proxy().set(Mode::Refuse);
+    // Longer than the default timeout.
+    std::thread::sleep(std::time::Duration::from_secs(7));
+    assert!(waiter.is_running(), "{:?}", waiter.wait());
+    fixture.proxy().set(Mode::Pass);
+    expect(&run(&fixture, &format!("break a --yes --token {}", token.trim())), 0, "");
+    expect(&waiter.wait(), 0, "");
+}
+
+#[test]
+fn a_ttl_that_zookeeper_caps_is_reported_as_it_is() {
+    let Some(server) = there(ZooKeeper::default().line("maxSessionTimeout=40000").start()) else { return };
+    let fixture = Fixture::with_server(Kind::Zookeeper, server);
+    let refused = run(&fixture, "acquire import --ttl 5m");
+    expect(&refused, 78, "the TTL is 40s, not 5m");
+    expect(&refused, 78, "maxSessionTimeout");
+    assert_eq!(status(&fixture, "import")["state"], "free");
+    let taken = run(&fixture, "acquire import --ttl 45s --json");
+    expect(&taken, 0, "\"ttl_ms\":40000");
+    expect(&taken, 0, "maxSessionTimeout");
+    assert_eq!(status(&fixture, "import")["holders"][0]["ttl_ms"], 40_000);
+    expect(&run(&fixture, "status import"), 0, "maxSessionTimeout");
+    let under_run = shell(&fixture, "$LH run long --ttl 20m -c '$LH renew && echo $LEASE_TTL_MS'");
+    assert!(under_run.stdout.trim().parse::<u64>().is_ok_and(|ttl| ttl <= 40_000), "{under_run:?}");
+}

@@ -1,0 +1,65 @@
+//! `break`, and unintended cooldowns.
+
+use leasehold_harness::servers::redis;
+
+use super::{expect, hold, run, shell, status};
+use crate::fixture::{Fixture, Kind};
+
+#[test]
+fn break_ends_a_cooldown_and_records_who_did_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    expect(&run(&fixture, "run k --at-least 10h -- true"), 0, "");
+    expect(&run(&fixture, "status k"), 0, "leasehold break k");
+    expect(&run(&fixture, "break k"), 64, "leasehold break k --yes");
+    expect(&run(&fixture, "break k --token 7 --yes"), 75, "k is in cooldown");
+    assert_eq!(status(&fixture, "k")["state"], "cooling");
+    expect(&run(&fixture, "break k --yes --note typo"), 0, "ended the cooldown of k");
+    expect(&run(&fixture, "run k -- echo ran"), 0, "ran");
+    expect(&run(&fixture, "history k"), 0, "(\"typo\")");
+    // Without a token it never ends a lease.
+    expect(&run(&fixture, "acquire k"), 0, "");
+    expect(&run(&fixture, "break k --yes"), 64, "--yes needs --token");
+    assert_eq!(status(&fixture, "k")["state"], "held");
+}
+
+#[test]
+fn a_run_that_never_gets_all_its_locks_starts_no_cooldown_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let _holder = hold(&fixture, "b");
+    expect(&run(&fixture, "run a --also b --at-least 10h --wait 1s -- true"), 75, "still busy");
+    assert_eq!(status(&fixture, "a")["state"], "free");
+}
+
+#[test]
+fn break_names_a_third_party_holder_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    redis::ask(fixture.server(), &["SET", "lock:x", "theirs"]).unwrap();
+    expect(&run(&fixture, "break x --token 7 --yes"), 75, "held by a third-party client");
+    assert!(redis::ask(fixture.server(), &["GET", "lock:x"]).unwrap().contains("theirs"));
+}
+
+#[test]
+fn a_script_is_told_who_broke_its_lease_and_why_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let exports = run(&fixture, "acquire x --ttl 5m --print sh").stdout;
+    expect(&shell(&fixture, &format!("{exports} $LH break x --token $LEASE_TOKEN --yes --note hung")), 0, "");
+    for command in ["check", "renew", "release"] {
+        let told = shell(&fixture, &format!("{exports} $LH {command}"));
+        expect(&told, 79, ": broken by ");
+        expect(&told, 79, "(\"hung\")");
+    }
+}
+
+#[test]
+fn hints_carry_the_store_and_namespace_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let flags = "--store sqlite:other.db --namespace ns";
+    expect(&run(&fixture, &format!("{flags} acquire x --ttl 5m")), 0, "");
+    for (line, hint) in [
+        ("try x", "acquire x --wait 10m"),
+        ("break x --token 7 --yes", "status x"),
+        ("watch x --until free --timeout 0", "list x"),
+    ] {
+        expect(&run(&fixture, &format!("{flags} {line}")), 75, &format!("leasehold {hint} {flags}"));
+    }
+}

@@ -1,0 +1,97 @@
+//! `status`, `list`, `history` and `watch`, and which store a command uses.
+
+use leasehold_harness::faults::proxy::Mode;
+
+use super::{expect, hold, run, shell, spawn, spawn_to_files, status, write_config};
+use crate::fixture::{Fixture, Kind, Process, wait_until};
+
+fn a_lock_that_a_waiting_run_has_reserved_is_shown_as_reserved(kind: Kind) {
+    let Some(fixture) = Fixture::start(kind) else { return };
+    let _holder = hold(&fixture, "b");
+    let command = "touch started; until [ -e end ]; do sleep 0.05; done";
+    let waiter = fixture.spawn(&["run", "a", "--also", "b", "--wait", "50s", "-c", command]);
+    wait_until("a is reserved", || status(&fixture, "a")["reserved"] == true);
+    assert_eq!(status(&fixture, "a")["state"], "held");
+    assert_eq!(status(&fixture, "b")["reserved"], false);
+    expect(&run(&fixture, "status a"), 0, "it is waiting for b");
+    expect(&run(&fixture, "list"), 0, "reserved: waiting for b");
+    assert_eq!(run(&fixture, "list -o name").stdout, "a\nb\n");
+    expect(&run(&fixture, "history a"), 0, "reserved (waiting for b)");
+    expect(&run(&fixture, "history a --json"), 0, "\"reserved\":true");
+    let _watch = spawn_to_files(&fixture, "watch a");
+    wait_until("watch shows it", || fixture.read("out").contains("reserved"));
+
+    std::fs::write(fixture.path("done"), "").unwrap();
+    wait_until("the command starts", || fixture.path("started").exists());
+    assert_eq!(status(&fixture, "a")["reserved"], false);
+    wait_until("watch shows the start", || fixture.read("out").contains("held"));
+    std::fs::write(fixture.path("end"), "").unwrap();
+    expect(&waiter.wait(), 0, "");
+}
+
+#[test]
+fn a_lock_that_a_waiting_run_has_reserved_is_shown_as_reserved_on_sqlite() {
+    a_lock_that_a_waiting_run_has_reserved_is_shown_as_reserved(Kind::Sqlite);
+}
+
+#[test]
+fn a_lock_that_a_waiting_run_has_reserved_is_shown_as_reserved_on_redis() {
+    a_lock_that_a_waiting_run_has_reserved_is_shown_as_reserved(Kind::Redis);
+}
+
+#[test]
+fn list_and_watch_use_or_name_the_store_that_a_rule_selects_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let (main, pay) = (fixture.url(), format!("sqlite:{}", fixture.path("pay.db").display()));
+    write_config(&fixture, &format!("store = '{main}'\n[[lock]]\nmatch = 'pay:*'\nstore = '{pay}'\n"));
+    let lh = |line: &str| shell(&fixture, &format!("unset LEASEHOLD_STORE; $LH {line}"));
+    expect(&lh("acquire pay:1 --ttl 5m"), 0, "");
+    expect(&lh("list"), 0, &format!("'pay:*' are in the store {pay}"));
+    assert_eq!(lh("list 'pay:*' -o name").stdout, "pay:1\n");
+    assert_eq!(lh("list 'report:*'").stderr, "");
+    expect(&lh("watch pay:1 --until free --timeout 100ms"), 75, "still not free");
+    expect(&lh("watch pay:1 report --until free"), 64, "one store");
+}
+
+#[test]
+fn watch_goes_on_after_an_outage_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    expect(&run(&fixture, "acquire a --ttl 5m"), 0, "");
+    let file = |name| std::fs::File::create(fixture.path(name)).unwrap();
+    let mut watch = fixture.leasehold(&["watch", "*"]);
+    let _watch = Process::spawn(watch.env("LEASEHOLD_TIMEOUT", "2s").stdout(file("out")).stderr(file("err")));
+    wait_until("it shows the holder", || fixture.read("out").contains("held"));
+    fixture.proxy().set(Mode::Refuse);
+    wait_until("it notices", || !fixture.read("err").is_empty());
+    assert!(fixture.read("err").contains("still trying"), "{}", fixture.read("err"));
+    fixture.proxy().set(Mode::Pass);
+    expect(&spawn(&fixture, "acquire b --ttl 5m").wait(), 0, "");
+    wait_until("it shows the next holder", || fixture.read("out").contains("acquired"));
+}
+
+#[test]
+fn blanks_around_a_store_do_not_select_another_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let url = fixture.url();
+    expect(&run(&fixture, "acquire a --ttl 5m"), 0, "");
+    expect(&fixture.run(&["try", "a", "--store", &format!("{url} ")]), 75, "is held");
+    let with_variable =
+        |value: &str| Process::spawn(fixture.leasehold(&["try", "a"]).env("LEASEHOLD_STORE", value)).wait();
+    expect(&with_variable(&format!("{url}\r")), 75, "is held");
+    write_config(&fixture, &format!("store = ' main'\n[stores.main]\nurl = '{url} '\n"));
+    expect(&with_variable("main\r"), 75, "is held");
+    expect(&with_variable(""), 75, "is held");
+}
+
+#[test]
+fn falling_back_to_the_local_file_warns_if_a_store_seems_intended_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    // `--scope fleet` refuses the default file before it is opened: root's is outside of the test's home.
+    let lh = |setup: &str| shell(&fixture, &format!("{setup}; $LH run a --scope fleet -- true"));
+    expect(&lh("export LEASEHOLD_STORE="), 78, "warning: LEASEHOLD_STORE is set but empty");
+    assert!(!lh("unset LEASEHOLD_STORE").stderr.contains("warning"));
+    write_config(&fixture, "[stores.main]\nurl = 'memory:'\n");
+    expect(&lh("unset LEASEHOLD_STORE"), 78, "has no line `store = \"main\"`");
+    write_config(&fixture, "[stores.main]\nurl = 'memory:'\n[[lock]]\nmatch = 'pay:*'\nstore = 'main'\n");
+    assert!(!lh("unset LEASEHOLD_STORE").stderr.contains("warning"));
+}

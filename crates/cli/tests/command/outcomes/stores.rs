@@ -1,0 +1,7 @@
+//! Outcomes that depend on the store: SQLite, PostgreSQL, MySQL, etcd and ZooKeeper.
+
+mod cooldowns;
+mod holders;
+mod ledger;
+mod logins;
+mod sql;

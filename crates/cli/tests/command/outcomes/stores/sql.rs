@@ -1,0 +1,92 @@
+//! New databases, least privileges and blocked statements on PostgreSQL and MySQL.
+
+use std::time::Duration;
+
+use leasehold::Clock;
+use leasehold_harness::servers::mysql::{self, Mysqld};
+use leasehold_harness::servers::{postgres, there};
+
+use crate::fixture::{Fixture, Kind, wait_until};
+
+/// Runs a job as `url`'s user, and asserts that its history shows it.
+fn assert_records_history(fixture: &Fixture, url: &str) {
+    let run = fixture.run(&["-s", url, "run", "job", "--once", "daily", "--", "echo", "ran"]);
+    assert_eq!((run.code, run.stdout.as_str(), run.stderr.as_str()), (Some(0), "ran\n", ""), "{url}");
+    let history = fixture.run(&["-s", url, "history", "job", "--json"]);
+    assert!(history.code == Some(0) && history.stdout.contains("\"token\""), "{url}: {history:?}");
+}
+
+fn printed(fixture: &Fixture, url: &str, file: &str) -> String {
+    let init = fixture.run(&["-s", url, "init", "--print", file]);
+    assert_eq!(init.code, Some(0), "{init:?}");
+    init.stdout
+}
+
+#[test]
+fn a_new_mysql_database_locks_waits_and_keeps_history() {
+    let Some(server) = there(Mysqld::mysql().start()) else { return };
+    let fixture = Fixture::with_server(Kind::Mysql, server);
+    let hold = "touch held; until [ -e done ]; do sleep 0.05; done";
+    let mut holder = fixture.spawn(&["run", "queue", "--", "sh", "-c", hold]);
+    wait_until("the holder starts or fails", || fixture.path("held").exists() || !holder.is_running());
+    assert!(holder.is_running(), "{:?}", holder.wait());
+    let waiter = fixture.spawn(&["run", "queue", "--wait", "60s", "--", "test", "-e", "done"]);
+    let waiting = "SELECT COUNT(*) FROM leasehold_locks WHERE state = 'waits'";
+    wait_until("the waiter queues", || mysql::ask(fixture.server(), waiting).unwrap() == "1");
+    std::fs::write(fixture.path("done"), "").unwrap();
+    assert_eq!((holder.wait().code, waiter.wait().code), (Some(0), Some(0)));
+
+    let url = format!("mysql://least@{}/locks", fixture.server().address());
+    let grants = printed(&fixture, &url, "grants.sql");
+    mysql::ask(fixture.server(), &format!("CREATE USER least;\n{grants}")).unwrap();
+    assert_records_history(&fixture, &url);
+}
+
+#[test]
+fn a_postgres_user_with_the_printed_grants_keeps_history() {
+    let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
+    let url = format!("postgresql://least@{}/locks?schema=jobs", fixture.server().address());
+    let (schema, grants) = (printed(&fixture, &url, "schema.sql"), printed(&fixture, &url, "grants.sql"));
+    let setup = format!("CREATE ROLE least LOGIN; CREATE SCHEMA jobs;\n{schema}\n{grants}");
+    postgres::ask(fixture.server(), &setup).unwrap();
+    assert_records_history(&fixture, &url);
+}
+
+#[test]
+fn a_postgres_user_without_rights_on_the_sequence_keeps_history() {
+    let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
+    let url = format!("postgres://least@{}/locks", fixture.server().address());
+    let schema = printed(&fixture, &url, "schema.sql");
+    let grants = "GRANT SELECT, INSERT, UPDATE, DELETE
+                  ON leasehold_name, leasehold_claim, leasehold_ended, leasehold_mark, leasehold_record TO least;
+                  GRANT SELECT, UPDATE ON leasehold_layout TO least";
+    postgres::ask(fixture.server(), &format!("CREATE ROLE least LOGIN;\n{schema}\n{grants}")).unwrap();
+    assert_records_history(&fixture, &url);
+}
+
+#[test]
+fn a_grant_that_was_blocked_in_mariadb_is_not_committed_after_its_client_has_gone() {
+    let Some(fixture) = Fixture::start(Kind::Mysql) else { return };
+    let ask = |sql: &str| mysql::ask(fixture.server(), sql).unwrap();
+    let sessions =
+        |filter: &str| ask(&format!("SELECT id FROM information_schema.processlist WHERE {filter}"));
+    let is_blocked = || !ask("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'").ends_with("\t0");
+    assert_eq!(fixture.run(&["run", "job", "--", "true"]).code, Some(0));
+
+    std::thread::scope(|scope| {
+        // Locks the table's gaps, as `KEEP_LEASE` does for a lease that is gone.
+        let blocker = "START TRANSACTION; SELECT 1 FROM leasehold_claim LOCK IN SHARE MODE; SELECT SLEEP(60)";
+        scope.spawn(|| drop(mysql::ask(fixture.server(), blocker)));
+        wait_until("the transaction has its locks", || !sessions("state = 'User sleep'").is_empty());
+        let url = format!("{}?timeout=30s", fixture.direct_url());
+        let client = fixture.spawn(&["-s", &url, "run", "job", "--ttl", "10m", "--", "true"]);
+        wait_until("the grant is blocked", is_blocked);
+        drop(client);
+        let clock = Clock::system();
+        let limit = clock.now().after(Duration::from_secs(10));
+        wait_until("the server gives up", || sessions("user = 'locks'").is_empty() || clock.now() > limit);
+        ask(&format!("KILL {}", sessions("state = 'User sleep'")));
+    });
+    wait_until("the server has finished the client's work", || sessions("user = 'locks'").is_empty());
+    assert_eq!(ask("SELECT name FROM leasehold_locks"), "");
+}

@@ -1,0 +1,5 @@
+//! Tests that run only on SQLite: its files, its tie between a lease and the command's processes, and other users.
+
+mod anchored;
+mod file;
+mod strangers;

@@ -1,0 +1,136 @@
+//! The store of a test: which kind it is, how the kinds differ, and direct access that bypasses the command.
+//!
+//! A new store needs a module with a [`Traits`] constant and a [`Driver`], and a row in [`ALL`].
+
+mod etcd;
+mod mysql;
+mod postgres;
+pub(crate) mod redis;
+mod redlock;
+pub(crate) mod sqlite;
+mod zookeeper;
+
+use std::any::Any;
+use std::io::Write as _;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use leasehold_harness::servers::{NoServer, Server, there};
+use rustix::process::Signal;
+
+const VARIABLE: &str = "LEASEHOLD_TEST_STORE";
+const ALL: [&Traits; 8] = [
+    &sqlite::TRAITS,
+    &redis::TRAITS,
+    &redlock::TRAITS,
+    &zookeeper::TRAITS,
+    &etcd::TRAITS,
+    &postgres::TRAITS,
+    &mysql::MARIADB,
+    &mysql::MYSQL,
+];
+
+type Started = Result<Box<dyn Driver>, NoServer>;
+
+/// What tests must know about a kind of store.
+pub(crate) struct Traits {
+    /// Its value for `LEASEHOLD_TEST_STORE`.
+    name: &'static str,
+    /// Starts one. A store without a server keeps its files in the given directory.
+    start: fn(&Path) -> Started,
+    /// The prefix of its name in terminal messages.
+    pub(crate) shown: &'static str,
+    /// False for a file, which locks on one host, can be read while it is blocked, and keeps a lease for as long as a
+    /// process of the command lives.
+    pub(crate) is_server: bool,
+    /// Whether it keeps markers, pauses and history.
+    pub(crate) has_ledger: bool,
+    /// The unit in which it reports ages and remaining times.
+    pub(crate) resolution: Duration,
+    /// Whether `status` shows the remaining time of a lease, as opposed to its whole TTL.
+    pub(crate) reports_remaining: bool,
+    /// Whether a holder learns of a deleted lease before its next renewal.
+    pub(crate) pushes_loss: bool,
+    /// The thread that talks to the store, if that is not the engine's.
+    pub(crate) thread: Option<&'static str>,
+    /// The first and the last system call of a release, as strace prints them.
+    pub(crate) release_calls: [&'static str; 2],
+}
+
+/// The kind of store that `LEASEHOLD_TEST_STORE` selects.
+pub(crate) fn selected() -> &'static Traits {
+    let Ok(name) = std::env::var(VARIABLE) else { return &sqlite::TRAITS };
+    let known = ALL.into_iter().find(|traits| traits.name == name);
+    known.unwrap_or_else(|| panic!("{VARIABLE}={name} is none of {:?}", ALL.map(|traits| traits.name)))
+}
+
+/// Direct access to a running store.
+pub(crate) trait Driver: Any {
+    /// Its servers: none for a file, several for a quorum.
+    fn servers(&self) -> &[Server];
+    /// Its URL if its servers were at these addresses.
+    fn url_at(&self, addresses: &[SocketAddr]) -> String;
+    /// The URL of a store with separate locks.
+    fn other_url(&self) -> String;
+    /// Another spelling of its URL.
+    fn same_url(&self) -> String;
+    /// Deletes all leases without notifying their holders.
+    fn take_away(&self);
+    /// The secret id of the claim that holds `demo`, in hex.
+    fn id(&self) -> String;
+    /// The kind and text of each record of a lock.
+    fn records(&self, name: &str) -> Vec<(String, String)>;
+    /// Whether this process holds `demo`. Much faster than `status`.
+    fn is_held_by(&self, pid: u32) -> bool;
+
+    fn url(&self) -> String {
+        self.url_at(&self.servers().iter().map(Server::address).collect::<Vec<_>>())
+    }
+
+    /// The URL of a store that cannot be reached: nothing listens on the lowest loopback ports.
+    fn absent_url(&self) -> String {
+        let closed = (1..).map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+        self.url_at(&closed.take(self.servers().len()).collect::<Vec<_>>())
+    }
+
+    /// Keeps the store from answering writes until the result is dropped. Connections stay open.
+    fn block(&self) -> Blocked<'_> {
+        self.servers().iter().for_each(|server| server.signal(Signal::STOP).unwrap());
+        Blocked { stopped: self.servers(), _writer: None }
+    }
+}
+
+pub(crate) struct Blocked<'a> {
+    stopped: &'a [Server],
+    _writer: Option<rusqlite::Connection>,
+}
+
+impl Drop for Blocked<'_> {
+    fn drop(&mut self) {
+        for server in self.stopped {
+            let _ = server.signal(Signal::CONT);
+        }
+    }
+}
+
+impl Traits {
+    /// Starts a store. Returns `None`, and reports a skip, if its server is not installed.
+    pub(crate) fn try_start(&self, directory: &Path) -> Option<Box<dyn Driver>> {
+        there((self.start)(directory))
+    }
+
+    /// Starts a store. If its server is not installed, a process that runs one test reports a skip and exits. A
+    /// process that runs several must not hide their results, so the test fails.
+    pub(crate) fn start(&self, directory: &Path) -> Box<dyn Driver> {
+        match (self.start)(directory) {
+            Ok(driver) => driver,
+            Err(missing @ NoServer::Missing(_)) if std::env::args().any(|word| word == "--exact") => {
+                // Not `eprintln!`, whose output is captured until the test returns.
+                std::io::stderr().write_all(format!("\nskipped: {missing}\n").as_bytes()).unwrap();
+                std::process::exit(0)
+            }
+            Err(error) => panic!("{error}"),
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! A MariaDB or MySQL server.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use leasehold_harness::servers::Server;
+use leasehold_harness::servers::mysql::{Mysqld, ask};
+
+use super::{Driver, Traits};
+
+pub(super) const MARIADB: Traits = Traits {
+    name: "mariadb",
+    start: |_| Ok(Box::new(Store(Mysqld::mariadb().start()?))),
+    shown: "mysql://127.0.0.1:",
+    is_server: true,
+    has_ledger: true,
+    resolution: Duration::from_millis(1),
+    reports_remaining: true,
+    pushes_loss: false,
+    thread: None,
+    release_calls: ["sendto(", "recvfrom("],
+};
+
+pub(super) const MYSQL: Traits =
+    Traits { name: "mysql", start: |_| Ok(Box::new(Store(Mysqld::mysql().start()?))), ..MARIADB };
+
+struct Store(Server);
+
+impl Driver for Store {
+    fn servers(&self) -> &[Server] {
+        std::slice::from_ref(&self.0)
+    }
+
+    fn url_at(&self, addresses: &[SocketAddr]) -> String {
+        format!("mysql://locks@{}/locks", addresses[0])
+    }
+
+    fn other_url(&self) -> String {
+        let made = "CREATE DATABASE IF NOT EXISTS other; GRANT ALL ON other.* TO 'locks'@'127.0.0.1'";
+        ask(&self.0, made).unwrap();
+        format!("mysql://locks@{}/other", self.0.address())
+    }
+
+    fn same_url(&self) -> String {
+        format!("{}?timeout=2s", self.url()).replace("mysql:", "mariadb:")
+    }
+
+    fn take_away(&self) {
+        let taken = "DELETE FROM leasehold_claim; SELECT ROW_COUNT()";
+        assert_ne!(ask(&self.0, taken).unwrap(), "0", "nobody holds anything");
+    }
+
+    fn id(&self) -> String {
+        let id = "SELECT LOWER(HEX(id)) FROM leasehold_claim WHERE name = 'demo' AND token IS NOT NULL";
+        let id = ask(&self.0, id).unwrap();
+        assert_eq!(id.len(), 32, "{id:?}");
+        id
+    }
+
+    fn records(&self, name: &str) -> Vec<(String, String)> {
+        let all = format!("SELECT kind, body FROM leasehold_record WHERE name = '{name}' ORDER BY id");
+        let all = ask(&self.0, &all).unwrap();
+        all.lines()
+            .filter_map(|line| line.split_once('\t'))
+            .map(|(a, b)| (a.to_owned(), b.to_owned()))
+            .collect()
+    }
+
+    fn is_held_by(&self, pid: u32) -> bool {
+        let held = format!(
+            "SELECT count(*) FROM leasehold_claim WHERE name = 'demo' AND token IS NOT NULL AND pid = {pid}"
+        );
+        // The tables do not exist before the first request.
+        ask(&self.0, &held).is_ok_and(|count| count != "0")
+    }
+}

@@ -1,0 +1,72 @@
+//! A PostgreSQL server.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use leasehold_harness::servers::Server;
+use leasehold_harness::servers::postgres::{Postgres, ask};
+
+use super::{Driver, Traits};
+
+pub(super) const TRAITS: Traits = Traits {
+    name: "postgres",
+    start: |_| Ok(Box::new(Store(Postgres::default().start()?))),
+    shown: "postgres://127.0.0.1:",
+    is_server: true,
+    has_ledger: true,
+    resolution: Duration::from_millis(1),
+    reports_remaining: true,
+    pushes_loss: false,
+    thread: None,
+    release_calls: ["sendto(", "recvfrom("],
+};
+
+struct Store(Server);
+
+impl Driver for Store {
+    fn servers(&self) -> &[Server] {
+        std::slice::from_ref(&self.0)
+    }
+
+    fn url_at(&self, addresses: &[SocketAddr]) -> String {
+        format!("postgres://locks@{}/locks", addresses[0])
+    }
+
+    fn other_url(&self) -> String {
+        ask(&self.0, "CREATE SCHEMA IF NOT EXISTS other AUTHORIZATION locks").unwrap();
+        format!("{}?schema=other", self.url())
+    }
+
+    fn same_url(&self) -> String {
+        format!("{}?schema=public&timeout=2s", self.url())
+    }
+
+    fn take_away(&self) {
+        let taken = "WITH gone AS (DELETE FROM leasehold_claim RETURNING 1) SELECT count(*) FROM gone";
+        assert_ne!(ask(&self.0, taken).unwrap(), "0", "nobody holds anything");
+    }
+
+    fn id(&self) -> String {
+        let id = "SELECT encode(id, 'hex') FROM leasehold_claim WHERE name = 'demo' AND token IS NOT NULL";
+        let id = ask(&self.0, id).unwrap();
+        assert_eq!(id.len(), 32, "{id:?}");
+        id
+    }
+
+    fn records(&self, name: &str) -> Vec<(String, String)> {
+        let all = format!("SELECT kind, body FROM leasehold_record WHERE name = '{name}' ORDER BY id");
+        let all = ask(&self.0, &all).unwrap();
+        all.lines()
+            .filter_map(|line| line.split_once('|'))
+            .map(|(a, b)| (a.to_owned(), b.to_owned()))
+            .collect()
+    }
+
+    fn is_held_by(&self, pid: u32) -> bool {
+        let held = format!(
+            "SELECT count(*) FROM leasehold_claim WHERE name = 'demo' AND token IS NOT NULL AND pid = {pid}"
+        );
+        // The tables do not exist before the first request.
+        ask(&self.0, &held).is_ok_and(|count| count != "0")
+    }
+}

@@ -1,0 +1,91 @@
+//! A Redis or Valkey server.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use leasehold_harness::servers::Server;
+use leasehold_harness::servers::redis::{Redis, ask};
+
+use super::{Driver, Traits};
+
+pub(crate) const TRAITS: Traits = Traits {
+    name: "redis",
+    start: |_| Ok(Box::new(Store(Redis::default().start()?))),
+    shown: "redis://127.0.0.1:",
+    is_server: true,
+    has_ledger: true,
+    resolution: Duration::ZERO,
+    reports_remaining: true,
+    pushes_loss: false,
+    thread: None,
+    release_calls: ["writev(", "recvfrom("],
+};
+
+pub(crate) struct Store(pub(crate) Server);
+
+impl Store {
+    pub(crate) fn server(&self) -> &Server {
+        &self.0
+    }
+
+    /// Sends a command and returns the raw reply.
+    pub(crate) fn ask(&self, words: &[&str]) -> String {
+        ask(&self.0, words).unwrap()
+    }
+}
+
+impl Driver for Store {
+    fn servers(&self) -> &[Server] {
+        std::slice::from_ref(&self.0)
+    }
+
+    fn url_at(&self, addresses: &[SocketAddr]) -> String {
+        format!("redis://{}", addresses[0])
+    }
+
+    fn other_url(&self) -> String {
+        format!("{}/1", self.url())
+    }
+
+    fn same_url(&self) -> String {
+        format!("valkey://{}/0?timeout=2s&prefix=lock:", self.0.address())
+    }
+
+    fn take_away(&self) {
+        assert!(delete_leases(&self.0), "nobody holds anything");
+    }
+
+    fn id(&self) -> String {
+        id_in(&self.ask(&["GET", "lock:demo"])).unwrap()
+    }
+
+    fn records(&self, name: &str) -> Vec<(String, String)> {
+        let all =
+            self.ask(&["EVAL", "return table.concat(redis.call('HVALS', KEYS[1]), '\\n')", "1", RECORDS]);
+        // Fields: time, kind, name, author, text.
+        let parts = all.lines().map(|line| line.split('\u{1f}').collect::<Vec<_>>());
+        let of_name = parts.filter(|parts| parts.get(2) == Some(&name));
+        of_name.map(|parts| (parts[1].to_owned(), parts[4].to_owned())).collect()
+    }
+
+    fn is_held_by(&self, pid: u32) -> bool {
+        self.ask(&["GET", "lock:demo"]).contains(&format!("/{pid}/"))
+    }
+}
+
+/// Deletes the key of every lease, and returns whether there was one.
+pub(super) fn delete_leases(server: &Server) -> bool {
+    let answer = ask(server, &["EVAL", TAKE_AWAY, "0"]).unwrap();
+    assert!(answer.starts_with(':'), "{answer}");
+    answer != ":0\r\n"
+}
+
+/// The claim id in the reply to a `GET` of a lock.
+pub(super) fn id_in(reply: &str) -> Option<String> {
+    let id = reply.split_once("\r\n")?.1.split('|').next()?;
+    (id.len() == 32).then(|| id.to_owned())
+}
+
+const RECORDS: &str = "leasehold:{records}:all";
+/// A Lua script that deletes all `lock:*` keys.
+const TAKE_AWAY: &str = "local keys = redis.call('KEYS', 'lock:*') if #keys == 0 then return 0 end return redis.call('DEL', unpack(keys))";

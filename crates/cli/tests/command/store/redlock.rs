@@ -1,0 +1,65 @@
+//! A Redlock quorum of three Redis servers. It has no queue, shared locks, markers or history.
+
+use std::net::SocketAddr;
+
+use leasehold_harness::servers::Server;
+use leasehold_harness::servers::nodes::{self, Nodes};
+use leasehold_harness::servers::redis::{Redis, ask};
+
+use super::{Driver, Traits, redis};
+
+pub(super) const TRAITS: Traits = Traits {
+    name: "redlock",
+    start: |_| Ok(Box::new(Store(Nodes::start(3, &Redis::default())?))),
+    shown: "redlock+redis://127.0.0.1:",
+    has_ledger: false,
+    ..redis::TRAITS
+};
+
+/// The nodes have only just started, and the machine may be busy.
+const OPTIONS: &str = "?restart_delay=0s&node_timeout=2s";
+
+struct Store(Nodes);
+
+impl Store {
+    /// The value of `demo` on each node.
+    fn values(&self) -> impl Iterator<Item = String> {
+        self.servers().iter().map(|server| ask(server, &["GET", "lock:demo"]).unwrap())
+    }
+}
+
+impl Driver for Store {
+    fn servers(&self) -> &[Server] {
+        &self.0.servers
+    }
+
+    fn url_at(&self, addresses: &[SocketAddr]) -> String {
+        nodes::url(addresses.iter().map(ToString::to_string), OPTIONS)
+    }
+
+    fn other_url(&self) -> String {
+        format!("{}&prefix=other:", self.url())
+    }
+
+    fn same_url(&self) -> String {
+        format!("{}&prefix=lock:", self.url())
+    }
+
+    fn take_away(&self) {
+        // A grant needs only a majority, so a node may have nothing yet.
+        let deleted = self.servers().iter().filter(|server| redis::delete_leases(server)).count();
+        assert!(deleted > 1, "nobody holds anything");
+    }
+
+    fn id(&self) -> String {
+        self.values().find_map(|value| redis::id_in(&value)).unwrap()
+    }
+
+    fn records(&self, _name: &str) -> Vec<(String, String)> {
+        panic!("Redlock keeps no records, so this test must not be selected for it")
+    }
+
+    fn is_held_by(&self, pid: u32) -> bool {
+        self.values().filter(|value| value.contains(&format!("/{pid}/"))).count() > 1
+    }
+}

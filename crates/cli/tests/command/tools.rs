@@ -1,0 +1,91 @@
+//! Finds and runs the programs that tests need besides `leasehold`, and polls for their effects.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use leasehold::Clock;
+use leasehold_harness::servers::find;
+
+/// The programs that shell lines call, with one for each package that they come from.
+const PROGRAMS: [&str; 12] =
+    ["sh", "sleep", "sed", "grep", "bash", "script", "setsid", "unshare", "mount", "ps", "strace", "curl"];
+
+/// A `PATH` that has only the directories of those programs.
+pub(crate) fn path() -> OsString {
+    let mut directories = Vec::new();
+    for mut program in PROGRAMS.into_iter().filter_map(find) {
+        program.pop();
+        if !directories.contains(&program) {
+            directories.push(program);
+        }
+    }
+    std::env::join_paths(directories).unwrap()
+}
+
+/// Whether a program is installed. Reports a skip if it is not.
+pub(crate) fn has(program: &str) -> bool {
+    let found = find(program).is_some();
+    if !found {
+        let package = match program {
+            "cc" => "gcc",
+            "ps" => "procps",
+            "script" => "bsdutils",
+            "unshare" => "util-linux",
+            other => other,
+        };
+        eprintln!("skipped: {program} is missing; install {package}");
+    }
+    found
+}
+
+/// A command for a program that may be outside of `PATH`.
+pub(crate) fn tool(program: &str) -> Command {
+    Command::new(find(program).unwrap_or_else(|| PathBuf::from(program)))
+}
+
+/// The shell's `kill`, which needs no package.
+pub(crate) fn kill_command() -> Command {
+    let mut command = tool("sh");
+    command.args(["-c", "kill \"$@\"", "sh"]);
+    command
+}
+
+/// `unshare` with these flags, in a new user namespace unless the caller is root. Returns `None`, and reports a skip,
+/// if that is not permitted.
+pub(crate) fn unshare(flags: &[&str]) -> Option<Command> {
+    let command = || {
+        let mut command = tool("unshare");
+        if !rustix::process::geteuid().is_root() {
+            // The user stays the same, because servers refuse to run as root.
+            command.args(["--map-current-user", "--keep-caps"]);
+        }
+        command.args(flags);
+        command
+    };
+    let probe = has("unshare").then(|| command().arg("true").output().unwrap())?;
+    if !probe.status.success() {
+        let error = String::from_utf8_lossy(&probe.stderr);
+        eprintln!("skipped: {}; run as root, or enable user namespaces", error.trim());
+    }
+    probe.status.success().then(command)
+}
+
+/// Polls until the condition holds, and returns false if it does not in time. A condition that starts a process is
+/// polled less often, which leaves the CPU to the processes under test.
+pub(crate) fn poll(timeout: Duration, mut holds: impl FnMut() -> bool) -> bool {
+    let clock = Clock::system();
+    let start = clock.now();
+    loop {
+        let asked = clock.now();
+        if holds() {
+            return true;
+        }
+        if asked.since(start) > timeout {
+            return false;
+        }
+        let cost = clock.now().since(asked);
+        std::thread::sleep((3 * cost).clamp(Duration::from_millis(10), Duration::from_millis(100)));
+    }
+}

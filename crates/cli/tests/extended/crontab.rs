@@ -1,0 +1,99 @@
+//! Five hosts start the README's crontab line together, and the job runs exactly once.
+
+use std::time::Duration;
+
+use leasehold_harness::faults::proxy::Mode;
+
+use crate::fixture::{binary, wait_until};
+use crate::runner::Case;
+use crate::sandbox::{Running, Sandbox};
+use crate::site::{Site, Store};
+
+sweep!(5 at once);
+
+const README: &str = include_str!("../../../../README.md");
+const SCRIPT: &str = "/opt/app/report.sh";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Job {
+    /// It ends at once, so the other hosts race with its marker.
+    Short,
+    /// It runs until the other hosts have skipped it.
+    Long,
+    /// As `Long`, and the store is down for 3 s as it ends.
+    EndsInOutage,
+}
+
+fn cases(site: &Site) -> Vec<Case> {
+    let mut cases = Vec::new();
+    let round_trips: &[u64] = if site.store == Store::Sqlite { &[0] } else { &[0, 400] };
+    for &round_trip in round_trips {
+        for job in [Job::Short, Job::Long, Job::EndsInOutage] {
+            cases.push(Case::new(format!("{job:?} job, {round_trip} ms round trip"), move |sandbox| {
+                runs_once(sandbox, job, Duration::from_millis(round_trip));
+            }));
+        }
+    }
+    cases
+}
+
+/// Starts the line as cron does: through `sh`, with the crontab's variables.
+fn start_host(sandbox: &Sandbox, host: usize) -> Running<'_> {
+    let mut crontab = README.lines().skip_while(|line| !line.starts_with("LEASEHOLD_STORE="));
+    assert!(crontab.next().is_some(), "the README's crontab names no store");
+    let scope = crontab.next().unwrap().strip_prefix("LEASEHOLD_SCOPE=").unwrap();
+    let line = crontab.find_map(|line| line.strip_prefix("0 2 * * *")).unwrap();
+    assert!(line.contains(SCRIPT), "{line}");
+
+    let home = sandbox.path(&format!("host{host}"));
+    std::fs::create_dir(&home).unwrap();
+    std::os::unix::fs::symlink(binary(), home.join("leasehold")).unwrap();
+    // A zone in which it is about noon, so that the day does not change during the test.
+    let offset = jiff::Timestamp::now().as_second() / 3600 % 24 - 12;
+    let mut command = sandbox.command("sh");
+    command
+        .args(["-c", &line.replace(SCRIPT, &format!("sh job host{host}"))])
+        .env("PATH", format!("{}:{}", home.display(), crate::tools::path().display()))
+        .env("HOME", &home)
+        .env("TZ", format!("Etc/GMT{offset:+}"))
+        .env("LEASEHOLD_NAMESPACE", &sandbox.name);
+    if sandbox.store != Store::Sqlite {
+        command.env("LEASEHOLD_SCOPE", scope);
+    }
+    sandbox.start(&mut command)
+}
+
+fn runs_once(sandbox: &Sandbox, job: Job, round_trip: Duration) {
+    let link = Mode::Delay(round_trip / 2);
+    sandbox.set_links(link);
+    if job == Job::Short {
+        sandbox.stop("all");
+    }
+    let mut hosts: Vec<_> = (0..5).map(|host| start_host(sandbox, host)).collect();
+    wait_until("four hosts skip and one starts the job, or all end", || {
+        let running = hosts.iter_mut().map(|host| usize::from(host.process.is_running())).sum::<usize>();
+        running <= sandbox.logged("start")
+    });
+    if job == Job::EndsInOutage {
+        sandbox.outage(|| {
+            sandbox.stop("all");
+            wait_until("the job ends", || sandbox.logged("end") == sandbox.logged("start"));
+            std::thread::sleep(Duration::from_secs(3));
+        });
+        sandbox.set_links(link);
+    }
+    sandbox.stop("all");
+    for host in hosts {
+        let stderr = host.exits(0).stderr;
+        assert!(!stderr.contains("may run again") && !stderr.contains("may remain"), "a false warning");
+    }
+    assert_eq!((sandbox.logged("start"), sandbox.logged("end")), (1, 1), "starts and ends of the job");
+
+    let namespace = format!("--namespace {}", sandbox.name);
+    let status = sandbox.json(&format!("status report:daily {namespace}")).remove(0);
+    assert_eq!(status["state"], "free", "a held lock would hide a missing marker: {status}");
+    start_host(sandbox, 5).exits(0);
+    assert_eq!(sandbox.logged("start"), 1, "a late host ran the job again");
+    let runs = sandbox.json(&format!("history report:daily {namespace}"));
+    assert_eq!(runs.iter().filter(|run| run["outcome"] == "ok").count(), 1, "{runs:?}");
+}

@@ -1,0 +1,35 @@
+//! Sweeps of the real binary over every store. Run them with `cargo xtask extended`.
+//!
+//! Each test is one part on one store. It runs many cases concurrently and reports all that fail.
+#![expect(clippy::unwrap_used, reason = "test helpers fail the test by panicking")]
+
+/// Declares a test for each store, which runs the cases that the module's `cases` function returns.
+macro_rules! sweep {
+    ($concurrency:literal at once on $($test:ident: $store:ident),+) => {$(
+        #[test]
+        fn $test() {
+            if let Some(site) = crate::site::Site::start(crate::site::Store::$store) {
+                crate::runner::run(&site, $concurrency, cases(&site));
+            }
+        }
+    )+};
+    ($concurrency:literal at once $(, also on $test:ident: $store:ident)?) => {
+        sweep!($concurrency at once on sqlite: Sqlite, redis: Redis, etcd: Etcd, zookeeper: Zookeeper,
+            postgres: Postgres, mariadb: MariaDb, mysql: MySql $(, $test: $store)?);
+    };
+}
+
+mod combinations;
+mod crontab;
+mod faults;
+#[expect(dead_code, reason = "shared with other test targets")]
+#[path = "../command/fixture.rs"]
+mod fixture;
+mod limits;
+mod old_and_new;
+mod runner;
+mod sandbox;
+mod site;
+#[expect(dead_code, reason = "shared with other test targets")]
+#[path = "../command/tools.rs"]
+mod tools;

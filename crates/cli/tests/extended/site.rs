@@ -1,0 +1,62 @@
+//! The servers that all cases of one sweep share.
+
+use std::net::SocketAddr;
+
+use leasehold_harness::servers::mysql::Mysqld;
+use leasehold_harness::servers::postgres::Postgres;
+use leasehold_harness::servers::{nodes, there};
+
+use crate::fixture::{Fixture, Kind};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Store {
+    Sqlite,
+    Redis,
+    Etcd,
+    Zookeeper,
+    Postgres,
+    MariaDb,
+    MySql,
+    Redlock,
+}
+
+pub(crate) struct Site {
+    pub(crate) store: Store,
+    /// None for SQLite, where each case has its own file; three for Redlock.
+    servers: Vec<Fixture>,
+}
+
+impl Site {
+    /// Returns `None`, and reports a skip, if the server is not installed.
+    pub(crate) fn start(store: Store) -> Option<Self> {
+        const CONNECTIONS: &str = "max_connections = 500";
+        let database = |kind, server| Some(vec![Fixture::with_server(kind, there(server)?)]);
+        let plain = |kind, count| (0..count).map(|_| Fixture::start(kind)).collect::<Option<Vec<_>>>();
+        let servers = match store {
+            Store::Sqlite => Vec::new(),
+            Store::Redis => plain(Kind::Redis, 1)?,
+            Store::Redlock => plain(Kind::Redis, 3)?,
+            Store::Etcd => plain(Kind::Etcd, 1)?,
+            Store::Zookeeper => plain(Kind::Zookeeper, 1)?,
+            Store::Postgres => database(Kind::Postgres, Postgres::default().line(CONNECTIONS).start())?,
+            Store::MariaDb => database(Kind::Mysql, Mysqld::mariadb().line(CONNECTIONS).start())?,
+            Store::MySql => database(Kind::Mysql, Mysqld::mysql().line(CONNECTIONS).start())?,
+        };
+        Some(Self { store, servers })
+    }
+
+    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
+        self.servers.iter().map(|fixture| fixture.server().address()).collect()
+    }
+
+    /// The store's URL with its servers at these addresses. `None` for SQLite.
+    pub(crate) fn url(&self, addresses: &[SocketAddr]) -> Option<String> {
+        let first = self.servers.first()?;
+        Some(if self.store == Store::Redlock {
+            // The nodes have only just started, and the machine may be busy.
+            nodes::url(addresses.iter().map(ToString::to_string), "?restart_delay=0s&node_timeout=1s")
+        } else {
+            first.direct_url().replace(&first.server().address().to_string(), &addresses[0].to_string())
+        })
+    }
+}

@@ -1,0 +1,175 @@
+//! TLS verification, authentication, and recovery when the cluster forgets a login.
+
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use leasehold_core::{Check, Clock, Code, Doctor, Error, Health, LockName, Store};
+use leasehold_etcd::EtcdStore;
+use leasehold_harness::servers::certificates::{HOST, authority};
+use leasehold_harness::servers::etcd::{Etcd, ask};
+use leasehold_harness::servers::{Port, require, there};
+use rcgen::{CertificateParams, KeyPair};
+
+const PATIENCE: Duration = Duration::from_secs(30);
+
+async fn look(url: &str) -> Result<(), Error> {
+    let store = EtcdStore::open(&url.parse()?)?;
+    store.inspect(&LockName::parse("secret")?).await.map(|_| ())
+}
+
+/// Expects the URL to be denied and returns the error, which must not contain the password.
+async fn refused(url: &str) -> Error {
+    let error = look(url).await.unwrap_err();
+    let told = format!("{error} {error:?} {:?}", error.help());
+    assert!(!told.contains("hunter2"), "{told}");
+    assert!(error.help().is_some() && !error.outcome_unknown(), "{told}");
+    assert_eq!(error.code(), Code::DENIED, "{told}");
+    error
+}
+
+/// An etcd server that requires TLS and a client certificate from its own CA. It is killed on drop.
+struct Encrypted {
+    child: Child,
+    /// The client port and the peer port.
+    ports: [Port; 2],
+    folder: tempfile::TempDir,
+}
+
+impl Encrypted {
+    fn start(program: &Path) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let authority = authority().unwrap();
+        let at = |name: &str| folder.path().join(name);
+        std::fs::write(at("ca.pem"), authority.pem()).unwrap();
+        std::fs::write(at("other.pem"), leasehold_harness::servers::certificates::authority().unwrap().pem())
+            .unwrap();
+        for who in ["server", "client"] {
+            let key = KeyPair::generate().unwrap();
+            let params = CertificateParams::new([HOST.to_owned()]).unwrap();
+            std::fs::write(at(&format!("{who}.pem")), params.signed_by(&key, &authority).unwrap().pem())
+                .unwrap();
+            std::fs::write(at(&format!("{who}.key")), key.serialize_pem()).unwrap();
+        }
+        let ports = [Port::reserve().unwrap(), Port::reserve().unwrap()];
+        let (port, peers) = (ports[0].number(), ports[1].number());
+        let peers = format!("http://127.0.0.1:{peers}");
+        let clients = format!("https://127.0.0.1:{port}");
+        let file = |name: &str| at(name).display().to_string();
+        let child = Command::new(program)
+            .args(["--name=m0", "--client-cert-auth", "--log-level=error"])
+            .arg(format!("--data-dir={}", file("data")))
+            .arg(format!("--listen-client-urls={clients}"))
+            .arg(format!("--advertise-client-urls={clients}"))
+            .arg(format!("--listen-peer-urls={peers}"))
+            .arg(format!("--initial-advertise-peer-urls={peers}"))
+            .arg(format!("--initial-cluster=m0={peers}"))
+            .arg(format!("--cert-file={}", file("server.pem")))
+            .arg(format!("--key-file={}", file("server.key")))
+            .arg(format!("--trusted-ca-file={}", file("ca.pem")))
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        Self { child, ports, folder }
+    }
+
+    fn url(&self, ca: &str, more: &str) -> String {
+        let file = |name: &str| self.folder.path().join(name).display().to_string();
+        let more = more.replace("CERT", &file("client.pem")).replace("KEY", &file("client.key"));
+        format!("etcds://{HOST}:{}?timeout=10s&ca={}{more}", self.ports[0].number(), file(ca))
+    }
+}
+
+impl Drop for Encrypted {
+    fn drop(&mut self) {
+        drop(self.child.kill());
+        drop(self.child.wait());
+    }
+}
+
+#[tokio::test]
+async fn whoever_is_signed_by_the_named_authority_is_trusted_and_nobody_else() {
+    let Some(program) = there(require("etcd")) else { return };
+    let mut server = Encrypted::start(&program);
+    let (url, clock) = (server.url("ca.pem", "&cert=CERT&key=KEY"), Clock::system());
+    let limit = clock.now().after(PATIENCE);
+    while let Err(error) = look(&url).await {
+        assert!(clock.now() < limit, "{error}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    let error = refused(&server.url("other.pem", "&cert=CERT&key=KEY")).await;
+    assert!(error.to_string().contains("certificate"), "{error}");
+    let error = refused(&url.replace("localhost", "127.0.0.1")).await;
+    assert!(error.to_string().contains("certificate"), "{error}");
+    // The server requires a client certificate.
+    let error = refused(&server.url("ca.pem", "")).await;
+    assert!(error.help().unwrap().contains("cert="), "{error}");
+    let error = refused(url.replace("etcds://", "etcd://").split('?').next().unwrap()).await;
+    assert!(error.help().unwrap().contains("etcds://"), "{error}");
+    // A server that is down is an outage.
+    drop(server.child.kill());
+    drop(server.child.wait());
+    assert_eq!(look(&url).await.unwrap_err().code(), Code::UNREACHABLE);
+}
+
+#[tokio::test]
+async fn tls_to_a_plain_text_server_is_refused() {
+    let Some(server) = there(Etcd::default().start()) else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let ca = folder.path().join("ca.pem");
+    std::fs::write(&ca, authority().unwrap().pem()).unwrap();
+    let error = refused(&format!("etcds://{}?ca={}", server.address(), ca.display())).await;
+    assert!(error.help().unwrap().contains("etcd://"), "{error}");
+}
+
+fn base64(text: &str) -> &'static str {
+    match text {
+        "lock/" => "bG9jay8=",
+        "lock0" => "bG9jazA=",
+        _ => unreachable!(),
+    }
+}
+
+#[tokio::test]
+async fn the_least_rights_are_enough_and_a_forgotten_login_is_made_anew() {
+    let Some(mut server) = there(Etcd::default().start()) else { return };
+    let permission = format!(
+        r#"{{"name":"locks","perm":{{"permType":"READWRITE","key":"{}","range_end":"{}"}}}}"#,
+        base64("lock/"),
+        base64("lock0")
+    );
+    for (path, body) in [
+        ("/v3/auth/user/add", r#"{"name":"root","password":"hunter1"}"#),
+        ("/v3/auth/role/add", r#"{"name":"root"}"#),
+        ("/v3/auth/user/grant", r#"{"user":"root","role":"root"}"#),
+        ("/v3/auth/user/add", r#"{"name":"me","password":"hunter2"}"#),
+        ("/v3/auth/role/add", r#"{"name":"locks"}"#),
+        ("/v3/auth/role/grant", &permission),
+        ("/v3/auth/user/grant", r#"{"user":"me","role":"locks"}"#),
+        ("/v3/auth/enable", "{}"),
+    ] {
+        ask(&server, path, body).unwrap();
+    }
+    // A login costs the server a bcrypt hash, which is slow on a busy machine.
+    let (at, patient) = (server.address(), "?timeout=20s");
+    assert_eq!(refused(&format!("etcd://{at}")).await.code(), Code::DENIED);
+    assert_eq!(refused(&format!("etcd://me:hunter2-not@{at}{patient}")).await.code(), Code::DENIED);
+    assert_eq!(refused(&format!("etcd://me:hunter2@{at}/other{patient}")).await.code(), Code::DENIED);
+    let store = EtcdStore::open(&format!("etcd://me:hunter2@{at}{patient}").parse().unwrap()).unwrap();
+    // Runs every operation that a lock needs and leaves no key behind.
+    let name = LockName::parse("job").unwrap();
+    assert!(store.bare(&name).await.unwrap().is_some());
+    let checks: Vec<Check> = store.checkup().await;
+    assert!(checks.iter().all(|check| check.health != Health::Failed), "{checks:?}");
+    // A restart invalidates all logins.
+    server.kill();
+    server.go_on().unwrap();
+    let clock = Clock::system();
+    let limit = clock.now().after(PATIENCE * 2);
+    while let Err(error) = store.inspect(&name).await {
+        assert!(error.code() != Code::DENIED && clock.now() < limit, "{error}");
+    }
+    assert!(store.bare(&name).await.unwrap().is_some());
+}

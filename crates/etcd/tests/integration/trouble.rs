@@ -1,0 +1,389 @@
+//! Faults that the conformance suite does not cover: externally revoked leases, compaction, a frozen
+//! connection and a full cluster.
+
+use std::time::Duration;
+
+use leasehold_conformance::by_hand::{PATIENCE, claim, end, granted, renewed, soon, waits};
+use leasehold_core::{
+    Aftermath, Claim, Clock, Doctor, Doubt, Health, Leave, LockName, Note, Release, Renewal, State, Store,
+    Token, Turn,
+};
+use leasehold_etcd::EtcdStore;
+use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
+use leasehold_harness::servers::etcd::{Etcd, ask, url, written as base64};
+use leasehold_harness::servers::{Server, there};
+
+fn start(etcd: Etcd) -> Option<Server> {
+    there(etcd.start())
+}
+
+fn open(url: &str) -> EtcdStore {
+    EtcdStore::open(&url.parse().unwrap()).unwrap()
+}
+
+/// Returns the IDs of all etcd leases.
+fn leases(server: &Server) -> Vec<String> {
+    let told = ask(server, "/v3/lease/leases", "{}").unwrap();
+    told.split("\"ID\":\"").skip(1).filter_map(|rest| Some(rest.split_once('"')?.0.to_owned())).collect()
+}
+
+/// Returns the server's response for all keys from `start` up to `end`.
+fn keys(server: &Server, start: &str, end: &str) -> String {
+    let body = format!(r#"{{"key":"{}","range_end":"{}"}}"#, base64(start), base64(end));
+    ask(server, "/v3/kv/range", &body).unwrap()
+}
+
+/// Revokes a lease directly in etcd, bypassing its holder.
+fn revoke(server: &Server, name: &str, token: Token) {
+    // This range covers holder and waiter keys, but not cooldown keys.
+    let stands = keys(server, &format!("lock/{name}/0"), &format!("lock/{name}/g"));
+    let created = format!("\"create_revision\":\"{token}\"");
+    let key = stands.split("{\"key\"").find(|key| key.contains(&created)).unwrap();
+    let lease = key.split("\"lease\":\"").nth(1).unwrap().split_once('"').unwrap().0.to_owned();
+    ask(server, "/v3/lease/revoke", &format!(r#"{{"ID":"{lease}"}}"#)).unwrap();
+}
+
+#[tokio::test]
+async fn a_lease_that_is_revoked_by_hand_is_doubted_at_once_and_lost() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let store = open(&url(&server));
+    let held = claim("job");
+    let before = store.inspect(&held.name).await.unwrap().cursor;
+    let token = granted(&store, &held).await;
+    let waiting = claim("job");
+    waits(&store, &waiting).await;
+    // Receiving a change proves that the watch is open.
+    soon("a change", store.changed(&held.name, &before)).await.unwrap();
+    let cursor = store.inspect(&held.name).await.unwrap().cursor;
+    let change = store.changed(&held.name, &cursor);
+    let revoke = async { revoke(&server, "job", token) };
+    let (heard, ()) = soon("word of the end", async { tokio::join!(change, revoke) }).await;
+    heard.unwrap();
+    assert_eq!(soon("doubt", store.doubt()).await, Doubt::Cut);
+    assert_eq!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost);
+    end(&store, &waiting).await;
+}
+
+#[tokio::test]
+async fn a_key_that_is_deleted_by_hand_is_lost_although_its_lease_lives() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let store = open(&url(&server));
+    let held = claim("job");
+    let token = granted(&store, &held).await;
+    let range = format!(r#"{{"key":"{}","range_end":"{}"}}"#, base64("lock/job/"), base64("lock/job0"));
+    ask(&server, "/v3/kv/deleterange", &range).unwrap();
+    assert_eq!(
+        renewed(&store, &held, token).await.unwrap(),
+        Renewal::Lost,
+        "a lease whose key was deleted must be lost"
+    );
+    assert!(!matches!(store.claim(&held).await.unwrap().state, State::Granted(_)), "an id is granted once");
+}
+
+#[tokio::test]
+async fn an_unclean_end_leaves_the_name_shut_for_as_long_as_was_asked() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let store = open(&url(&server));
+    let (hour, minute) = (Duration::from_secs(3600), Duration::from_secs(60));
+    let at_least = Aftermath { at_least: hour, ..Aftermath::NONE };
+    let delay = Aftermath { delay: hour, ..Aftermath::NONE };
+    for (name, aftermath) in [("least", at_least), ("delay", delay)] {
+        let held = Claim { aftermath, ..claim(name) };
+        let token = granted(&store, &held).await;
+        assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
+        revoke(&server, name, token);
+        let state = store.claim(&Claim { turn: Turn::Now, ..claim(name) }).await.unwrap().state;
+        let State::Closed(closure) = state else {
+            panic!("{name}: no cooldown after an unclean end: {state:?}")
+        };
+        assert!(closure.left <= hour && closure.left > hour - minute, "{name}: {closure:?}");
+        assert_eq!(closure.by, *held.owner, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_place_that_was_taken_away_is_not_granted() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let store = open(&url(&server));
+    let (held, waiting) = (claim("job"), claim("job"));
+    granted(&store, &held).await;
+    waits(&store, &waiting).await;
+    let before = keys(&server, "lock/job/", "lock/job0").matches("\"lease\"").count();
+    assert_eq!(before, 2);
+    // Delete both keys. The waiter must not be granted the lock on a key that no longer exists.
+    let range = format!(r#"{{"key":"{}","range_end":"{}"}}"#, base64("lock/job/"), base64("lock/job0"));
+    ask(&server, "/v3/kv/deleterange", &range).unwrap();
+    let other = claim("job");
+    granted(&store, &other).await;
+    waits(&store, &waiting).await;
+    end(&store, &other).await;
+    end(&store, &waiting).await;
+}
+
+#[tokio::test]
+async fn a_turn_is_taken_by_a_step_that_writes() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let store = open(&url(&server));
+    let (held, waiting) = (claim("job"), claim("job"));
+    granted(&store, &held).await;
+    waits(&store, &waiting).await;
+    end(&store, &held).await;
+    let token = granted(&store, &waiting).await;
+    // A read-only request may return stale data.
+    let stands = keys(&server, "lock/job/", "lock/job0");
+    assert!(stands.contains(&format!("\"create_revision\":\"{token}\"")), "{stands}");
+    assert!(stands.contains("\"version\":\"2\""), "a grant must be confirmed by a write: {stands}");
+    end(&store, &waiting).await;
+}
+
+#[tokio::test]
+async fn a_claim_that_comes_after_its_release_is_never_granted() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let (store, other) = (open(&url(&server)), open(&url(&server)));
+    let late = claim("job");
+    assert_eq!(end(&store, &late).await, Release::NotHeld);
+    assert_eq!(
+        other.claim(&late).await.unwrap().state,
+        State::Spent,
+        "a claim that arrives after its release must be refused"
+    );
+    granted(&other, &claim("job")).await;
+}
+
+#[tokio::test]
+async fn names_that_start_alike_are_locks_of_their_own() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let store = open(&url(&server));
+    for name in ["ab", "a", "a/b", "a:b", "a%2Fb"] {
+        let state = store.claim(&Claim { turn: Turn::Now, ..claim(name) }).await.unwrap().state;
+        assert!(
+            matches!(state, State::Granted(_)),
+            "{name} is blocked by a lock with another name: {state:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_closure_keeps_out_whoever_knows_the_line_only() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let store = open(&url(&server));
+    let held = claim("job");
+    granted(&store, &held).await;
+    let leave = Leave::Closed { lasting: Duration::from_secs(30), note: Note::NONE };
+    store.release(&held.name, held.id, leave).await.unwrap();
+    // Third-party mutexes wait for every key that precedes theirs.
+    assert!(keys(&server, "lock/job/", "lock/job0").contains(&base64("lock/job/+shut")));
+    assert!(matches!(store.claim(&claim("job")).await.unwrap().state, State::Closed(_)));
+}
+
+#[tokio::test]
+async fn what_is_given_up_leaves_no_key_and_no_lease() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let store = open(&url(&server));
+    let first = claim("job");
+    granted(&store, &first).await;
+    end(&store, &first).await;
+    // Only the lease that records spent claim IDs remains.
+    let few = leases(&server).len();
+    for round in 0..3 {
+        let hour = Duration::from_secs(3600);
+        let aftermath = Aftermath { delay: hour, at_least: hour };
+        let (held, waiting, tried) = (Claim { aftermath, ..claim("job") }, claim("job"), claim("job"));
+        let token = granted(&store, &held).await;
+        waits(&store, &waiting).await;
+        waits(&store, &Claim { turn: Turn::Now, ..tried }).await;
+        renewed(&store, &held, token).await.unwrap();
+        assert_eq!(end(&store, &waiting).await, Release::Withdrawn);
+        assert_eq!(end(&store, &held).await, Release::Released);
+        assert!(leases(&server).len() <= few + 2, "etcd leases leak in round {round}: {:?}", leases(&server));
+    }
+    assert!(!keys(&server, "lock/", "lock/~").contains("kvs"));
+}
+
+#[tokio::test]
+async fn a_wait_goes_on_when_the_link_freezes_and_the_past_is_compacted() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let proxy = Proxy::start(server.address(), 1).unwrap();
+    let (store, far) = (open(&url(&server)), open(&format!("etcd://{}?timeout=2s", proxy.address())));
+    let (held, waiting) = (claim("job"), claim("job"));
+    let before = far.inspect(&held.name).await.unwrap().cursor;
+    granted(&store, &held).await;
+    waits(&far, &waiting).await;
+    // Receiving a change proves that the watch is open.
+    soon("a change", far.changed(&held.name, &before)).await.unwrap();
+    proxy.set(Mode::Freeze);
+    end(&store, &held).await;
+    // Compact away the events that the watch missed before it can request them.
+    for round in 0..5 {
+        let other = claim(&format!("other:{round}"));
+        granted(&store, &other).await;
+        end(&store, &other).await;
+    }
+    let told = ask(&server, "/v3/kv/range", r#"{"key":"YQ=="}"#).unwrap();
+    let revision = told.split("\"revision\":\"").nth(1).unwrap().split_once('"').unwrap().0.to_owned();
+    ask(&server, "/v3/kv/compaction", &format!(r#"{{"revision":"{revision}"}}"#)).unwrap();
+    assert_eq!(soon("doubt", far.doubt()).await, Doubt::Cut);
+    proxy.set(Mode::Pass);
+    let clock = Clock::system();
+    let limit = clock.now().after(PATIENCE);
+    loop {
+        assert!(clock.now() < limit, "its turn never came");
+        match far.claim(&waiting).await.map(|standing| (standing.state, standing.cursor)) {
+            Ok((State::Granted(_), _)) => break,
+            Ok((State::Waiting { .. }, cursor)) => drop(far.changed(&waiting.name, &cursor).await),
+            Ok(other) => panic!("{other:?}"),
+            Err(error) => assert!(error.outcome_unknown() || error.is_retryable(), "{error}"),
+        }
+    }
+    end(&far, &waiting).await;
+}
+
+#[tokio::test]
+async fn a_frozen_link_ends_each_call_in_time_with_an_unknown_outcome() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let proxy = Proxy::start(server.address(), 1).unwrap();
+    let far = open(&format!("etcd://{}?timeout=2s", proxy.address()));
+    let held = claim("job");
+    let token = granted(&far, &held).await;
+    proxy.set(Mode::Freeze);
+    let error = soon("an answer", far.claim(&claim("other"))).await.unwrap_err();
+    assert!(error.help().is_some(), "{error}");
+    let error = soon("an answer", renewed(&far, &held, token)).await.unwrap_err();
+    assert!(error.outcome_unknown(), "{error}");
+    proxy.set(Mode::Pass);
+    let clock = Clock::system();
+    let limit = clock.now().after(PATIENCE);
+    while !matches!(renewed(&far, &held, token).await, Ok(Renewal::Kept { .. })) {
+        assert!(clock.now() < limit, "it was never kept");
+    }
+    assert_eq!(end(&far, &held).await, Release::Released);
+}
+
+#[tokio::test]
+async fn a_cluster_that_forgot_is_noticed_and_grants_no_lower_token() {
+    let Some(mut server) = start(Etcd::default()) else { return };
+    let (store, other) = (open(&url(&server)), open(&url(&server)));
+    for _ in 0..5 {
+        let held = claim("job");
+        granted(&store, &held).await;
+        end(&store, &held).await;
+    }
+    let held = claim("job");
+    let token = granted(&store, &held).await;
+    server.kill();
+    std::fs::remove_dir_all(server.folder().join("data")).unwrap();
+    server.go_on().unwrap();
+    // A client that has seen no token yet gets the new cluster's low tokens.
+    assert!(granted(&other, &claim("other")).await < token);
+    soon("doubt", async { while store.doubt().await != Doubt::Replaced {} }).await;
+    let lost = async {
+        loop {
+            if let Ok(renewed) = renewed(&store, &held, token).await {
+                break renewed;
+            }
+        }
+    };
+    assert_eq!(soon("an answer", lost).await, Renewal::Lost);
+    let next = claim("job");
+    let refused = async {
+        loop {
+            match store.claim(&next).await {
+                Err(error) if error.code() == leasehold_core::Code::FOREIGN => break error,
+                Err(error) => assert!(error.is_retryable(), "{error}"),
+                Ok(standing) => panic!("a token below {token}: {standing:?}"),
+            }
+        }
+    };
+    let error = soon("a refusal", refused).await;
+    assert!(error.help().is_some(), "{error}");
+    end(&store, &next).await;
+    // Requests and the watch report the replacement when they detect it, not with every later response.
+    for _ in 0..20 {
+        store.inspect(&next.name).await.unwrap();
+    }
+    let mut told = 0;
+    let again = async {
+        loop {
+            told += i32::from(store.doubt().await == Doubt::Replaced);
+        }
+    };
+    tokio::time::timeout(Duration::from_millis(500), again).await.unwrap_err();
+    assert!(told <= 2, "{told} times");
+}
+
+#[tokio::test]
+async fn a_cluster_without_space_says_so_and_takes_back_what_is_held() {
+    let Some(server) = start(Etcd::default().word("--quota-backend-bytes=100000")) else { return };
+    let store = open(&url(&server));
+    let held = claim("job");
+    let token = granted(&store, &held).await;
+    let big = base64(&"x".repeat(50_000));
+    let full = (0..100).any(|number| {
+        let put = format!(r#"{{"key":"{}","value":"{big}"}}"#, base64(&format!("fill{number}")));
+        let told = ask(&server, "/v3/kv/put", &put);
+        !told.is_ok_and(|told| told.contains("revision"))
+    });
+    assert!(full, "it never filled");
+    let error = store.claim(&claim("other")).await.unwrap_err();
+    assert_eq!(error.code(), leasehold_core::Code::FULL, "{error}");
+    assert!(!error.outcome_unknown() && error.help().is_some(), "{error}");
+    assert!(matches!(renewed(&store, &held, token).await, Ok(Renewal::Kept { .. })));
+    let checks = store.checkup().await;
+    assert!(
+        checks.iter().any(|check| check.name == "alarms" && check.health == Health::Failed),
+        "{checks:?}"
+    );
+    assert_eq!(end(&store, &held).await, Release::Released);
+}
+
+#[tokio::test]
+async fn the_doctor_tells_what_it_found_and_leaves_nothing() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let store = open(&url(&server));
+    let greeting = store.greet().await.unwrap();
+    assert!(greeting.starts_with("etcd 3."), "{greeting}");
+    assert_eq!(store.ping().await.unwrap(), None);
+    let checks = store.checkup().await;
+    for name in ["members", "leader", "version", "alarms", "leases", "cleartext"] {
+        let check = checks.iter().find(|check| check.name == name).unwrap();
+        assert!(check.health != Health::Failed, "{check:?}");
+        assert_eq!(check.fix.is_some(), check.health != Health::Ok, "{check:?}");
+    }
+    let ttl = checks.iter().find(|check| check.name == "leases").unwrap();
+    assert!(ttl.says.contains("requested 1s, granted 2s"), "{ttl:?}");
+    let name = LockName::parse("bare").unwrap();
+    assert!(store.bare(&name).await.unwrap().is_some());
+    let held = claim("bare");
+    granted(&store, &held).await;
+    assert!(store.bare(&name).await.unwrap_err().to_string().contains("in use"));
+    end(&store, &held).await;
+    assert!(!keys(&server, "lock/", "lock/~").contains("kvs"));
+}
+
+#[tokio::test]
+async fn a_release_whose_reply_is_lost_is_not_reported_as_a_loss_and_keeps_its_cooldown() {
+    let Some(server) = start(Etcd::default()) else { return };
+    let observer = open(&url(&server));
+    let cooldown = Leave::Closed { lasting: Duration::from_secs(600), note: Note::NONE };
+    for (kind, leave) in [("open", Leave::Open), ("cooldown", cooldown)] {
+        for request in 0.. {
+            let proxy = Proxy::start(server.address(), 1).unwrap();
+            let store = open(&format!("etcd://{}?timeout=10s", proxy.address()));
+            let held = claim(&format!("{kind}{request}"));
+            granted(&store, &held).await;
+            proxy.fail_at_request(request, Fault::LostReply);
+            match store.release(&held.name, held.id, leave.clone()).await {
+                Ok(released) => assert_eq!(released, Release::Released, "{}", held.name),
+                Err(error) => {
+                    assert!(error.outcome_unknown(), "{error}");
+                    store.release(&held.name, held.id, leave.clone()).await.unwrap();
+                }
+            }
+            let seen = observer.inspect(&held.name).await.unwrap();
+            assert!(seen.holders.is_empty() && seen.closed.is_some() == (kind == "cooldown"), "{seen:?}");
+            if proxy.has_pending_fault() {
+                break;
+            }
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Redis: the token check and the command run atomically.
+
+use leasehold_fence::redis::{SCRIPT, STALE_TOKEN, fence_key};
+use leasehold_harness::servers::redis::{Redis, ask, url};
+use leasehold_harness::servers::there;
+use redis::{Commands as _, Connection, RedisResult, Script, Value};
+
+/// Runs one fenced command on a key that has the same name as its lock.
+fn fenced(db: &mut Connection, key: &str, token: &str, words: &[&str]) -> RedisResult<Value> {
+    Script::new(SCRIPT).key(fence_key(key)).key(key).arg(token).arg(words).invoke(db)
+}
+
+#[test]
+fn a_late_command_changes_nothing_and_reads_count_as_well() {
+    let Some(server) = there(Redis::default().start()) else { return };
+    let mut db = redis::Client::open(url(&server)).unwrap().get_connection().unwrap();
+    let last = ((1_u64 << 53) - 1).to_string();
+    assert_eq!(fenced(&mut db, "order:17", "41", &["SET", "old"]), Ok(Value::Okay));
+    assert_eq!(fenced(&mut db, "order:17", "41", &["SET", "older", "XX"]), Ok(Value::Okay));
+    // The next holder has read but not yet written.
+    assert_eq!(fenced(&mut db, "order:17", "42", &["GET"]), Ok(Value::BulkString(b"older".to_vec())));
+    let refused = fenced(&mut db, "order:17", "41", &["SET", "late"]).unwrap_err();
+    assert_eq!(refused.code(), Some(STALE_TOKEN), "{refused}");
+    assert!(refused.to_string().contains("41 comes too late: 42"), "{refused}");
+    assert_eq!(db.get("order:17"), Ok("older".to_owned()));
+    assert_eq!(fenced(&mut db, "order:17", &last, &["APPEND", "!"]), Ok(Value::Int(6)));
+    assert!(fenced(&mut db, "order:17", "9007199254740990", &["DEL"]).is_err(), "compared as whole numbers");
+    assert_eq!(fenced(&mut db, "order:17", &last, &["DEL"]), Ok(Value::Int(1)));
+    assert!(fenced(&mut db, "order:17", "42", &["SET", "late"]).is_err(), "also when there is nothing");
+    for wrong in ["", "0", "-1", "1.5", "soon", "9007199254740992"] {
+        let error = fenced(&mut db, "order:18", wrong, &["SET", "x"]).unwrap_err();
+        assert!(error.to_string().contains("whole number"), "{wrong}: {error}");
+    }
+}
+
+#[test]
+fn the_fence_lies_in_one_slot_with_what_the_lock_is_for() {
+    let Some(server) = there(Redis::default().clustered().start()) else { return };
+    let slot = |key: &str| ask(&server, &["CLUSTER", "KEYSLOT", key]).unwrap();
+    for name in ["order:17", "{shop}:17", "shop:{17}:log", "a{b", "{{x}}"] {
+        assert_eq!(slot(&fence_key(name)), slot(name), "{name}");
+    }
+    assert_eq!(slot(&fence_key("order:17")), slot("{order:17}:log"));
+    let names = ["a", "{a}", "{a}a", "{a}{a}", "a}", "{a"];
+    let keys: std::collections::HashSet<_> = names.map(fence_key).into();
+    assert_eq!(keys.len(), names.len(), "each name has a fence of its own: {keys:?}");
+}

@@ -1,0 +1,261 @@
+//! Checks a history for mutual exclusion, token order and queue order, in O(n log n) time.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::fmt;
+
+use leasehold_core::{BootTime, LockName, Token, Turn};
+
+use super::Record;
+use super::claims::{ClaimKey, Stories, Story};
+use crate::{Check, Failure, ensure};
+
+/// A violation of the locking guarantees.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Violation {
+    /// Concurrent leases exceeded what the lock allows.
+    Overlap {
+        /// The claim whose grant exceeded the limit.
+        key: ClaimKey,
+        /// Up to three of the claims that already held the lock.
+        others: Vec<ClaimKey>,
+    },
+    /// Two grants of one lock had the same token.
+    TokenTwice {
+        /// The two claims.
+        keys: [ClaimKey; 2],
+    },
+    /// The first claim was granted before the second was requested, but its token is not lower.
+    TokenOrder {
+        /// The earlier and the later claim.
+        keys: [ClaimKey; 2],
+    },
+    /// The first claim was queued before the second was requested, but the second was granted first.
+    LineOrder {
+        /// The earlier and the later claim.
+        keys: [ClaimKey; 2],
+    },
+    /// A lease was renewed after it had ended.
+    Revived {
+        /// The claim.
+        key: ClaimKey,
+    },
+    /// One claim was granted twice.
+    GrantedTwice {
+        /// The claim.
+        key: ClaimKey,
+    },
+    /// A claim's records are inconsistent, so the history itself is corrupt.
+    Impossible {
+        /// The claim.
+        key: ClaimKey,
+        /// The inconsistency.
+        why: &'static str,
+    },
+}
+
+/// The result of a check: coverage counts and violations.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Report {
+    /// The number of records.
+    pub records: u64,
+    /// The number of processes that made claims.
+    pub processes: u64,
+    /// The number of distinct lock names.
+    pub names: u64,
+    /// The number of claims.
+    pub claims: u64,
+    /// The number of grants.
+    pub grants: u64,
+    /// The number of renewals.
+    pub renewals: u64,
+    /// The number of injected faults.
+    pub faults: u64,
+    /// Grants that were requested while another lease of the lock was valid. Without any, exclusion was not
+    /// tested.
+    pub contended: u64,
+    /// Grants that began while another lease was valid, as is allowed for readers and permits.
+    pub together: u64,
+    /// Grants whose token was compared with one that was returned before they were requested.
+    pub tokens_compared: u64,
+    /// Grants whose order was compared with that of an earlier waiter.
+    pub turns_compared: u64,
+    /// The violations found.
+    pub violations: Vec<Violation>,
+}
+
+/// The minimum activity for a history to be conclusive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Least {
+    /// The minimum number of grants.
+    pub grants: u64,
+    /// The minimum number of grants requested while the lock was held.
+    pub contended: u64,
+    /// The minimum number of injected faults.
+    pub faults: u64,
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { records, processes, names, claims, grants, renewals, faults, .. } = self;
+        let Self { contended, together, tokens_compared, turns_compared, violations, .. } = self;
+        write!(
+            f,
+            "{records} records of {processes} processes: {claims} claims of {names} names, {grants} grants, \
+             {renewals} renewals, {faults} faults; looked at {contended} contended grants, {together} held \
+             together, {tokens_compared} tokens, {turns_compared} turns: {} violations",
+            violations.len()
+        )
+    }
+}
+
+impl Report {
+    /// Decides whether the history passes.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if there are violations, or if there was less activity than `least` requires.
+    pub fn judge(&self, least: &Least) -> Check {
+        let first: Vec<String> = self.violations.iter().take(5).map(|found| format!("{found:?}")).collect();
+        ensure!(first.is_empty(), "{self}, such as {}", first.join(", "));
+        let Least { grants, contended, faults } = *least;
+        let enough = self.grants >= grants && self.contended >= contended && self.faults >= faults;
+        if enough { Ok(()) } else { Err(Failure::new(format!("too little happened ({least:?}): {self}"))) }
+    }
+}
+
+/// Checks a history: the records of all processes on one host, in any order.
+#[must_use]
+pub fn check(records: &[Record]) -> Report {
+    let Stories { all, renewals, faults, violations } = Stories::from_records(records);
+    let mut report = Report { renewals, faults, violations, ..Report::default() };
+    report.records = records.len() as u64;
+    report.claims = all.len() as u64;
+    report.processes = all.iter().map(|story| story.key.0).collect::<HashSet<_>>().len() as u64;
+    let mut names: HashMap<&LockName, Vec<&Story>> = HashMap::new();
+    for story in &all {
+        names.entry(&story.name).or_default().push(story);
+    }
+    report.names = names.len() as u64;
+    for stories in names.values() {
+        let granted: Vec<&Story> = stories.iter().copied().filter(|story| story.granted.is_some()).collect();
+        report.grants += granted.len() as u64;
+        exclusion(&granted, &mut report);
+        tokens_once(&granted, &mut report);
+        token_order(&granted, &mut report);
+        line_order(&granted, &mut report);
+    }
+    report
+}
+
+/// An event in the sweep. At equal times, the end of a lease sorts before the start of the next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Edge {
+    Leaves,
+    Asks,
+    Comes,
+}
+
+fn exclusion(granted: &[&Story], report: &mut Report) {
+    let mut edges = Vec::with_capacity(3 * granted.len());
+    for (index, story) in granted.iter().enumerate() {
+        let Some((from, _, end)) = story.held() else { continue };
+        edges.push((story.asked, Edge::Asks, index));
+        if end > from {
+            edges.push((from, Edge::Comes, index));
+            edges.push((end, Edge::Leaves, index));
+        }
+    }
+    edges.sort_unstable();
+    let mut inside: BTreeSet<usize> = BTreeSet::new();
+    let mut limits: BTreeMap<u32, usize> = BTreeMap::new();
+    let mut taken: u64 = 0;
+    for (_, edge, index) in edges {
+        let (take, of) = (u64::from(granted[index].share.take()), granted[index].share.of());
+        match edge {
+            Edge::Asks => report.contended += u64::from(!inside.is_empty()),
+            Edge::Leaves => {
+                inside.remove(&index);
+                taken -= take;
+                if let Some(left) = limits.get_mut(&of) {
+                    *left -= 1;
+                    if *left == 0 {
+                        limits.remove(&of);
+                    }
+                }
+            }
+            Edge::Comes => {
+                report.together += u64::from(!inside.is_empty());
+                taken += take;
+                *limits.entry(of).or_insert(0) += 1;
+                let limit = limits.first_key_value().map_or(of, |(limit, _)| *limit);
+                if taken > u64::from(limit) {
+                    let others = inside.iter().take(3).map(|other| granted[*other].key).collect();
+                    report.violations.push(Violation::Overlap { key: granted[index].key, others });
+                }
+                inside.insert(index);
+            }
+        }
+    }
+}
+
+fn tokens_once(granted: &[&Story], report: &mut Report) {
+    let mut by_token: HashMap<Token, ClaimKey> = HashMap::new();
+    for story in granted {
+        let Some((_, token, _)) = story.held() else { continue };
+        if let Some(other) = by_token.insert(token, story.key) {
+            report.violations.push(Violation::TokenTwice { keys: [other, story.key] });
+        }
+    }
+}
+
+/// The highest token so far, and its claim.
+type Highest = Option<(Token, ClaimKey)>;
+
+fn token_order(granted: &[&Story], report: &mut Report) {
+    let mut returned: Vec<(BootTime, Token, ClaimKey)> =
+        granted.iter().filter_map(|story| story.granted.map(|(at, token)| (at, token, story.key))).collect();
+    returned.sort_unstable();
+    let mut asked: Vec<&Story> = granted.to_vec();
+    asked.sort_unstable_by_key(|story| story.since);
+    let mut returned = returned.into_iter().peekable();
+    let mut highest: Highest = None;
+    for later in asked {
+        while let Some((_, token, key)) = returned.next_if(|(at, ..)| *at < later.since) {
+            highest = highest.max(Some((token, key)));
+        }
+        let (Some((before, key)), Some((_, token))) = (highest, later.granted) else { continue };
+        report.tokens_compared += 1;
+        if before >= token {
+            report.violations.push(Violation::TokenOrder { keys: [key, later.key] });
+        }
+    }
+}
+
+/// Checks queue order. Waiters are grouped by lock mode and queue policy, and there are few such groups, so
+/// comparing a grant with each is cheap.
+fn line_order(granted: &[&Story], report: &mut Report) {
+    let mut queued: Vec<(BootTime, &Story)> =
+        granted.iter().filter_map(|story| Some((story.queued?, *story))).collect();
+    queued.sort_unstable_by_key(|(at, _)| *at);
+    let mut asked: Vec<&Story> = granted.to_vec();
+    asked.sort_unstable_by_key(|story| story.asked);
+    let mut queued = queued.into_iter().peekable();
+    let mut classes: HashMap<(u32, u32, bool), (Token, &Story)> = HashMap::new();
+    for later in asked {
+        while let Some((_, story)) = queued.next_if(|(at, _)| *at < later.asked) {
+            let (Some((_, token)), true) = (story.granted, story.steady) else { continue };
+            let class = (story.share.take(), story.share.of(), story.turn == Turn::Fifo);
+            let highest = classes.entry(class).or_insert((token, story));
+            if token > highest.0 {
+                *highest = (token, story);
+            }
+        }
+        let Some((_, token)) = later.granted else { continue };
+        let mut before = classes.values().filter(|(_, early)| early.goes_before(later)).peekable();
+        report.turns_compared += u64::from(before.peek().is_some());
+        if let Some((_, early)) = before.find(|(early, _)| *early > token) {
+            report.violations.push(Violation::LineOrder { keys: [early.key, later.key] });
+        }
+    }
+}

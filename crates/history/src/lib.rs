@@ -1,0 +1,30 @@
+//! The record format and the checker for histories of lock operations.
+//!
+//! Each process writes a [`Record`] before and after each call, stamped with the boot clock, which all processes of
+//! a host share. [`check_history`] then checks all records together: no two leases that exclude each other were valid
+//! at once, tokens rose, and waiters were served in queue order.
+//!
+//! # What this crate does not do
+//!
+//! It runs no workload and talks to no store. `leasehold-witness` and `leasehold-conformance` do.
+#![forbid(unsafe_code)]
+
+#[cfg(test)]
+mod brute;
+mod check;
+mod claims;
+#[cfg(test)]
+mod corrupt;
+mod failure;
+mod file;
+mod record;
+mod recorder;
+#[cfg(test)]
+mod truth;
+
+pub use check::{Least, Report, Violation, check as check_history};
+pub use claims::ClaimKey;
+pub use failure::{Check, Failure};
+pub use file::{FileError, HistoryWriter, read_history};
+pub use record::{FaultKind, Happened, Record, RecordError};
+pub use recorder::Recorder;

@@ -1,0 +1,205 @@
+//! Writing and removing markers, with retries.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use leasehold_core::{Error, Ledger, LockName, Mark, MarkKind, MarkOutcome, Result};
+
+use super::slot::{Marker, PeriodSlot, is_alias, is_old};
+use crate::client::Leasehold;
+use crate::ledger::AsyncLedger;
+use crate::terms;
+
+/// The delay before the first retry. It doubles up to [`MAX_BACKOFF`].
+const FIRST_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+
+/// The result of [`write()`].
+#[derive(Debug)]
+pub enum Written {
+    /// The marker is stored.
+    Made,
+    /// The marker is stored, but its alias is not: an older version may repeat the job.
+    WithoutAlias(Error),
+    /// Another run's marker was there first.
+    Already(Box<Mark>),
+}
+
+/// Writes a marker. After each retryable error and a backoff, `retry` decides whether to try again.
+///
+/// # Errors
+///
+/// The last error, if it is permanent or `retry` returns false.
+///
+/// # Cancel safety
+///
+/// The marker may still be written.
+pub async fn write(
+    client: &Leasehold,
+    marker: &Marker,
+    mut retry: impl FnMut(&Error) -> bool,
+) -> Result<Written> {
+    if let Some(standing) = put(client, &marker.mark, is_alias, &mut retry).await? {
+        return Ok(Written::Already(standing));
+    }
+    let Some(alias) = &marker.alias else { return Ok(Written::Made) };
+    // A current marker under the alias's key is left alone, since it also makes older versions skip the job.
+    Ok(match put(client, alias, |mark| is_alias(mark) || is_old(mark), &mut retry).await {
+        Ok(_) => Written::Made,
+        Err(error) => Written::WithoutAlias(error),
+    })
+}
+
+/// Stores a marker, replacing an existing one if it is `replaceable`. Otherwise returns the existing marker.
+async fn put(
+    client: &Leasehold,
+    mark: &Mark,
+    replaceable: fn(&Mark) -> bool,
+    retry: &mut impl FnMut(&Error) -> bool,
+) -> Result<Option<Box<Mark>>> {
+    let mut replaced = false;
+    loop {
+        match persist(client, Put(mark.clone()), retry).await? {
+            MarkOutcome::Made => return Ok(None),
+            // An earlier attempt stored it, and the reply was lost.
+            MarkOutcome::Already(standing) if standing.text == mark.text => return Ok(None),
+            MarkOutcome::Already(standing) if replaced || !replaceable(&standing) => {
+                return Ok(Some(standing));
+            }
+            MarkOutcome::Already(_) => {
+                persist(client, Remove(mark.name.clone(), mark.key.clone()), retry).await?;
+                replaced = true;
+            }
+        }
+    }
+}
+
+/// Removes a run's own marker and alias, and returns whether the marker was found. Retries like [`write()`].
+///
+/// # Errors
+///
+/// The last error, if it is permanent or `retry` returns false.
+///
+/// # Cancel safety
+///
+/// The marker may still be removed.
+pub async fn withdraw(
+    client: &Leasehold,
+    marker: &Marker,
+    mut retry: impl FnMut(&Error) -> bool,
+) -> Result<bool> {
+    let mut found = false;
+    for mark in std::iter::once(&marker.mark).chain(&marker.alias) {
+        found |= persist(client, RemoveOwn(mark.clone()), &mut retry).await?;
+    }
+    Ok(found)
+}
+
+/// Removes every marker of a slot, under its current key and under older ones. Returns whether the slot was done.
+///
+/// # Errors
+///
+/// If the store fails. The outcome is unknown if some markers may have been removed.
+///
+/// # Cancel safety
+///
+/// Some of the markers may have been removed.
+pub async fn forget(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> Result<bool> {
+    let marks = client.read_ledger(List(name.clone())).await?;
+    let now = client.clock().wall_micros();
+    let (mut was_done, mut changed) = (false, false);
+    for mark in &marks {
+        let counts = slot.is_done_by(mark, now);
+        if counts || slot.blocks_old_versions(mark) {
+            let removed = client.with_ledger(Remove(name.clone(), mark.key.clone())).await;
+            let removed = removed.map_err(|error| match error {
+                Error::Store(error) if changed => Error::from((*error).unknown()),
+                error => error,
+            })?;
+            changed |= removed;
+            was_done |= removed && counts;
+        }
+    }
+    Ok(was_done)
+}
+
+/// Returns a warning if the server may evict `what` before it expires.
+///
+/// # Cancel safety
+///
+/// It only reads.
+pub async fn eviction_warning(client: &Leasehold, what: &str) -> Option<String> {
+    let policy = client.with_ledger(EvictionPolicy).await.ok()??;
+    Some(format!(
+        "{} may evict the {what} when its memory is full ({policy}); use noeviction",
+        client.store()
+    ))
+}
+
+async fn persist<T: Send + 'static>(
+    client: &Leasehold,
+    request: impl AsyncLedger<T> + Clone,
+    retry: &mut impl FnMut(&Error) -> bool,
+) -> Result<T> {
+    let mut backoff = FIRST_BACKOFF;
+    loop {
+        let error = match client.with_ledger(request.clone()).await {
+            Err(error) if error.is_retryable() || error.outcome_unknown() => error,
+            result => return result,
+        };
+        if client.client.pause(terms::jitter(backoff)).await.is_err() || !retry(&error) {
+            return Err(error);
+        }
+        backoff = backoff.saturating_mul(2).min(MAX_BACKOFF);
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct List(pub(super) LockName);
+
+impl AsyncLedger<Vec<Mark>> for List {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<Mark>>> {
+        Box::pin(async move { ledger.marks(MarkKind::Once, &self.0).await })
+    }
+}
+
+#[derive(Clone)]
+struct Put(Mark);
+
+impl AsyncLedger<MarkOutcome> for Put {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<MarkOutcome>> {
+        Box::pin(async move { ledger.mark(&self.0).await })
+    }
+}
+
+#[derive(Clone)]
+struct Remove(LockName, String);
+
+impl AsyncLedger<bool> for Remove {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move { ledger.unmark(MarkKind::Once, &self.0, &self.1).await })
+    }
+}
+
+/// Removes a marker, checking on every attempt that it is still this run's: a retry may outlast the lease.
+#[derive(Clone)]
+struct RemoveOwn(Mark);
+
+impl AsyncLedger<bool> for RemoveOwn {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move {
+            let Mark { kind, name, key, text, .. } = self.0;
+            let marks = ledger.marks(kind, &name).await?;
+            let is_own = marks.iter().any(|mark| mark.key == key && mark.text == text);
+            Ok(is_own && ledger.unmark(kind, &name, &key).await?)
+        })
+    }
+}
+
+struct EvictionPolicy;
+
+impl AsyncLedger<Option<String>> for EvictionPolicy {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Option<String>>> {
+        Box::pin(async move { Ok(ledger.eviction_policy().await) })
+    }
+}

@@ -1,0 +1,214 @@
+//! One slot of a period, such as one day of `daily`: which markers count for it, and which to write.
+//!
+//! Older versions use different keys for cron syntax, and for `hourly` and durations outside UTC. To prevent
+//! repeated jobs during a rolling upgrade, their markers count for the slot in which they were written, and
+//! each run also writes an alias under the old key. The `kind` field in a marker's text distinguishes current
+//! markers, old markers and aliases.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use leasehold_core::{LockName, Mark, MarkKind, Token};
+use serde_json::{Value, json};
+
+use super::OnceSpec;
+use crate::period::cron::Schedule;
+use crate::period::{Period, Zone, format_in, hour_key, timestamp};
+
+const ALIAS: &str = "alias";
+/// The maximum by which a store overstates a marker's age. etcd reports whole seconds.
+const AGE_TOLERANCE: Duration = Duration::from_secs(2);
+
+/// The slot of a period at one moment.
+#[derive(Debug, Clone)]
+pub struct PeriodSlot {
+    spec: OnceSpec,
+    zone: Zone,
+    at: Timestamp,
+    key: String,
+}
+
+/// What one run writes to record that its slot is done.
+#[derive(Debug, Clone)]
+pub struct Marker {
+    pub(super) mark: Mark,
+    pub(super) alias: Option<Mark>,
+}
+
+/// Whether the marker only exists for older versions.
+#[must_use]
+pub fn is_alias(mark: &Mark) -> bool {
+    fields(mark)["kind"] == ALIAS
+}
+
+/// Whether an older version wrote the marker.
+pub(super) fn is_old(mark: &Mark) -> bool {
+    fields(mark)["kind"].is_null()
+}
+
+fn fields(mark: &Mark) -> Value {
+    serde_json::from_str(&mark.text).unwrap_or(Value::Null)
+}
+
+fn shifted(time: Timestamp, millis: i64) -> Timestamp {
+    Timestamp::from_millisecond(time.as_millisecond().saturating_add(millis)).unwrap_or(time)
+}
+
+fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}
+
+impl PeriodSlot {
+    pub(super) fn new(spec: OnceSpec, wall_micros: u64, zone: Zone) -> Self {
+        let at = timestamp(wall_micros);
+        Self { key: spec.period.slot_at(at, &zone), spec, zone, at }
+    }
+
+    /// Returns the slot at `wall_micros`, using the period and zone recorded in `mark`.
+    #[must_use]
+    pub fn like(mark: &Mark, wall_micros: u64) -> Option<Self> {
+        let fields = fields(mark);
+        let period = fields["period"].as_str()?;
+        let spec = if fields["kind"] == "key" { OnceSpec::key(period) } else { period.parse() };
+        Some(Self::new(spec.ok()?, wall_micros, fields["tz"].as_str()?.parse().ok()?))
+    }
+
+    /// The key of its marker.
+    #[must_use]
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
+    /// The period that it is a slot of.
+    #[must_use]
+    pub fn period(&self) -> &Period {
+        &self.spec.period
+    }
+
+    /// The default lifetime of its marker: two periods.
+    #[must_use]
+    pub fn keep(&self) -> Duration {
+        self.cron_length().map_or_else(|| self.period().keep(), |length| length.saturating_mul(2))
+    }
+
+    fn cron_length(&self) -> Option<Duration> {
+        let Period::Cron(expression) = self.period() else { return None };
+        let (schedule, zone) = (Schedule::parse(expression)?, &self.zone.rules);
+        let seconds = schedule.next(self.at, zone)?.as_second() - schedule.latest(self.at, zone)?.as_second();
+        u64::try_from(seconds).ok().map(Duration::from_secs)
+    }
+
+    /// Returns the marker that says that this slot is done. `now_micros` is when the markers were read.
+    #[must_use]
+    pub fn find<'a>(&self, marks: &'a [Mark], now_micros: u64) -> Option<&'a Mark> {
+        marks.iter().find(|mark| self.is_done_by(mark, now_micros))
+    }
+
+    pub(super) fn is_done_by(&self, mark: &Mark, now_micros: u64) -> bool {
+        if mark.key == self.key {
+            return !is_alias(mark);
+        }
+        is_old(mark) && self.contains_old(mark, shifted(timestamp(now_micros), -millis(mark.age)))
+    }
+
+    /// Returns whether an older version's marker, under a different key, may belong to a run that began in
+    /// this slot.
+    fn contains_old(&self, mark: &Mark, written: Timestamp) -> bool {
+        let period = self.period();
+        let same_period = |text: &str| text.parse::<Period>().is_ok_and(|theirs| theirs == *period);
+        if matches!(period, Period::Text(_)) || !fields(mark)["period"].as_str().is_some_and(same_period) {
+            return false;
+        }
+        let tolerance = AGE_TOLERANCE.min(self.keep() / 20);
+        let latest_start = shifted(written, millis(tolerance)).min(self.at);
+        let contains = |time| period.slot_at(time, &self.zone) == self.key;
+        match period {
+            _ if same_period(&mark.key) => contains(latest_start),
+            Period::Hourly => old_hour_start(&mark.key).is_some_and(|start| hour_key(start) == self.key),
+            Period::Every(length) => mark.key.parse::<Timestamp>().is_ok_and(|start| {
+                start <= self.at && contains(latest_start.min(shifted(start, millis(*length) - 1)))
+            }),
+            _ => false,
+        }
+    }
+
+    /// The key that older versions use for this moment, if it differs.
+    fn old_key(&self) -> Option<String> {
+        let key = match (&self.spec.old_key, self.period()) {
+            (Some(key), _) => key.clone(),
+            (None, Period::Hourly) if self.zone.rules != TimeZone::UTC => {
+                format_in(&self.zone.rules, self.at, "%Y-%m-%dT%H%:z")
+            }
+            (None, Period::Every(_)) => self.period().slot_at(self.at, &Zone::default()),
+            _ => return None,
+        };
+        (key != self.key).then_some(key)
+    }
+
+    /// Whether the marker would make an older version skip this slot.
+    pub(super) fn blocks_old_versions(&self, mark: &Mark) -> bool {
+        if is_alias(mark) && fields(mark)["slot"] == self.key.as_str() {
+            return true;
+        }
+        (is_alias(mark) || is_old(mark)) && self.old_key().is_some_and(|key| key == mark.key)
+    }
+
+    /// Builds the marker of one run. The token makes its text unique, so a retry recognises it.
+    #[must_use]
+    pub fn marker(
+        &self,
+        name: LockName,
+        by: String,
+        token: Token,
+        lasting: Duration,
+        remembered: Option<String>,
+    ) -> Marker {
+        let mut text = json!({
+            "v": 1, "period": self.period().to_string(), "tz": self.zone.to_string(), "token": token.get(),
+            "kind": if self.spec.literal { "key" } else { "slot" }, "at_ms": self.at.as_millisecond(),
+        });
+        if let Some(remembered) = remembered {
+            text["remembered"] = remembered.into();
+        }
+        let (kind, key, age) = (MarkKind::Once, self.key.clone(), Duration::ZERO);
+        let mark = Mark { kind, name, key, by, text: text.to_string(), lasting, age };
+        let alias = self.old_key().map(|key| {
+            text["kind"] = ALIAS.into();
+            text["slot"] = self.key.as_str().into();
+            Mark { key, text: text.to_string(), ..mark.clone() }
+        });
+        Marker { mark, alias }
+    }
+
+    /// Returns a warning if this slot is done only because the host's UTC offset changed since the marker's run.
+    #[must_use]
+    pub fn offset_warning(&self, mark: &Mark, now_micros: u64) -> Option<String> {
+        let period = self.period();
+        if matches!(period, Period::Text(_)) {
+            return None;
+        }
+        let asked = fields(mark)["at_ms"].as_i64().and_then(|at| Timestamp::from_millisecond(at).ok());
+        let then = asked.unwrap_or_else(|| shifted(timestamp(now_micros), -millis(mark.age)));
+        let host = Zone::local();
+        let offset = |time| i64::from(host.rules.to_offset(time).seconds()) * 1000;
+        // The moment at which the host's clock would show the same time under the earlier offset.
+        let unchanged = shifted(self.at, offset(self.at) - offset(then));
+        let caused = period.slot_at(unchanged, &self.zone) != self.key
+            && period.slot_at(then, &host) != period.slot_at(self.at, &host);
+        caused.then(|| {
+            let [before, after] = [then, self.at].map(|time| format_in(&host.rules, time, "%:z"));
+            format!(
+                "this host's UTC offset changed from {before} to {after}, so this run and the last one both fall \
+                 in the slot {} ({})",
+                self.key, self.zone
+            )
+        })
+    }
+}
+
+/// Parses an older version's hourly key, such as `2025-10-26T02+02:00`.
+fn old_hour_start(key: &str) -> Option<Timestamp> {
+    let (hour, offset) = key.split_at_checked("2025-10-26T02".len())?;
+    format!("{hour}:00{offset}").parse().ok()
+}

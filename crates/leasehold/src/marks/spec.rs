@@ -1,0 +1,76 @@
+//! A period or key as the user wrote it.
+
+use std::str::FromStr;
+
+use leasehold_core::ConfigError;
+
+use super::PeriodSlot;
+use crate::period::{Period, Zone, lookalike};
+
+/// The value of `--once` or `--once-key`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OnceSpec {
+    pub(super) period: Period,
+    /// The original text, if older versions parse it as a constant key and this version as a schedule.
+    pub(super) old_key: Option<String>,
+    /// Whether it was given as a key, so that it is never a schedule.
+    pub(super) literal: bool,
+}
+
+impl FromStr for OnceSpec {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        let period: Period = text.parse()?;
+        let old_key = (Period::parse_plain(text)? != period).then(|| text.to_owned());
+        Ok(Self { period, old_key, literal: false })
+    }
+}
+
+impl From<Period> for OnceSpec {
+    fn from(period: Period) -> Self {
+        Self { period, old_key: None, literal: false }
+    }
+}
+
+impl OnceSpec {
+    /// Takes the text as a literal key.
+    ///
+    /// # Errors
+    ///
+    /// If it is empty, too long, or has a control character.
+    pub fn key(text: &str) -> Result<Self, ConfigError> {
+        Ok(Self { period: Period::parse_key(text)?, old_key: None, literal: true })
+    }
+
+    /// The parsed period.
+    #[must_use]
+    pub fn period(&self) -> &Period {
+        &self.period
+    }
+
+    /// Whether it came from [`key`](Self::key).
+    #[must_use]
+    pub fn is_literal(&self) -> bool {
+        self.literal
+    }
+
+    /// Returns a warning if this is a constant key that was probably meant as a schedule.
+    #[must_use]
+    pub fn lookalike_warning(&self) -> Option<String> {
+        let Period::Text(key) = &self.period else { return None };
+        (!self.literal && lookalike::looks_like_schedule(key)).then(|| {
+            format!(
+                "{key:?} is a constant key, not a schedule: the job runs once and is then skipped until its marker \
+                 expires. For a schedule, write hourly, daily, weekly, monthly, a duration such as 24h, or a \
+                 five-field cron expression"
+            )
+        })
+    }
+
+    /// The slot that contains this wall clock time.
+    #[must_use]
+    pub fn slot(&self, wall_micros: u64, zone: &Zone) -> PeriodSlot {
+        PeriodSlot::new(self.clone(), wall_micros, zone.clone())
+    }
+}

@@ -1,0 +1,99 @@
+//! Generates the feature table of `docs/stores/README.md` from what each store reports.
+
+use std::net::TcpListener;
+use std::path::Path;
+
+use leasehold_core::{Capabilities, Clock, Expiry, Fencing, Minting, Queueing, Reach, Shares, Store, Wake};
+
+const PAGE: &str = "../../docs/stores/README.md";
+const BEGIN: &str =
+    "<!-- Generated from the stores' capabilities: crates/leasehold/src/open/feature_table.rs -->\n";
+const END: &str = "<!-- End of the generated table -->\n";
+
+/// Returns each feature's name and the store's entry for it.
+fn features(store: &dyn Store) -> Vec<(&'static str, &'static str)> {
+    // No `..`: a new capability must get a row. The TTL range is left out because servers narrow it.
+    let Capabilities {
+        fencing,
+        minting,
+        shares,
+        queueing,
+        expiry,
+        wake,
+        closing,
+        together,
+        reshaping,
+        succession,
+        aftermath,
+        reach,
+        ttl: _,
+    } = store.capabilities();
+    let yes = |supported| if supported { "yes" } else { "no" };
+    let reach = match reach {
+        Reach::Process => "one process",
+        Reach::Host => "one host",
+        Reach::Fleet => "all hosts",
+        other => panic!("no text for {other:?}"),
+    };
+    vec![
+        ("locks cover", reach),
+        ("shared locks and semaphores", yes(shares == Shares::Any)),
+        ("waiting in strict order", yes(queueing != Queueing::Never)),
+        ("several locks in one atomic step", yes(together)),
+        ("upgrade and downgrade", yes(reshaping)),
+        ("transfer to another owner", yes(succession)),
+        ("cooldown after a release", yes(closing)),
+        ("lock delay after a crash", yes(aftermath)),
+        ("`--once`, pauses and history", yes(store.ledger().is_some())),
+        ("reserved token ranges", yes(minting == Minting::Counter)),
+        ("fencing tokens", if fencing == Fencing::Strong { "strong" } else { "best effort" }),
+        ("waiters", if wake == Wake::Push { "notified" } else { "poll" }),
+        ("a dead holder's lease ends with its", if expiry == Expiry::Session { "session" } else { "TTL" }),
+    ]
+}
+
+fn table() -> String {
+    let directory = tempfile::tempdir().unwrap();
+    // Opening a store connects to nothing, but the URLs need addresses.
+    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [a, b, c] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+    let stores = [
+        ("SQLite", format!("sqlite:{}", directory.path().join("locks.db").display())),
+        ("Redis, Valkey, Tair", format!("redis://{a}")),
+        ("Redlock", format!("redlock+redis://{a},{b},{c}")),
+        ("etcd", format!("etcd://{a}")),
+        ("ZooKeeper", format!("zookeeper://{a}")),
+        ("PostgreSQL", format!("postgres://locks@{a}/locks")),
+        ("MySQL, MariaDB", format!("mysql://locks@{a}/locks")),
+        ("memory", "memory:".to_owned()),
+    ];
+    let open = |url: &str| super::open(&url.parse().unwrap(), Clock::system(), false).unwrap().store;
+    let columns = stores.each_ref().map(|(_, url)| features(&*open(url)));
+    let titles = stores.map(|(title, _)| title);
+    let mut lines = vec![
+        format!("| feature | {} |", titles.join(" | ")),
+        format!("|---|{}", "---|".repeat(titles.len())),
+    ];
+    for (row, (feature, _)) in columns[0].iter().enumerate() {
+        let cells = columns.each_ref().map(|column| column[row].1);
+        lines.push(format!("| {feature} | {} |", cells.join(" | ")));
+    }
+    lines.join("\n")
+}
+
+#[tokio::test]
+async fn the_documented_features_match_the_capabilities() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE);
+    let page = std::fs::read_to_string(&path).unwrap();
+    let (before, rest) = page.split_once(BEGIN).unwrap();
+    let (documented, after) = rest.split_once(END).unwrap();
+    let current = format!("\n{}\n\n", table());
+    if std::env::var("SNAPSHOTS").is_ok_and(|mode| mode == "overwrite") {
+        std::fs::write(&path, [before, BEGIN, &current, END, after].concat()).unwrap();
+    } else {
+        assert!(
+            documented == current,
+            "{PAGE} is stale. Run this test with SNAPSHOTS=overwrite to write:\n{current}"
+        );
+    }
+}

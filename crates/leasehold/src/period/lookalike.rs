@@ -1,0 +1,45 @@
+//! Recognises keys that were probably meant as a schedule, such as `24H` or `weekdays`.
+
+use super::MISSPELT;
+
+/// Words that name a schedule by themselves, as do the units in [`MISSPELT`].
+const SCHEDULE_WORDS: &str = "hourly daily dayly nightly weekly biweekly fortnightly monthly quarterly yearly annually \
+    year years quarter fortnight night morning evening midnight noon today everyday weekday weekdays workday workdays \
+    weekend weekends monday tuesday wednesday thursday friday saturday sunday mondays tuesdays wednesdays thursdays \
+    fridays saturdays sundays mon tue wed thu fri sat sun";
+/// Units that name a schedule only after a number.
+const SHORT_UNITS: [&str; 10] = ["s", "m", "h", "d", "y", "mo", "yr", "yrs", "am", "pm"];
+const FILLERS: [&str; 8] = ["every", "each", "per", "once", "twice", "a", "an", "at"];
+
+pub(crate) fn looks_like_schedule(key: &str) -> bool {
+    let key = key.trim().to_ascii_lowercase();
+    key.starts_with('@') || is_cron_like(&key) || is_time_of_day(&key) || is_phrase(&key)
+}
+
+/// A cron expression that is invalid, never fires, or has the wrong number of fields.
+fn is_cron_like(key: &str) -> bool {
+    let is_field = |field: &&str| field.chars().all(|c| c.is_ascii_digit() || "*/,-?".contains(c));
+    let fields: Vec<_> = key.split_whitespace().collect();
+    let leading = fields.iter().copied().take_while(is_field).count();
+    (leading >= 1 && key.contains('*')) || (leading >= 2 && (5..=7).contains(&fields.len()))
+}
+
+fn is_time_of_day(key: &str) -> bool {
+    let is_number = |text: &str| (1..=2).contains(&text.len()) && text.chars().all(|c| c.is_ascii_digit());
+    key.split_once(':').is_some_and(|(hour, minute)| is_number(hour) && is_number(minute))
+}
+
+/// Schedule words and short numbers only. A trailing number, as in `week-23`, makes an ordinary key.
+fn is_phrase(key: &str) -> bool {
+    let words: Vec<_> = key.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty()).collect();
+    let has_number = key.contains(|c: char| c.is_ascii_digit());
+    let names_schedule = |word: &&str| {
+        MISSPELT.contains(word)
+            || SCHEDULE_WORDS.split(' ').any(|known| known == *word)
+            || (has_number && SHORT_UNITS.contains(word))
+    };
+    key.ends_with(char::is_alphabetic)
+        && key.split(|c: char| !c.is_ascii_digit()).all(|number| number.len() <= 3)
+        && words.iter().any(names_schedule)
+        && words.iter().all(|word| names_schedule(word) || FILLERS.contains(word))
+}

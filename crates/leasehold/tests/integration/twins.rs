@@ -1,0 +1,134 @@
+//! Scans the crate's source to check that every async method has a blocking counterpart.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+/// Methods without a blocking counterpart, and why. `Type::*` exempts a whole type.
+const EXEMPT: &[(&str, &str)] = &[
+    ("Sim::*", "a test that moves time has to wait for futures; pollster::block_on makes them wait"),
+    ("Config::*", "it gives the setting `config::Scope`, which waits for nothing"),
+    ("Builder::here", "it is for a client among the tasks of a `LocalSet`, which must not be blocked"),
+    ("Scope::check", "it is of that setting, and not of the scope that takes locks"),
+];
+
+/// The keywords that can start a line in `mirror!`.
+const KINDS: &[&str] =
+    &["option ", "look ", "call ", "describe ", "wait ", "change ", "end ", "lease ", "maybe ", "run "];
+
+/// A type's public methods, the identifiers in their return types, and whether any method is async.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Methods {
+    names: BTreeSet<String>,
+    gives: BTreeSet<String>,
+    is_async: bool,
+}
+
+fn sources(folder: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let (folders, files): (Vec<_>, Vec<_>) = entries.partition(|path| path.is_dir());
+    let files = files.into_iter().filter(|path| path.extension().is_some_and(|end| end == "rs"));
+    files.chain(folders.iter().flat_map(|folder| sources(folder))).collect()
+}
+
+fn word(text: &str) -> &str {
+    let end = text.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len());
+    &text[..end]
+}
+
+/// Parses a file's inherent `impl` blocks, including their `mirror!` lines.
+fn read(text: &str, into: &mut BTreeMap<String, Methods>) {
+    let mut of = String::new();
+    for line in text.lines() {
+        if let Some(rest) = line.strip_prefix("impl") {
+            let rest = if rest.starts_with('<') { rest.split_once("> ").unwrap_or(("", "")).1 } else { rest };
+            let inherent = !rest.contains(" for ");
+            of = if inherent { word(rest.trim_start()).to_owned() } else { String::new() };
+        }
+        if of.is_empty() {
+            continue;
+        }
+        let line = line.trim_start();
+        let methods = into.entry(of.clone()).or_default();
+        // A public method's return type is on its first line or follows its closing parenthesis.
+        if let Some((start, gives)) = line.split_once("-> ")
+            && (start.starts_with("pub ") || start.starts_with(')'))
+        {
+            methods.gives.extend(gives.split(|c: char| !c.is_alphanumeric()).map(str::to_owned));
+        }
+        let (is_async, rest) = match line {
+            _ if line.starts_with("pub async fn ") => (true, &line["pub async fn ".len()..]),
+            _ if line.starts_with("pub fn ") => (line.contains("-> impl Future"), &line["pub fn ".len()..]),
+            _ => match KINDS.iter().find_map(|kind| line.strip_prefix(kind)) {
+                Some(rest) if line.ends_with(';') => (false, rest),
+                _ => continue,
+            },
+        };
+        methods.names.insert(word(rest).to_owned());
+        methods.is_async |= is_async;
+    }
+}
+
+/// Returns the types that need a blocking wrapper: those with an async method, and those that return such a
+/// type.
+fn that_wait(ours: &BTreeMap<String, Methods>) -> BTreeSet<&str> {
+    let mut wait = BTreeSet::new();
+    loop {
+        let gives = |methods: &Methods| methods.gives.iter().any(|given| wait.contains(given.as_str()));
+        let more = ours.iter().filter(|(_, methods)| methods.is_async || gives(methods));
+        let more: BTreeSet<_> = more.map(|(of, _)| of.as_str()).collect();
+        if more == wait {
+            return wait;
+        }
+        wait = more;
+    }
+}
+
+fn missing(ours: &BTreeMap<String, Methods>, twins: &BTreeMap<String, Methods>) -> Vec<String> {
+    let exempt = |name: &str| EXEMPT.iter().any(|(exempt, _)| *exempt == name);
+    let (mut missing, wait) = (Vec::new(), that_wait(ours));
+    for (of, methods) in ours {
+        let twin = twins.get(of);
+        if exempt(&format!("{of}::*")) || (twin.is_none() && !wait.contains(of.as_str())) {
+            continue;
+        }
+        let absent = |name: &&String| !twin.is_some_and(|twin| twin.names.contains(*name));
+        let names = methods.names.iter().filter(absent).map(|name| format!("{of}::{name}"));
+        missing.extend(names.filter(|name| !exempt(name)));
+    }
+    missing
+}
+
+#[test]
+fn every_public_verb_has_a_blocking_twin() {
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let (mut ours, mut twins) = (BTreeMap::new(), BTreeMap::new());
+    for path in sources(&src) {
+        let text = std::fs::read_to_string(&path).unwrap();
+        read(&text, if path.starts_with(src.join("blocking")) { &mut twins } else { &mut ours });
+    }
+    assert!(ours["Lock"].is_async && ours["Lock"].names.contains("acquire"), "the files are read");
+    let missing = missing(&ours, &twins);
+    assert!(
+        missing.is_empty(),
+        "add these to src/blocking, or to EXEMPT here with the reason: {}",
+        missing.join(", ")
+    );
+    for (name, _) in EXEMPT {
+        assert!(ours.contains_key(name.split("::").next().unwrap()), "{name} is exempt and does not exist");
+    }
+}
+
+#[test]
+fn a_forgotten_verb_is_found() {
+    let (mut ours, mut twins) = (BTreeMap::new(), BTreeMap::new());
+    let text = "impl Lock {\n    pub async fn acquire(&self) {}\n    pub fn fair(self) {}\n    fn own() {}\n}\n\
+                impl fmt::Debug for Lock {\n    pub fn odd() {}\n}\nimpl<T> Plain<T> {\n    pub fn look() {}\n}\n\
+                impl<T> Gate<T> {\n    pub fn later(&self) -> impl Future<Output = ()> {}\n}\n\
+                impl Pair {\n    pub fn both(\n        &self,\n    ) -> Option<Two> {}\n}\nimpl Two {\n    \
+                pub fn lock() -> Lock {}\n}\n";
+    read(text, &mut ours);
+    let absent = missing(&ours, &twins);
+    assert_eq!(absent, ["Gate::later", "Lock::acquire", "Lock::fair", "Pair::both", "Two::lock"]);
+    read("impl Lock {\n    mirror! { \"Lock\"\n        option fair();\n    }\n}\n", &mut twins);
+    assert_eq!(missing(&ours, &twins), ["Gate::later", "Lock::acquire", "Pair::both", "Two::lock"]);
+}

@@ -1,0 +1,24 @@
+//! Integration tests of the MySQL store against real MariaDB and MySQL servers.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+/// Runs each `async fn(Flavor)` as two tests, `mariadb::NAME` and `mysql::NAME`.
+macro_rules! on_both_servers {
+    ($($test:ident),+ $(,)?) => {
+        on_both_servers!(mariadb: MariaDb, $($test),+);
+        on_both_servers!(mysql: MySql, $($test),+);
+    };
+    ($module:ident: $flavor:ident, $($test:ident),+) => {
+        mod $module {
+            $(#[tokio::test]
+            async fn $test() {
+                super::$test(super::Flavor::$flavor).await;
+            })+
+        }
+    };
+}
+
+mod secure;
+mod shedlock;
+mod transaction;
+mod trouble;
+mod waiting;

@@ -1,0 +1,41 @@
+//! TLS and certificate verification, using the `mysql` client's `ssl-mode` values.
+
+use leasehold_conformance::by_hand::{claim, granted};
+use leasehold_core::{Doctor as _, Health, Store as _};
+use leasehold_harness::servers::certificates::{Certificates, HOST};
+use leasehold_harness::servers::mysql::{Flavor, Mysqld};
+use leasehold_harness::servers::there;
+use leasehold_mysql::MySqlStore;
+
+async fn a_server_is_trusted_by_whom_signed_it_and_by_its_name(flavor: Flavor) {
+    let Some(server) = there(Mysqld { tls: true, ..Mysqld::new(flavor) }.start()) else { return };
+    let open = |host: &str, more: &str| {
+        let url = format!("mysql://locks@{host}:{}/locks?timeout=10s{more}", server.address().port());
+        MySqlStore::open(&url.parse().unwrap()).unwrap()
+    };
+    let ca = format!("&ca={}", Certificates::of(server.folder()).ca.display());
+    for (host, more) in [
+        (HOST, ca.clone()),
+        ("127.0.0.1", format!("{ca}&ssl-mode=verify_ca")),
+        // Encrypted, without certificate verification.
+        ("127.0.0.1", String::new()),
+        ("127.0.0.1", "&ssl-mode=required".to_owned()),
+    ] {
+        let store = open(host, &more);
+        granted(&store, &claim(&format!("job at {host}{more}"))).await;
+        let checks = store.checkup().await;
+        let told = checks.iter().find(|check| check.name == "encryption").unwrap();
+        assert!(told.health == Health::Ok && told.says.starts_with("TLS"), "{told:?}");
+    }
+    for (host, more) in [
+        // The certificate names another host, or its CA is not trusted by this machine.
+        ("127.0.0.1", ca),
+        (HOST, "&ssl-mode=verify_identity".to_owned()),
+    ] {
+        let error = open(host, &more).claim(&claim("job")).await.unwrap_err();
+        assert!(error.help().is_some_and(|help| help.contains("ssl-mode=")), "{host}{more}: {error}");
+    }
+    assert!(open(HOST, "&ssl-mode=disabled").claim(&claim("job")).await.is_err(), "it wants TLS");
+}
+
+on_both_servers!(a_server_is_trusted_by_whom_signed_it_and_by_its_name,);

@@ -1,0 +1,315 @@
+//! Faults that the conformance suite does not cover: terminated sessions, server restarts, lost responses,
+//! clients that stall in a transaction, clock steps, and failover to a lagging standby.
+
+use std::time::Duration;
+
+use leasehold_conformance::by_hand::{claim, end, granted, renewed, soon, waits};
+use leasehold_core::{
+    Claim, Clock, Doubt, Leave, Note, Record, RecordId, RecordKind, Release, Renewal, State, Store, Token,
+    Turn,
+};
+use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
+use leasehold_harness::servers::clock::{self, ToldClock};
+use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
+use leasehold_harness::servers::postgres::{Postgres, ask, restart, terminate_backends, url};
+use leasehold_harness::servers::standby::Standby;
+use leasehold_harness::servers::{Server, there};
+use leasehold_postgres::PostgresStore;
+
+const HOUR: i64 = 3_600_000_000_000;
+const SHORT: Duration = Duration::from_secs(2);
+
+fn start(postgres: Postgres) -> Option<Server> {
+    there(postgres.start())
+}
+
+fn open(url: &str) -> PostgresStore {
+    PostgresStore::open(&format!("{url}?timeout=5s").parse().unwrap()).unwrap()
+}
+
+/// Repeats a claim until it is granted, and returns its token.
+async fn has_its_turn(store: &PostgresStore, claim: &Claim) -> Token {
+    soon("the lock becomes free", async {
+        loop {
+            let standing = store.claim(claim).await.unwrap();
+            if let State::Granted(grant) = standing.state {
+                return grant.token;
+            }
+            // The queue position expires after 2 s.
+            drop(
+                tokio::time::timeout(Duration::from_secs(1), store.changed(&claim.name, &standing.cursor))
+                    .await,
+            );
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn neither_an_ended_session_nor_a_restart_costs_a_lease() {
+    let Some(mut server) = start(Postgres::default()) else { return };
+    let store = open(&url(&server));
+    let held = claim("job");
+    let token = granted(&store, &held).await;
+    assert!(terminate_backends(&server).unwrap() > 0);
+    assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
+    assert_eq!(soon("doubt", store.doubt()).await, Doubt::Cut);
+    restart(&mut server).unwrap();
+    assert!(
+        matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }),
+        "it is on the disk"
+    );
+    server.kill();
+    assert!(renewed(&store, &held, token).await.is_err(), "an error is no loss");
+    server.go_on().unwrap();
+    assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
+    assert_eq!(end(&store, &held).await, Release::Released);
+}
+
+#[tokio::test]
+async fn what_had_no_answer_is_asked_again_and_done_once() {
+    let Some(server) = start(Postgres::default()) else { return };
+    let proxy = Proxy::start(server.address(), 1).unwrap();
+    let (store, direct) = (open(&format!("postgres://locks@{}/locks", proxy.address())), open(&url(&server)));
+    granted(&direct, &claim("first")).await;
+    for lost in 1..=12 {
+        let held = claim(&format!("job{lost}"));
+        proxy.eat_next_replies(lost);
+        let token = soon("an answer", async {
+            loop {
+                match store.claim(&held).await {
+                    Ok(standing) => match standing.state {
+                        State::Granted(grant) => return grant.token,
+                        other => panic!("{other:?}"),
+                    },
+                    Err(error) => assert!(error.is_retryable(), "{error}"),
+                }
+            }
+        })
+        .await;
+        let seen = direct.inspect(&held.name).await.unwrap();
+        assert_eq!(seen.holders.iter().map(|entry| entry.token).collect::<Vec<_>>(), [Some(token)]);
+        assert!(seen.waiters.is_empty());
+        proxy.set(Mode::Pass);
+        assert_eq!(end(&direct, &held).await, Release::Released);
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_falls_silent_in_a_transaction_does_not_block_the_others() {
+    let Some(server) = start(Postgres::default()) else { return };
+    let proxy = Proxy::start(server.address(), 1).unwrap();
+    let (slow, other) = (open(&format!("postgres://locks@{}/locks", proxy.address())), open(&url(&server)));
+    granted(&slow, &claim("first")).await;
+    proxy.set(Mode::Delay(Duration::from_millis(300)));
+    let silent = claim("job");
+    let claiming = async { drop(tokio::time::timeout(Duration::from_secs(4), slow.claim(&silent)).await) };
+    let frozen = async {
+        let between =
+            "SELECT count(*) FROM pg_stat_activity WHERE usename = 'locks' AND state = 'idle in transaction'";
+        soon("it is between its two round trips", async {
+            while ask(&server, between).unwrap() == "0" {
+                tokio::task::yield_now().await;
+            }
+        })
+        .await;
+        proxy.set(Mode::FreezeOld);
+        has_its_turn(&other, &claim("job")).await;
+    };
+    tokio::join!(claiming, frozen);
+}
+
+#[tokio::test]
+async fn no_lease_and_no_closure_outlasts_its_time_by_a_step_of_the_clock() {
+    let Some(library) = there(clock::library()) else { return };
+    let mut postgres = Postgres::default();
+    postgres.clock = Some(library);
+    let Some(server) = start(postgres) else { return };
+    let (store, clock) = (open(&url(&server)), ToldClock::of(&server).unwrap());
+    let held = Claim { ttl: SHORT, ..claim("held") };
+    let token = granted(&store, &held).await;
+    let shut = claim("shut");
+    granted(&store, &shut).await;
+    store.release(&shut.name, shut.id, Leave::Closed { lasting: SHORT, note: Note::NONE }).await.unwrap();
+    clock.step(-HOUR).unwrap();
+    assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }), "it lives on");
+    for name in ["held", "shut"] {
+        let turn = tokio::time::timeout(SHORT * 8, has_its_turn(&store, &claim(name))).await;
+        let next = turn.expect("a clock that steps back must not extend a lease or cooldown");
+        // The counter keeps tokens increasing when the clock steps back.
+        assert!(name != "held" || next > token, "{next} after {token}");
+    }
+}
+
+#[tokio::test]
+async fn who_holds_what_a_stand_by_never_had_is_told_when_it_takes_over() {
+    let Some(mut primary) = start(Postgres::default()) else { return };
+    let first = open(&url(&primary));
+    let kept = claim("kept");
+    let kept_token = granted(&first, &kept).await;
+    let Some(standby) = there(Standby::of(&primary)) else { return };
+    standby.caught_up(&primary).unwrap();
+    let both = format!("postgres://locks@{},{}/locks", primary.address(), standby.server.address());
+    let store = open(&both);
+    standby.fall_behind().unwrap();
+    let lost = claim("lost");
+    let lost_token = granted(&store, &lost).await;
+    primary.kill();
+    standby.promote().unwrap();
+    assert!(matches!(renewed(&store, &kept, kept_token).await.unwrap(), Renewal::Kept { .. }));
+    assert_eq!(soon("doubt", store.doubt()).await, Doubt::Replaced);
+    assert_eq!(renewed(&store, &lost, lost_token).await.unwrap(), Renewal::Lost);
+    let next = granted(&store, &claim("lost")).await;
+    assert!(next > lost_token, "{next} after {lost_token}: tokens rise by the clock");
+}
+
+#[tokio::test]
+async fn a_stand_by_is_told_as_such() {
+    let Some(primary) = start(Postgres::default()) else { return };
+    let Some(standby) = there(Standby::of(&primary)) else { return };
+    let store = open(&format!("postgres://locks@{}/locks", standby.server.address()));
+    let error = store.claim(&claim("job")).await.unwrap_err();
+    assert!(error.to_string().contains("standby") && !error.outcome_unknown(), "{error}");
+    assert!(error.help().unwrap().contains("primary"));
+}
+
+#[tokio::test]
+async fn behind_a_pooler_that_starts_again_turns_are_taken_all_the_same() {
+    let Some(server) = start(Postgres::default()) else { return };
+    let Some(mut pooler) = there(PgBouncer::before(&server)) else { return };
+    let store = open(&pgbouncer::url(&pooler));
+    let (held, waiting) = (claim("job"), claim("job"));
+    let token = granted(&store, &held).await;
+    waits(&store, &waiting).await;
+    pooler.kill();
+    pooler.go_on().unwrap();
+    assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
+    end(&store, &held).await;
+    has_its_turn(&store, &waiting).await;
+    let left = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'locks' AND state LIKE 'idle in%'";
+    assert_eq!(ask(&server, left).unwrap(), "0");
+}
+
+#[tokio::test]
+async fn ten_who_start_at_once_find_one_set_of_tables() {
+    let Some(server) = start(Postgres::default()) else { return };
+    let stores: Vec<_> = (0..10).map(|_| open(&url(&server))).collect();
+    let claims: Vec<_> = (0..10).map(|_| Claim { turn: Turn::Now, ..claim("job") }).collect();
+    let asked = stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim));
+    let answers = futures_util::future::join_all(asked).await;
+    let granted =
+        answers.into_iter().filter(|answer| matches!(answer.as_ref().unwrap().state, State::Granted(_)));
+    assert_eq!(granted.count(), 1);
+    assert_eq!(ask(&server, "SELECT count(*) FROM leasehold_layout").unwrap(), "1");
+}
+
+#[tokio::test]
+async fn a_user_needs_what_is_printed_and_no_more() {
+    let Some(server) = start(Postgres::default()) else { return };
+    let owner = open(&url(&server));
+    granted(&owner, &claim("first")).await;
+    let few = format!("postgres://few@{}/locks", server.address());
+    ask(&server, "CREATE ROLE few LOGIN").unwrap();
+    let refused = open(&few).claim(&claim("job")).await.unwrap_err();
+    assert!(refused.help().unwrap().contains("grants.sql"), "{refused}: {:?}", refused.help());
+    ask(&server, &PostgresStore::setup(&few.parse().unwrap()).unwrap().grants).unwrap();
+    let store = open(&few);
+    let held = claim("job");
+    let token = granted(&store, &held).await;
+    waits(&store, &claim("job")).await;
+    assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
+    assert_eq!(end(&store, &held).await, Release::Released);
+    store.list("", None).await.unwrap();
+}
+
+#[tokio::test]
+async fn of_ten_who_ask_at_the_same_moment_one_is_let_in() {
+    let Some(server) = start(Postgres::default()) else { return };
+    let stores: Vec<_> = (0..10).map(|_| open(&url(&server))).collect();
+    for store in &stores {
+        store.list("", None).await.unwrap();
+    }
+    for round in 0..20 {
+        let claims: Vec<_> =
+            (0..10).map(|_| Claim { turn: Turn::Now, ..claim(&format!("job{round}")) }).collect();
+        let asked = stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim));
+        let answers = futures_util::future::join_all(asked).await;
+        // Two claims that both read a free lock are both granted, or collide on the primary key.
+        let states: Vec<_> = answers.iter().flatten().map(|standing| &standing.state).collect();
+        let granted = states.iter().filter(|state| matches!(state, State::Granted(_))).count();
+        assert_eq!((granted, states.len()), (1, 10), "concurrent claims must be serialized: {answers:?}");
+    }
+}
+
+/// Without notifications, a waiter would find the lock free only when it refreshes its 2 s queue position.
+#[tokio::test]
+async fn whoever_waits_is_told_long_before_it_would_look() {
+    let Some(server) = start(Postgres::default()) else { return };
+    let holder = open(&url(&server));
+    // With a frozen clock the waiter never polls, so only a notification can wake it.
+    let waiter = PostgresStore::open_with(&url(&server).parse().unwrap(), Clock::frozen()).unwrap();
+    let (held, waiting) = (claim("job"), claim("job"));
+    granted(&holder, &held).await;
+    // The listener connects during these waits, and that wakes the waiter once.
+    for _ in 0..3 {
+        let cursor = waits(&waiter, &waiting).await;
+        drop(tokio::time::timeout(Duration::from_millis(500), waiter.changed(&held.name, &cursor)).await);
+    }
+    let cursor = waits(&waiter, &waiting).await;
+    let notified = soon("the release notifies the waiter", waiter.changed(&held.name, &cursor));
+    let (notified, _) = tokio::join!(notified, end(&holder, &held));
+    notified.unwrap();
+    granted(&waiter, &waiting).await;
+}
+
+#[tokio::test]
+async fn who_only_goes_on_waiting_takes_no_line_to_itself() {
+    let Some(server) = start(Postgres::default()) else { return };
+    let (store, waiting) = (open(&url(&server)), claim("job"));
+    granted(&store, &claim("job")).await;
+    waits(&store, &waiting).await;
+    let server = std::sync::Arc::new(server);
+    let other = server.clone();
+    let taken = "BEGIN; SELECT 1 FROM leasehold_name WHERE name = 'job' FOR UPDATE; SELECT pg_sleep(600)";
+    let taken = tokio::task::spawn_blocking(move || ask(&other, taken).unwrap_err());
+    let sleeps = "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    while ask(&server, &sleeps.replace("pg_cancel_backend(pid)", "pid")).unwrap() == "0" {
+        tokio::task::yield_now().await;
+    }
+    let answer = store.claim(&waiting).await;
+    assert_eq!(ask(&server, sleeps).unwrap(), "1");
+    taken.await.unwrap();
+    assert!(matches!(
+        answer.expect("a waiter's refresh must not need the row lock").state,
+        State::Waiting { .. }
+    ));
+}
+
+#[tokio::test]
+async fn a_record_whose_reply_is_lost_is_not_written_twice() {
+    let Some(server) = start(Postgres::default()) else { return };
+    for request in 0.. {
+        let proxy = Proxy::start(server.address(), 1).unwrap();
+        let store = open(&format!("postgres://locks@{}/locks", proxy.address()));
+        let name = claim(&format!("job{request}")).name;
+        let ledger = store.ledger().unwrap();
+        // Leaves a connection in the pool.
+        assert_eq!(ledger.records(Some(&name), RecordId(0), 10).await.unwrap(), []);
+        proxy.fail_at_request(request, Fault::LostReply);
+        let record =
+            Record { kind: RecordKind::Run, name, by: "me".into(), text: "{}".into(), age: Duration::ZERO };
+        let written = ledger.record(&record).await;
+        let count =
+            ask(&server, &format!("SELECT count(*) FROM leasehold_record WHERE name = '{}'", record.name))
+                .unwrap();
+        match written {
+            Ok(_) => assert_eq!(count, "1"),
+            Err(error) => {
+                assert!(error.outcome_unknown() && (count == "0" || count == "1"), "{count}: {error}")
+            }
+        }
+        if proxy.has_pending_fault() {
+            break;
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! History records, kept separately for each key prefix.
+//!
+//! Older clients write the records of every prefix to the default prefix's keys, without saying whose they are. Such
+//! *shared* records are visible under every prefix. To tell them apart, this version writes a record's timestamp with a
+//! leading zero, which older clients read as the same number.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use leasehold_core::{LockName, Record, RecordId, RecordKind};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use redis::Value;
+
+use super::MARK_OFF;
+use crate::config::PREFIX;
+use crate::fail::{Fail, Result};
+use crate::script::{Answer, RECORD, number, text};
+use crate::store::RedisStore;
+
+/// The key of the last record id. Ids increase across all names and prefixes, so all record keys share its
+/// cluster slot.
+const LAST: &str = "leasehold:{records}:last";
+
+/// The keys that hold the records of one prefix.
+struct RecordKeys {
+    /// Sorted set of all ids.
+    ids: String,
+    /// Hash from id to record.
+    all: String,
+    /// Key prefix of the per-lock sorted sets of ids. The lock name follows.
+    of_name: String,
+}
+
+impl RecordKeys {
+    fn of(prefix: &str) -> Self {
+        let mut base = "leasehold:{records}".to_owned();
+        if prefix != PREFIX {
+            base = format!("{base}:prefix:{}", utf8_percent_encode(prefix, NON_ALPHANUMERIC));
+        }
+        Self { ids: format!("{base}:ids"), all: format!("{base}:all"), of_name: format!("{base}:of:") }
+    }
+}
+
+/// A record as it is stored.
+struct Stored {
+    id: RecordId,
+    value: String,
+}
+
+impl Stored {
+    fn is_shared(&self) -> bool {
+        !self.value.starts_with('0')
+    }
+
+    /// Returns `None` for a kind of record that only a later version knows.
+    fn parse(&self, now: u64) -> Option<(RecordId, Record)> {
+        let mut parts = self.value.splitn(5, MARK_OFF);
+        let made: u64 = parts.next()?.parse().ok()?;
+        let kind = RecordKind::of_word(parts.next()?)?;
+        let name = LockName::parse(parts.next()?).ok()?;
+        let (by, text) = (parts.next()?.to_owned(), parts.next()?.to_owned());
+        let age = Duration::from_micros(now.saturating_sub(made));
+        Some((self.id, Record { kind, name, by, text, age }))
+    }
+}
+
+impl RedisStore {
+    pub(super) async fn write_record(&self, record: &Record) -> Result<RecordId> {
+        let Record { kind, name, by, text, age: _ } = record;
+        let RecordKeys { ids, all, of_name } = RecordKeys::of(self.prefix());
+        let keys = [LAST.to_owned(), ids, all, format!("{of_name}{name}")];
+        let by = by.replace(MARK_OFF, " ");
+        let args = [kind.word(), name.as_str(), &by, text, &of_name].map(|arg| arg.as_bytes().to_vec());
+        record_id(&self.servers().run(&RECORD, &keys, &args).await?)
+    }
+
+    /// Returns the newest `most` records after `after`, oldest first.
+    pub(super) async fn read_records(
+        &self,
+        name: Option<&LockName>,
+        after: RecordId,
+        most: usize,
+    ) -> Result<Vec<(RecordId, Record)>> {
+        if most == 0 {
+            return Ok(Vec::new());
+        }
+        let now = self.now(LAST).await?;
+        let mut found = self.newest(self.prefix(), name, after, most).await?;
+        if self.prefix() != PREFIX {
+            // If the page is full, only newer records can still get into it.
+            let after = found.get(most - 1).map_or(after, |oldest| oldest.id);
+            found.extend(self.newest_shared(name, after, most).await?);
+            found.sort_by_key(|stored| Reverse(stored.id));
+            found.truncate(most);
+        }
+        Ok(found.iter().rev().filter_map(|stored| stored.parse(now)).collect())
+    }
+
+    async fn newest_shared(
+        &self,
+        name: Option<&LockName>,
+        after: RecordId,
+        most: usize,
+    ) -> Result<Vec<Stored>> {
+        let mut found = self.newest(PREFIX, name, after, most).await?;
+        let kept_per_name = usize::from(Record::MOST);
+        // The default prefix's own records may have pushed shared ones out of the page.
+        if found.len() == most && most < kept_per_name && !found.iter().all(Stored::is_shared) {
+            found = self.newest(PREFIX, name, after, kept_per_name).await?;
+        }
+        found.retain(Stored::is_shared);
+        Ok(found)
+    }
+
+    /// Reads up to `most` records from the keys of one prefix, newest first.
+    async fn newest(
+        &self,
+        prefix: &str,
+        name: Option<&LockName>,
+        after: RecordId,
+        most: usize,
+    ) -> Result<Vec<Stored>> {
+        let RecordKeys { ids, all, of_name } = RecordKeys::of(prefix);
+        let index = name.map_or(ids, |name| format!("{of_name}{name}"));
+        let mut range = redis::cmd("ZREVRANGEBYSCORE");
+        range.arg(index).arg("+inf").arg(format!("({}", after.0)).arg("LIMIT").arg(0).arg(most);
+        let ids = Answer::new(self.servers().call(LAST, &range).await?)?.rest();
+        let ids = ids.map(|id| record_id(&id)).collect::<Result<Vec<_>>>()?;
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut get = redis::cmd("HMGET");
+        get.arg(all).arg(ids.iter().map(|id| id.0).collect::<Vec<_>>());
+        let values = Answer::new(self.servers().call(LAST, &get).await?)?.rest();
+        let present = ids.into_iter().zip(values).filter(|(_, value)| *value != Value::Nil);
+        present.map(|(id, value)| Ok(Stored { id, value: text(value)? })).collect()
+    }
+}
+
+fn record_id(value: &Value) -> Result<RecordId> {
+    u64::try_from(number(value)?).map(RecordId).map_err(|_| Fail::garbled("invalid record id"))
+}

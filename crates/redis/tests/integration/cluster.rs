@@ -1,0 +1,98 @@
+//! Locks on Redis Cluster: slot migration, node failure and redirected requests.
+
+use std::time::Duration;
+
+use leasehold_core::{
+    Claim, Clock, Cursor, Doubt, Error, Leave, Release, Renew, Renewal, State, Store, Together, Token, Turn,
+};
+use leasehold_harness::servers::cluster::{Cluster, Shape};
+use leasehold_harness::servers::redis::ask;
+use leasehold_harness::servers::there;
+use leasehold_redis::RedisStore;
+use rustix::process::Signal;
+
+/// Starts a cluster of this shape, or prints the reason and skips the test.
+macro_rules! cluster {
+    ($shape:expr) => {
+        match started(&$shape) {
+            Some(cluster) => cluster,
+            None => return,
+        }
+    };
+}
+
+mod moves;
+mod nodes;
+mod rights;
+mod waits;
+
+/// Returns the shape that most tests use: three masters without replicas.
+fn bare() -> Shape {
+    Shape { replicas: 0, ..Shape::default() }
+}
+
+fn started(shape: &Shape) -> Option<Cluster> {
+    there(Cluster::start(shape))
+}
+
+fn store(cluster: &Cluster, options: &str) -> RedisStore {
+    RedisStore::open(&cluster.url(options).parse().unwrap()).unwrap()
+}
+
+/// A store whose waiters never poll, because its clock is frozen: only the server can wake them.
+fn never_polling(url: &str) -> RedisStore {
+    RedisStore::open_with(&url.parse().unwrap(), Clock::frozen()).unwrap()
+}
+
+async fn notified(store: &RedisStore, claim: &Claim, cursor: &Cursor) {
+    let changed = tokio::time::timeout(Duration::from_secs(10), store.changed(&claim.name, cursor));
+    changed.await.expect("the waiter must be notified").unwrap();
+}
+
+fn claim(text: &str) -> Claim {
+    crate::support::claims::claim(text, Turn::Any)
+}
+
+async fn granted(store: &RedisStore, claim: &Claim) -> Token {
+    match store.claim(claim).await.unwrap().state {
+        State::Granted(grant) => grant.token,
+        other => panic!("{} should be granted: {other:?}", claim.name),
+    }
+}
+
+async fn renew(store: &RedisStore, claim: &Claim, token: Token) -> leasehold_core::Result<Renewal> {
+    store.renew(&[Renew::first(claim, token)]).await.pop().unwrap()
+}
+
+async fn is_kept(store: &RedisStore, claim: &Claim, token: Token) {
+    let kept = renew(store, claim, token).await;
+    assert!(matches!(kept, Ok(Renewal::Kept { .. })), "{} must be renewed: {kept:?}", claim.name);
+}
+
+async fn end(store: &RedisStore, claim: &Claim) -> Release {
+    store.release(&claim.name, claim.id, Leave::Open).await.unwrap()
+}
+
+/// Returns the lock's slot, the node that owns it, and another node.
+fn place(cluster: &Cluster, text: &str) -> (usize, usize, usize) {
+    let slot = cluster.slot_of(&format!("lock:{text}")).unwrap();
+    let from = cluster.master_of(slot).unwrap();
+    (slot, from, (from + 1) % 3)
+}
+
+/// Sends a command to a node and returns the raw response.
+fn say(cluster: &Cluster, node: usize, words: &[&str]) -> String {
+    ask(&cluster.servers[node], words).unwrap()
+}
+
+/// Waits until `done` returns true.
+async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
+    let waiting = async {
+        while !done().await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), waiting)
+        .await
+        .unwrap_or_else(|_| panic!("in vain: {what}"));
+}

@@ -1,0 +1,177 @@
+//! The number of commands per lock operation, as counted by the server. The performance figures depend on
+//! these.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use leasehold_conformance::by_hand::{end, granted};
+use leasehold_core::{Claim, Clock, Leave, Release, Renew, State, Store, Turn};
+use leasehold_redis::RedisStore;
+
+use crate::support::claims::claim;
+use crate::support::server::{Server, missing};
+
+/// Counts the commands executed since the last reading, whether sent by clients or called by scripts.
+struct Counts {
+    connection: redis::Connection,
+    before: BTreeMap<String, u64>,
+}
+
+impl Counts {
+    fn new(server: &Server) -> Self {
+        let mut counts = Self { connection: server.connect(), before: BTreeMap::new() };
+        counts.since();
+        counts
+    }
+
+    fn since(&mut self) -> BTreeMap<String, u64> {
+        let told: String = redis::cmd("INFO").arg("commandstats").query(&mut self.connection).unwrap();
+        let counts = told.lines().filter_map(|line| {
+            let (name, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
+            Some((name.to_owned(), rest.split_once(',')?.0.parse::<u64>().ok()?))
+        });
+        let now: BTreeMap<String, u64> = counts.collect();
+        let since =
+            now.iter().map(|(name, calls)| (name.clone(), calls - self.before.get(name).unwrap_or(&0)));
+        let since = since.filter(|(name, calls)| *calls > 0 && name != "info" && name != "ping").collect();
+        self.before = now;
+        since
+    }
+}
+
+/// Returns the number of script calls. All other commands run inside those scripts.
+fn scripts(counts: &BTreeMap<String, u64>) -> u64 {
+    ["eval", "evalsha"].iter().filter_map(|name| counts.get(*name)).sum()
+}
+
+fn all(counts: &BTreeMap<String, u64>) -> u64 {
+    counts.values().sum()
+}
+
+/// Starts a server and clients that have made each request once, so that one-time setup is not counted.
+async fn warm(clients: usize) -> Option<(Server, Vec<Arc<RedisStore>>)> {
+    if let Some(why) = missing() {
+        eprintln!("skipped: {why}");
+        return None;
+    }
+    let server = Server::start(&[]).unwrap();
+    // Freeze the clock so that no waiter counts as long-waiting.
+    let clock = Clock::frozen();
+    let open = || Arc::new(RedisStore::open_with(&server.url().parse().unwrap(), clock.clone()).unwrap());
+    let stores: Vec<_> = (0..clients).map(|_| open()).collect();
+    for store in &stores {
+        let (holder, waiter) = (claim("warm", Turn::Any), claim("warm", Turn::Fifo));
+        store.claim(&holder).await.unwrap();
+        store.claim(&waiter).await.unwrap();
+        store.renew(&[renewal(&holder)]).await.pop().unwrap().unwrap();
+        for claim in [&waiter, &holder] {
+            store.release(&claim.name, claim.id, Leave::Open).await.unwrap();
+        }
+    }
+    Some((server, stores))
+}
+
+fn renewal(claim: &Claim) -> Renew {
+    Renew::first(claim, leasehold_core::Token::new(1).unwrap())
+}
+
+#[tokio::test]
+async fn a_lock_that_nobody_wants_costs_two_scripts_of_few_commands() {
+    let Some((server, stores)) = warm(1).await else { return };
+    let mut counts = Counts::new(&server);
+    for at in 0..100 {
+        let claim = claim(&format!("free:{at}"), Turn::Any);
+        let state = stores[0].claim(&claim).await.unwrap().state;
+        assert!(matches!(state, State::Granted(_)));
+    }
+    let acquired = counts.since();
+    assert_eq!((scripts(&acquired), all(&acquired)), (100, 600), "{acquired:?}");
+    assert_eq!(acquired.get("publish"), None);
+
+    let held = claim("held", Turn::Any);
+    stores[0].claim(&held).await.unwrap();
+    counts.since();
+    stores[0].claim(&claim("held", Turn::Now)).await.unwrap();
+    let tried = counts.since();
+    assert_eq!((scripts(&tried), all(&tried)), (1, 5), "{tried:?}");
+    assert_eq!(stores[0].release(&held.name, held.id, Leave::Open).await.unwrap(), Release::Released);
+    let released = counts.since();
+    assert_eq!((scripts(&released), all(&released)), (1, 5), "{released:?}");
+    assert_eq!(released.get("publish"), None, "nobody waits, so nobody is told");
+    println!("acquire {acquired:?} for 100, try {tried:?}, release {released:?}");
+}
+
+#[tokio::test]
+async fn a_hundred_renewals_are_one_script_of_one_command_each_and_seldom_a_second() {
+    let Some((server, stores)) = warm(1).await else { return };
+    let claims: Vec<Claim> = (0..250).map(|at| claim(&format!("renewed:{at}"), Turn::Any)).collect();
+    for claim in &claims {
+        stores[0].claim(claim).await.unwrap();
+    }
+    let mut counts = Counts::new(&server);
+    let mut counted = Vec::new();
+    for renewals in 0..5 {
+        let batch: Vec<Renew> = claims.iter().map(|claim| Renew { renewals, ..renewal(claim) }).collect();
+        stores[0].renew(&batch).await;
+        let renewed = counts.since();
+        assert_eq!(scripts(&renewed), 3, "{renewed:?}");
+        counted.push(all(&renewed));
+    }
+    // Each script reads the time and all values. The second command per lease extends its tombstone.
+    assert_eq!(counted, [2, 1, 1, 1, 2].map(|each| 3 * 3 + each * 250));
+}
+
+#[tokio::test]
+async fn locks_that_are_taken_at_once_share_their_scripts_and_cost_three_commands_each() {
+    let Some((server, stores)) = warm(1).await else { return };
+    let (store, mut counts, mut counted) = (&*stores[0], Counts::new(&server), BTreeMap::new());
+    // The first round loads the script.
+    for _ in 0..2 {
+        let claims: Vec<Claim> = (0..28).map(|at| claim(&format!("busy:{at}"), Turn::Any)).collect();
+        join_all(claims.iter().map(|claim| granted(store, claim))).await;
+        join_all(claims.iter().map(|claim| end(store, claim))).await;
+        counted = counts.since();
+    }
+    // Three requests go out singly and make the client busy. Each of the two batches adds four commands.
+    assert_eq!((scripts(&counted), all(&counted)), (2 * (3 + 1), 3 * 11 + 2 * 4 + 25 * 3), "{counted:?}");
+}
+
+/// Passes one lock through a queue of `waiters` clients.
+async fn hand_offs(waiters: usize) {
+    let Some((server, stores)) = warm(waiters).await else { return };
+    let claims: Vec<Claim> = (0..waiters).map(|_| claim("contended", Turn::Fifo)).collect();
+    let mut cursors = Vec::new();
+    for (store, claim) in stores.iter().zip(&claims) {
+        cursors.push(store.claim(claim).await.unwrap().cursor);
+    }
+    let mut counts = Counts::new(&server);
+    for at in 0..waiters - 1 {
+        let claim = &claims[at];
+        assert_eq!(stores[at].release(&claim.name, claim.id, Leave::Open).await.unwrap(), Release::Released);
+        let next = &claims[at + 1];
+        stores[at + 1].changed(&next.name, &cursors[at + 1]).await.unwrap();
+        let state = stores[at + 1].claim(next).await.unwrap().state;
+        assert!(matches!(state, State::Granted(_)), "{state:?}");
+    }
+    let counted = counts.since();
+    let handed = u64::try_from(waiters - 1).unwrap();
+    assert_eq!(scripts(&counted), handed, "{counted:?}");
+    assert_eq!(counted.get("publish"), Some(&handed), "one push to the next in line, whoever else waits");
+    println!("{handed} hand-offs with {waiters} in line: {counted:?}, {} each", all(&counted) / handed);
+}
+
+#[tokio::test]
+async fn a_hand_off_is_one_script_and_one_push_with_one_waiter() {
+    hand_offs(2).await;
+}
+
+#[tokio::test]
+async fn a_hand_off_is_one_script_and_one_push_with_16_in_line() {
+    hand_offs(16).await;
+}
+
+#[tokio::test]
+async fn a_hand_off_is_one_script_and_one_push_with_128_in_line() {
+    hand_offs(128).await;
+}

@@ -1,0 +1,105 @@
+//! How locks behave under interference from the server, an administrator or another program.
+
+use std::time::Duration;
+
+use leasehold_conformance::by_hand::{end, granted, renewed as renew, waits};
+use leasehold_core::{Claim, LockName, Mark, MarkKind, Owner, Release, Renewal, Share, Token, Turn};
+use leasehold_redis::RedisStore;
+
+/// Starts a server, or prints the reason and skips the test.
+macro_rules! server {
+    ($($option:literal),*) => {
+        match missing() {
+            None => Server::start(&[$($option),*]).unwrap(),
+            Some(why) => return eprintln!("skipped: {why}"),
+        }
+    };
+}
+
+mod batches;
+mod clock;
+mod connection;
+mod cooldown;
+mod expiry;
+mod foreign;
+mod full;
+mod gone;
+mod handed;
+mod ledger;
+mod refusals;
+mod replaced;
+mod replicas;
+mod rights;
+
+use crate::support::server::{Server, missing};
+
+/// A TTL longer than any test runs.
+const LONG: Duration = Duration::from_secs(30);
+
+fn store(server: &Server, options: &str) -> RedisStore {
+    RedisStore::open(&format!("{}{options}", server.url()).parse().unwrap()).unwrap()
+}
+
+fn name(text: &str) -> LockName {
+    LockName::parse(text).unwrap()
+}
+
+fn claim(text: &str) -> Claim {
+    let owner = Owner { host: "web-1".to_owned(), program: "report.sh".to_owned(), ..Owner::default() };
+    Claim { owner: owner.into(), ttl: LONG, ..crate::support::claims::claim(text, Turn::Any) }
+}
+
+fn shared(text: &str) -> Claim {
+    Claim { share: Share::SHARED, ..claim(text) }
+}
+
+fn attempt(claim: Claim) -> Claim {
+    Claim { turn: Turn::Now, ..claim }
+}
+
+fn marker(key: &str) -> Mark {
+    let (by, text) = ("me".to_owned(), String::new());
+    Mark {
+        kind: MarkKind::Once,
+        name: name("job"),
+        key: key.to_owned(),
+        by,
+        text,
+        lasting: LONG,
+        age: Duration::ZERO,
+    }
+}
+
+async fn is_kept(store: &RedisStore, claim: &Claim, token: Token) {
+    let kept = renew(store, claim, token).await.unwrap();
+    assert!(matches!(kept, Renewal::Kept { .. }), "{}: {kept:?}", claim.name);
+}
+
+async fn is_lost(store: &RedisStore, claim: &Claim, token: Token) {
+    assert_eq!(
+        renew(store, claim, token).await.unwrap(),
+        Renewal::Lost,
+        "{}: a lease that is gone must be lost",
+        claim.name
+    );
+}
+
+fn say<T: redis::FromRedisValue>(server: &Server, words: &[&str]) -> T {
+    let (verb, rest) = words.split_first().unwrap();
+    redis::cmd(verb).arg(rest).query(&mut server.connect()).unwrap()
+}
+
+fn info(server: &Server, section: &str) -> String {
+    say(server, &["INFO", section])
+}
+
+/// Waits until `done` returns true.
+async fn until(what: &str, mut done: impl FnMut() -> bool) {
+    for _ in 0..2000 {
+        if done() {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    panic!("not within ten seconds: {what}");
+}

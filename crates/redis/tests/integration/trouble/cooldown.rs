@@ -1,0 +1,30 @@
+//! Ending a cooldown early.
+
+use leasehold_conformance::by_hand::PATIENCE;
+use leasehold_core::{Clock, Leave, Note, State, Store};
+
+use crate::trouble::*;
+
+#[tokio::test]
+async fn only_the_named_owners_cooldown_ends_and_its_waiter_is_woken() {
+    let server = server!();
+    let one = store(&server, "");
+    // The waiter's clock is frozen, so no timer ends its wait.
+    let two = RedisStore::open_with(&server.url().parse().unwrap(), Clock::frozen()).unwrap();
+    let (holder, waiter) = (claim("job"), claim("job"));
+    granted(&one, &holder).await;
+    assert!(!one.end_cooldown(&holder.name, &holder.owner).await.unwrap());
+    let cooldown =
+        Leave::Closed { lasting: Duration::from_secs(36_000), note: Note::parse("a/b|c").unwrap() };
+    one.release(&holder.name, holder.id, cooldown).await.unwrap();
+    let by = one.inspect(&holder.name).await.unwrap().closed.unwrap().by;
+
+    assert!(!one.end_cooldown(&holder.name, &Owner { pid: by.pid + 1, ..by.clone() }).await.unwrap());
+    let standing = two.claim(&waiter).await.unwrap();
+    assert!(matches!(standing.state, State::Closed(_)), "{standing:?}");
+
+    assert!(one.end_cooldown(&holder.name, &Owner { program: "other".to_owned(), ..by }).await.unwrap());
+    assert_eq!(say::<i64>(&server, &["EXISTS", "lock:job"]), 0);
+    tokio::time::timeout(PATIENCE, two.changed(&waiter.name, &standing.cursor)).await.unwrap().unwrap();
+    granted(&two, &waiter).await;
+}

@@ -1,0 +1,107 @@
+//! Every key of a lock expires, so a crashed client leaves nothing behind for good.
+
+use leasehold_core::{Aftermath, Clock, Leave, Note, Store};
+
+use crate::trouble::*;
+
+const KEYS_WITHOUT_EXPIRY: &str = "
+    local found = {}
+    for _, key in ipairs(redis.call('KEYS', '*lock:*')) do
+      if redis.call('PTTL', key) == -1 then table.insert(found, key) end
+    end
+    return found";
+
+/// Starts a server whose clock follows the returned one, and a store in it.
+fn start() -> Option<(Server, RedisStore, Clock)> {
+    if let Some(why) = missing() {
+        eprintln!("skipped: {why}");
+        return None;
+    }
+    let (server, clock) = (Server::with_clock(&[]).unwrap(), Clock::frozen());
+    server.set_time(clock.wall_micros());
+    let url = format!("{}?timeout=20s", server.url());
+    let store = RedisStore::open_with(&url.parse().unwrap(), clock.clone()).unwrap();
+    Some((server, store, clock))
+}
+
+fn advance(server: &Server, clock: &Clock, by: Duration) {
+    clock.advance(by);
+    server.set_time(clock.wall_micros());
+}
+
+#[tokio::test]
+async fn a_lock_is_free_after_its_upgraded_holder_crashed() {
+    let Some((server, store, clock)) = start() else { return };
+    for text in ["current", "older"] {
+        let reader = Claim { share: Share::UPGRADEABLE, ..claim(text) };
+        granted(&store, &reader).await;
+        granted(&store, &Claim { share: Share::EXCLUSIVE, reshape: 1, ..reader }).await;
+    }
+    // An older client's upgrade drops this expiry.
+    let _: i64 = say(&server, &["PERSIST", "lh:{lock:older}:h"]);
+    advance(&server, &clock, LONG + Duration::from_secs(61));
+    granted(&store, &attempt(shared("current"))).await;
+    granted(&store, &attempt(shared("older"))).await;
+}
+
+fn random_claim(dice: &mut fastrand::Rng) -> Claim {
+    let shares = [Share::EXCLUSIVE, Share::SHARED, Share::UPGRADEABLE, Share::permits(1, 2).unwrap()];
+    let aftermath = Aftermath { delay: Duration::from_secs(5), at_least: Duration::from_secs(100) };
+    Claim {
+        share: dice.choice(shares).unwrap(),
+        turn: dice.choice([Turn::Now, Turn::Any, Turn::Fifo]).unwrap(),
+        ttl: Duration::from_secs(dice.choice([1, 30, 200]).unwrap()),
+        aftermath: if dice.u8(..4) == 0 { aftermath } else { Aftermath::NONE },
+        ..claim("random")
+    }
+}
+
+#[tokio::test]
+async fn every_key_of_a_lock_has_an_expiry_after_each_random_operation() {
+    let Some((server, store, clock)) = start() else { return };
+    let (mut dice, mut connection) = (fastrand::Rng::with_seed(1), server.connect());
+    let mut claims: Vec<Claim> = (0..3).map(|_| random_claim(&mut dice)).collect();
+    for step in 0..4000 {
+        let claim = &mut claims[dice.usize(..3)];
+        let operation = dice.u8(..12);
+        let result = match operation {
+            0..=4 => {
+                match operation {
+                    0 | 1 => *claim = random_claim(&mut dice),
+                    2 => (claim.share, claim.reshape) = (random_claim(&mut dice).share, claim.reshape + 1),
+                    3 => {
+                        *claim =
+                            Claim { share: claim.share, succeeds: Some(claim.id), ..random_claim(&mut dice) }
+                    }
+                    _ => {}
+                }
+                store.claim(claim).await.map(drop)
+            }
+            5 => renew(&store, claim, Token::new(1).unwrap()).await.map(drop),
+            6 | 7 => store.release(&claim.name, claim.id, Leave::Open).await.map(drop),
+            8 => {
+                let cooldown =
+                    Leave::Closed { lasting: Duration::from_secs(dice.u64(1..100)), note: Note::NONE };
+                store.release(&claim.name, claim.id, cooldown).await.map(drop)
+            }
+            9 => store.end_cooldown(&claim.name, &claim.owner).await.map(drop),
+            10 if dice.u8(..4) == 0 => {
+                redis::cmd("DEL").arg("lock:random").exec(&mut connection).unwrap();
+                Ok(())
+            }
+            _ => {
+                advance(
+                    &server,
+                    &clock,
+                    Duration::from_millis(dice.choice([100, 1500, 40_000, 300_000]).unwrap()),
+                );
+                Ok(())
+            }
+        };
+        // Many random claims are invalid and rejected, but no script may fail.
+        assert!(!matches!(result, Err(leasehold_core::Error::Store(_))), "step {step}: {result:?}");
+        let keys: Vec<String> =
+            redis::cmd("EVAL").arg(KEYS_WITHOUT_EXPIRY).arg(0).query(&mut connection).unwrap();
+        assert!(keys.is_empty(), "step {step}, operation {operation}: no expiry on {keys:?}");
+    }
+}

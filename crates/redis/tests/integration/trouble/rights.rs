@@ -1,0 +1,103 @@
+//! The minimum ACL permissions, and the errors when some are missing.
+
+use std::time::Duration;
+
+use leasehold_core::{
+    Code, Leave, Mark, MarkKind, MarkOutcome, Note, Record, RecordId, RecordKind, Release, Store,
+};
+
+use crate::support::ways::LEAST_RIGHTS;
+use crate::trouble::*;
+
+#[tokio::test]
+async fn the_least_rights_suffice_and_fewer_are_a_clear_error() {
+    let server = server!();
+    let rights = LEAST_RIGHTS.strip_prefix("locks on >password ").unwrap();
+    let _: () = say(&server, &["ACL", "SETUSER", "admin", "on", ">pw", "~*", "&*", "+@all"]);
+    let admin =
+        redis::Client::open(format!("unix://{}?user=admin&pass=pw", server.socket().display())).unwrap();
+    let mut admin = admin.get_connection().unwrap();
+    let mut allow = |rights: &str| {
+        let mut command = redis::cmd("ACL");
+        command.arg("SETUSER").arg("default");
+        for right in rights.split_whitespace() {
+            command.arg(right);
+        }
+        command.exec(&mut admin).unwrap();
+    };
+    allow("on nopass");
+    allow(rights);
+    let (one, two) = (store(&server, ""), store(&server, ""));
+    let (holder, waiter, reader) = (claim("rights"), claim("rights"), shared("rights:read"));
+    let tokens = [granted(&one, &holder).await, granted(&one, &reader).await];
+    waits(&two, &waiter).await;
+    is_kept(&one, &holder, tokens[0]).await;
+    is_kept(&one, &reader, tokens[1]).await;
+    one.inspect(&holder.name).await.unwrap();
+    assert_eq!(one.list("rights", None).await.unwrap(), [name("rights"), name("rights:read")]);
+    let closed = Leave::Closed { lasting: Duration::from_millis(300), note: Note::NONE };
+    assert_eq!(one.release(&holder.name, holder.id, closed).await.unwrap(), Release::Released);
+    assert_eq!(end(&two, &waiter).await, Release::Withdrawn);
+    let ledger = one.ledger().unwrap();
+    let mark = Mark {
+        kind: MarkKind::Once,
+        name: name("rights"),
+        key: "today".to_owned(),
+        by: "me".to_owned(),
+        text: String::new(),
+        lasting: LONG,
+        age: Duration::ZERO,
+    };
+    assert_eq!(ledger.mark(&mark).await.unwrap(), MarkOutcome::Made);
+    assert_eq!(ledger.marks(MarkKind::Once, &mark.name).await.unwrap().len(), 1);
+    assert!(ledger.unmark(MarkKind::Once, &mark.name, "today").await.unwrap());
+    let (name, by, text) = (mark.name.clone(), String::new(), String::new());
+    let record = Record { kind: RecordKind::Run, name, by, text, age: Duration::ZERO };
+    ledger.record(&record).await.unwrap();
+    assert_eq!(ledger.records(None, RecordId(0), 10).await.unwrap().len(), 1);
+
+    // Revoking a permission while the lease is held fails the renewal with an explanatory error.
+    allow("-evalsha -eval");
+    for error in [
+        renew(&one, &reader, tokens[1]).await.unwrap_err(),
+        two.claim(&attempt(claim("x"))).await.unwrap_err(),
+    ] {
+        assert_eq!((error.code(), error.is_retryable()), (Code::DENIED, false), "{error}");
+        assert!(error.help().unwrap().contains("ACL"), "{error}");
+    }
+    allow("resetpass >other");
+    let refused = store(&server, "");
+    let error = refused.claim(&attempt(claim("x"))).await.unwrap_err();
+    assert_eq!(error.code(), Code::DENIED, "{error}");
+    assert!(error.help().unwrap().contains("password"), "{error}");
+}
+
+#[tokio::test]
+async fn a_holder_that_may_not_publish_releases_and_the_waiter_is_granted() {
+    let server = server!();
+    let _: () = say(&server, &["ACL", "SETUSER", "mute", "on", ">pw", "~*", "resetchannels", "+@all"]);
+    let url = format!("redis://mute:pw@{}", server.running().address());
+    let (mute, other) = (RedisStore::open(&url.parse().unwrap()).unwrap(), store(&server, ""));
+    let fair = |text| Claim { turn: Turn::Fifo, ..claim(text) };
+    // Each pair takes another path through the release script.
+    for (holder, waiter) in [(claim("a"), claim("a")), (claim("b"), fair("b")), (shared("c"), claim("c"))] {
+        granted(&mute, &holder).await;
+        waits(&other, &waiter).await;
+        assert_eq!(end(&mute, &holder).await, Release::Released);
+        granted(&other, &waiter).await;
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_login_or_database_is_a_configuration_error() {
+    let server = server!("--requirepass", "pw");
+    for (login, database, cause) in
+        [("", 0, "password"), ("", 3, "password"), (":wrong@", 0, "password"), (":pw@", 99, "no database")]
+    {
+        let url = format!("redis://{login}{}/{database}", server.running().address());
+        let error = RedisStore::open(&url.parse().unwrap()).unwrap().claim(&claim("x")).await.unwrap_err();
+        assert_eq!(error.code(), Code::DENIED, "{error}");
+        assert!(error.to_string().contains(cause), "{error}");
+        assert!(!error.help().unwrap().contains("host and port"), "{error:?}");
+    }
+}

@@ -1,0 +1,33 @@
+//! Detects that the database's files were deleted or replaced, which lets another process take a held lock.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use crate::file::Files;
+use crate::thread::Worker;
+use crate::time::HostTime;
+
+/// Polling costs three `lstat` calls. An inotify instance would take one of the user's 128 for every client.
+const INTERVAL: Duration = Duration::from_millis(400);
+
+/// The last seen identities of the database's files.
+#[derive(Debug)]
+pub(crate) struct FileWatch(Mutex<Option<Files>>);
+
+impl FileWatch {
+    pub(crate) fn new(opened: Option<Files>) -> Self {
+        Self(Mutex::new(opened))
+    }
+
+    /// Waits until the files at the database's path change identity.
+    pub(crate) async fn changed(&self, worker: &Worker, time: &HostTime) {
+        loop {
+            time.sleep_until(time.now().after(INTERVAL)).await;
+            // Stat on the worker thread, so a hung file system cannot block the caller's thread.
+            let Ok(now) = worker.files().await else { return std::future::pending().await };
+            if std::mem::replace(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner), now) != now {
+                return;
+            }
+        }
+    }
+}

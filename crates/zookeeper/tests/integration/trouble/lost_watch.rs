@@ -1,0 +1,86 @@
+//! If a server or client library bug loses a watch event, the waiter falls back to polling.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use leasehold_core::{Clock, Release, Store};
+use leasehold_harness::servers::zookeeper::{ask, url};
+use leasehold_zookeeper::ZooKeeperStore;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::trouble::{at, claim, end, granted, open, soon, there, usual, waits};
+
+/// The interval at which a waiter polls regardless of watches.
+const NET: Duration = Duration::from_secs(5);
+/// The request ID (xid) that marks a watch event.
+const OF_A_WATCH: [u8; 4] = (-1_i32).to_be_bytes();
+
+/// Starts a proxy that forwards everything except watch events, which it counts.
+async fn deaf(target: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let (address, lost) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let counts = lost.clone();
+    tokio::spawn(async move {
+        loop {
+            let (client, _) = listener.accept().await.unwrap();
+            let (mut from_client, mut to_client) = client.into_split();
+            let server = TcpStream::connect(target).await.unwrap();
+            let (mut from_server, mut to_server) = server.into_split();
+            let counts = counts.clone();
+            tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
+            tokio::spawn(async move {
+                while let Some(packet) = packet(&mut from_server).await {
+                    if packet.get(4..8) == Some(&OF_A_WATCH) {
+                        counts.fetch_add(1, Ordering::SeqCst);
+                    } else if to_client.write_all(&packet).await.is_err() {
+                        return;
+                    }
+                }
+            });
+        }
+    });
+    (address, lost)
+}
+
+/// Reads the next packet, including its length prefix.
+async fn packet(from: &mut (impl AsyncRead + Unpin)) -> Option<Vec<u8>> {
+    let length = from.read_u32().await.ok()?;
+    let mut packet = vec![0; 4 + usize::try_from(length).ok()?];
+    packet[..4].copy_from_slice(&length.to_be_bytes());
+    from.read_exact(&mut packet[4..]).await.ok()?;
+    Some(packet)
+}
+
+#[tokio::test]
+async fn a_watch_that_is_never_told_costs_a_waiter_five_seconds() {
+    let Some(server) = there(usual().start()) else { return };
+    let (address, lost) = deaf(server.address()).await;
+    let (store, clock) = (open(&url(&server)), Clock::frozen());
+    let waits_there = ZooKeeperStore::open_with(&at(address).parse().unwrap(), clock.clone()).unwrap();
+    let (held, waiter) = (claim("job"), claim("job"));
+    granted(&store, &held).await;
+    let cursor = waits(&waits_there, &waiter).await;
+    let turn = waits_there.changed(&waiter.name, &cursor);
+    let goes = async {
+        soon("it watches", async {
+            while !ask(&server, "wchs").unwrap().contains("Total watches:1") {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        })
+        .await;
+        assert_eq!(end(&store, &held).await, Release::Released);
+        soon("nobody is told", async {
+            while lost.load(Ordering::SeqCst) == 0 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        })
+        .await;
+        clock.advance(NET);
+    };
+    let (turn, ()) = tokio::join!(soon("the waiter polls although its watch is silent", turn), goes);
+    turn.unwrap();
+    granted(&waits_there, &waiter).await;
+}

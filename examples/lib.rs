@@ -1,0 +1,13 @@
+//! Runs the Rust samples of the README and the guides as doctests.
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+mod readme {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../docs/guide/library.md")]
+mod library {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../docs/guide/fencing.md")]
+mod fencing {}

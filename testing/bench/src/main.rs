@@ -1,0 +1,54 @@
+//! Runs the benchmarks and writes the report.
+
+use std::path::PathBuf;
+
+use clap::{Parser, Subcommand};
+use leasehold_bench::field::Effort;
+use leasehold_bench::{parts, subjects};
+use leasehold_harness::Trouble;
+
+/// Benchmarks acquire and release for Leasehold, other libraries and a raw socket.
+#[derive(Debug, Parser)]
+struct Arguments {
+    #[command(subcommand)]
+    part: Option<Part>,
+    /// Rounds per subject, interleaved with the other subjects
+    #[arg(long, default_value_t = 5)]
+    rounds: usize,
+    /// Length of a round, in milliseconds
+    #[arg(long, default_value_t = 1000)]
+    millis: u64,
+    /// Measures only these parts, and writes no page
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<String>,
+    /// Where to write the page and its pictures
+    #[arg(long)]
+    out: Option<PathBuf>,
+    /// The run's commit, date and machine, for the page
+    #[arg(long, default_value = "")]
+    about: String,
+}
+
+#[derive(Debug, Subcommand)]
+enum Part {
+    /// Runs as a benchmark subject
+    #[command(hide = true)]
+    Play {
+        what: String,
+        url: String,
+        #[arg(long)]
+        one_thread: bool,
+    },
+}
+
+fn main() -> Result<(), Trouble> {
+    let Arguments { part, rounds, millis, only, out, about } = Arguments::parse();
+    if let Some(Part::Play { what, url, one_thread }) = part {
+        return subjects::play(&what, &url, one_thread);
+    }
+    let tables = parts::measure(Effort { rounds, millis, parts: 1 }, &only)?;
+    if let Some(out) = out.filter(|_| only.is_empty()) {
+        leasehold_bench::page::write(&out, &about, &tables)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! The protocol between the benchmark driver and a subject process: one JSON line per request and response.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+/// A request to run one round.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Order {
+    /// Number of tasks that repeatedly acquire and release.
+    pub tasks: usize,
+    /// The duration, in milliseconds.
+    pub millis: u64,
+    /// The lock that all tasks contend for. If `None`, each task has its own.
+    pub name: Option<String>,
+    /// A file in which each holder records itself, to count holder changes.
+    pub baton: Option<String>,
+    /// Whether to count allocations, which adds overhead.
+    pub counts: bool,
+}
+
+impl Order {
+    /// Returns a one-second round in which each task has its own lock.
+    #[must_use]
+    pub fn apart(tasks: usize) -> Self {
+        Self { tasks, millis: 1000, name: None, baton: None, counts: false }
+    }
+
+    /// Returns a round in which all tasks contend for one lock.
+    #[must_use]
+    pub fn together(tasks: usize) -> Self {
+        Self { name: Some("bench-wanted".to_owned()), ..Self::apart(tasks) }
+    }
+
+    /// Returns a round with one task per process, all contending for one lock and recording the holder in
+    /// `baton`.
+    #[must_use]
+    pub fn passing(baton: &Path) -> Self {
+        Self { baton: Some(baton.display().to_string()), ..Self::together(1) }
+    }
+}
+
+/// The results of one round.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Told {
+    /// Number of acquire-release pairs.
+    pub pairs: u64,
+    /// The lowest pair count of any task.
+    pub least: u64,
+    /// The highest pair count of any task.
+    pub most: u64,
+    /// Elapsed time, in microseconds.
+    pub spent_us: u64,
+    /// Number of holder changes.
+    pub changes: u64,
+    /// Median time from the acquire call to the release response, in microseconds.
+    pub p50_us: f64,
+    /// The 99th percentile of that time, in microseconds.
+    pub p99_us: f64,
+    /// Median time from the previous holder's release call to acquisition, in microseconds.
+    pub hand_off_us: f64,
+    /// Number of allocations, if counted.
+    pub allocations: u64,
+    /// Bytes allocated, if counted.
+    pub bytes: u64,
+}

@@ -1,0 +1,105 @@
+//! Benchmarks handoff of one contended lock, between processes and within one.
+
+use leasehold_harness::Trouble;
+use leasehold_harness::servers::redis::Redis;
+
+use super::{All, Picture, Table, bars, beside, of, rows};
+use crate::field::{Effort, Field};
+use crate::figures::{Aim, Figures, short};
+use crate::order::Order;
+use crate::subjects::{BY_WAKE, OURS, OURS_FAIR, OURS_ONE, RAW_SPEAKING, RSLOCK, Subject};
+
+const WAITERS: &[Subject] = &[OURS_FAIR, OURS, BY_WAKE, RSLOCK];
+const TASKS: &[Subject] = &[OURS, OURS_ONE, BY_WAKE, RSLOCK];
+const PROCESSES: usize = 16;
+
+pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
+    let (server, baton) = (Redis::default().start()?, tempfile::NamedTempFile::new()?);
+    let measure =
+        |subjects, processes, order| Field::at(&server, subjects, processes)?.measure(&order, effort);
+    let limit = of(&measure(&[RAW_SPEAKING], 1, Order::apart(1))?, RAW_SPEAKING);
+    let apart = measure(WAITERS, PROCESSES, Order::passing(baton.path()))?;
+    let together = measure(TASKS, 1, Order::together(PROCESSES))?;
+    let halves = measure(TASKS, 2, Order::together(PROCESSES / 2))?;
+    Ok(vec![between(&apart, limit), inside(&together, &halves, of(&apart, OURS_FAIR))])
+}
+
+fn between(all: &All, limit: Figures) -> Table {
+    let ours = of(all, OURS_FAIR);
+    // Round to one decimal, because the first and last acquisitions of a round are uncontended.
+    let for_a_change = |count: f64| (count * ours.rate / ours.changes * 10.0).round() / 10.0;
+    Table {
+        file: "between",
+        title: "One lock that 16 processes want, in Redis",
+        text: "One task in each of 16 processes waits for the same lock, gives it back at once, and waits again. \
+               What counts is how often it goes to somebody else; in brackets over the locks that a bare socket takes and \
+               gives back one after the other. Without `fair()` whoever has given it back may take it again.",
+        columns: vec![
+            "changes/s",
+            "locks/s",
+            "wait p50, ms",
+            "p99, ms",
+            "most over least",
+            "clients, µs",
+            "server, µs",
+            "wake-ups",
+        ],
+        rows: rows(all, |_, figures| {
+            let Figures { changes, rate, p50, p99, spread, client, server, wake_ups, .. } = *figures;
+            let others = [rate, p50 / 1000.0, p99 / 1000.0, spread, client, server, wake_ups].map(short);
+            [beside(changes, limit.rate)].into_iter().chain(others).collect()
+        }),
+        picture: Picture::Bars(
+            "changes of the owner a second, 16 processes",
+            bars(all, |figures| figures.changes),
+        ),
+        aims: vec![
+            Aim::least(
+                1.0,
+                "between processes, `fair()`: changes over the locks of a bare socket",
+                ours.changes / limit.rate,
+            ),
+            Aim::least(4.0, ".. over those of wake and try again", ours.changes / of(all, BY_WAKE).changes),
+            Aim::most(2.0, ".. commands for a change", for_a_change(ours.scripts)),
+            Aim::most(1.0, ".. pushes for a change", for_a_change(ours.pushes)),
+            Aim::most(1.1, ".. who had it most over who had it least", ours.spread),
+            Aim::most(3.0, ".. p99 of the wait over p50", ours.p99 / ours.p50),
+        ],
+    }
+}
+
+fn inside(all: &All, halves: &All, between: Figures) -> Table {
+    let ours = of(all, OURS);
+    Table {
+        file: "inside",
+        title: "One lock that 16 tasks of one process want",
+        text: "The same inside one process, where a lease goes on from task to task without a word to the server; on the \
+               right in two processes of 8 tasks.",
+        columns: vec![
+            "tenures/s",
+            "wait p99, ms",
+            "most over least",
+            "two processes: tenures/s",
+            "most over least",
+        ],
+        rows: rows(all, |subject, one| {
+            let two = of(halves, subject);
+            [one.rate, one.p99 / 1000.0, one.spread, two.rate, two.spread].map(short).to_vec()
+        }),
+        picture: Picture::Bars("tenures a second, 16 tasks", bars(all, |figures| figures.rate)),
+        aims: vec![
+            Aim::least(
+                60.0,
+                "inside a process: tenures over changes between processes",
+                ours.rate / between.changes,
+            ),
+            Aim::least(500_000.0, ".. tenures a second", ours.rate),
+            Aim::most(0.05, ".. commands for a tenure", ours.scripts),
+            Aim::most(
+                1.2,
+                ".. in two processes, who had it most over who had it least",
+                of(halves, OURS).spread,
+            ),
+        ],
+    }
+}

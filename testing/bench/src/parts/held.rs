@@ -1,0 +1,64 @@
+//! Measures the cost of keeping a million leases renewed in one process.
+
+use leasehold_harness::Trouble;
+use leasehold_harness::servers::redis::Redis;
+
+use super::{Picture, Table};
+use crate::field::{Effort, Field};
+use crate::figures::{Aim, short};
+use crate::order::Order;
+use crate::subjects::{HOLDER, PROLONGER};
+
+const LEASES: usize = 1_000_000;
+
+pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
+    // Each lease is renewed four times in this period. One of the renewals extends its tombstone.
+    let millis = 40 * effort.millis;
+    let order = |tasks, millis| Order { millis, ..Order::apart(tasks) };
+    let mut rows = Vec::new();
+    let mut figures = Vec::new();
+    for subject in [PROLONGER, HOLDER] {
+        // Give each subject its own server, so that the other's million keys do not affect it.
+        let server = Redis::default().start()?;
+        let mut field = Field::at(&server, &[subject], 1)?;
+        let (_, before) = field.once(subject, &order(1, 100))?;
+        // Acquire first, and measure after each lease has been renewed once.
+        field.once(subject, &order(LEASES, millis / 4))?;
+        let (held, memory) = field.once(subject, &order(LEASES, millis))?;
+        // Converts CPU microseconds per lease to the number of cores used.
+        let cores = |each: f64| each * LEASES as f64 / (millis as f64 * 1000.0);
+        let bytes = memory.saturating_sub(before) as f64 / LEASES as f64;
+        let late = if subject == HOLDER { short(held.p99 / 1000.0) } else { "-".to_owned() };
+        rows.push((
+            subject.name,
+            vec![short(cores(held.client)), short(cores(held.server)), short(bytes), late],
+        ));
+        figures.push((cores(held.client), cores(held.server), bytes, held.p99 / 1000.0));
+    }
+    let [(_, floor, ..), (client, server, bytes, late)] = figures[..] else {
+        return Err("two were measured".into());
+    };
+    Ok(vec![Table {
+        file: "held",
+        title: "A million locks held at once, in Redis",
+        text: "One process holds them, each with a ttl of 30 s, and renews them every 10 s. One lap of 40 s. \
+               Beside it a bare socket that prolongs as many keys as often, without asking whose \
+               they are.",
+        columns: vec!["client, cores", "server, cores", "bytes a lease", "renewed too late by, p99 ms"],
+        picture: Picture::Bars(
+            "cores of the server",
+            rows.iter().map(|(name, _)| *name).zip([floor, server]).collect(),
+        ),
+        rows,
+        aims: vec![
+            Aim::most(
+                1.9,
+                "a million leases: processor time of the server over that of `PEXPIRE` alone",
+                server / floor,
+            ),
+            Aim::most(0.03, ".. cores of the client", client),
+            Aim::most(250.0, ".. bytes of the client for each", bytes),
+            Aim::most(20.0, ".. how late renewals are, p99 in ms", late),
+        ],
+    }])
+}

@@ -1,0 +1,84 @@
+//! A minimal RESP implementation for the raw socket baseline: encodes commands and delimits replies.
+//! See <https://redis.io/docs/latest/develop/reference/protocol-spec/>.
+
+/// Appends an encoded command to `into`.
+pub fn write(words: &[Vec<u8>], into: &mut Vec<u8>) {
+    into.extend(format!("*{}\r\n", words.len()).into_bytes());
+    for word in words {
+        into.extend(format!("${}\r\n", word.len()).into_bytes());
+        into.extend_from_slice(word);
+        into.extend_from_slice(b"\r\n");
+    }
+}
+
+/// Returns the line that starts at `at`, and the offset of the next line.
+fn line(bytes: &[u8], at: usize) -> Option<(&[u8], usize)> {
+    let end = at + bytes.get(at..)?.iter().position(|byte| *byte == b'\r')?;
+    (end + 1 < bytes.len()).then(|| (&bytes[at..end], end + 2))
+}
+
+fn number(digits: &[u8]) -> Option<i64> {
+    std::str::from_utf8(digits).ok()?.parse().ok()
+}
+
+/// Returns the end offset of the reply that starts at `at`, if it is complete.
+#[must_use]
+pub fn end_of(bytes: &[u8], at: usize) -> Option<usize> {
+    let (head, next) = line(bytes, at)?;
+    match head.split_first()? {
+        (b'$', length) => {
+            let Ok(length) = usize::try_from(number(length)?) else { return Some(next) };
+            let end = next + length + 2;
+            (end <= bytes.len()).then_some(end)
+        }
+        (b'*', count) => (0..number(count)?).try_fold(next, |at, _| end_of(bytes, at)),
+        _ => Some(next),
+    }
+}
+
+/// Decodes a byte stream into commands and their arguments.
+#[must_use]
+pub fn commands(mut bytes: &[u8]) -> Vec<Vec<Vec<u8>>> {
+    let mut commands = Vec::new();
+    while let Some((command, rest)) = command(bytes) {
+        commands.push(command);
+        bytes = rest;
+    }
+    commands
+}
+
+fn command(bytes: &[u8]) -> Option<(Vec<Vec<u8>>, &[u8])> {
+    let (head, mut at) = line(bytes, 0)?;
+    let mut words = Vec::new();
+    for _ in 0..number(head.strip_prefix(b"*")?)? {
+        let (length, next) = line(bytes, at)?;
+        let end = next + usize::try_from(number(length.strip_prefix(b"$")?)?).ok()?;
+        words.push(bytes.get(next..end)?.to_vec());
+        at = end + 2;
+    }
+    Some((words, bytes.get(at..)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replies_end_where_they_end() {
+        let whole = b"*3\r\n$1\r\ng\r\n:17\r\n*1\r\n$-1\r\n+OK\r\n";
+        assert_eq!(end_of(whole, 0), Some(whole.len() - 5));
+        assert_eq!(end_of(whole, whole.len() - 5), Some(whole.len()));
+        for cut in 0..whole.len() - 5 {
+            assert_eq!(end_of(&whole[..cut], 0), None, "{cut}");
+        }
+    }
+
+    #[test]
+    fn commands_read_back_as_they_were_written() {
+        let words = [b"SET".to_vec(), b"a\r\nb".to_vec(), Vec::new()];
+        let mut bytes = Vec::new();
+        write(&words, &mut bytes);
+        write(&words[..1], &mut bytes);
+        assert_eq!(commands(&bytes), [words.to_vec(), words[..1].to_vec()]);
+    }
+}

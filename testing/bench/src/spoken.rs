@@ -1,0 +1,177 @@
+//! Records the Redis commands that Leasehold sends for one acquire and release, so that baselines can replay
+//! exactly the same commands.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use leasehold::{Clock, Leasehold};
+use leasehold_core::StoreUrl;
+use leasehold_harness::Trouble;
+use leasehold_redis::{Dial, RedisStore, Wire};
+use redis::Cmd;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+use crate::resp;
+
+/// A placeholder lock name. Its digits are replaced by the lock's number.
+const NAME: &str = "bench-000000";
+/// One hour in microseconds, which is longer than any round.
+const AN_HOUR: u64 = 3_600_000_000;
+
+/// A command with placeholders for the lock name and claim id.
+#[derive(Debug, Clone)]
+pub struct Template {
+    /// The concatenated arguments. `ends` has the end offset of each.
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
+    /// The offsets of the lock name. `ids` has those of the claim id.
+    names: Vec<usize>,
+    ids: Vec<usize>,
+}
+
+/// The acquire and release commands.
+#[derive(Debug, Clone)]
+pub struct Spoken {
+    /// The acquire command.
+    pub take: Template,
+    /// The release command.
+    pub give: Template,
+}
+
+impl Template {
+    /// Creates a template from arguments that contain `id`.
+    fn new(words: &[impl AsRef<[u8]>], id: &[u8]) -> Self {
+        let (mut bytes, mut ends) = (Vec::new(), Vec::new());
+        for word in words {
+            bytes.extend_from_slice(word.as_ref());
+            ends.push(bytes.len());
+        }
+        let all = |part: &[u8]| (0..bytes.len()).filter(|at| bytes[*at..].starts_with(part)).collect();
+        Self { names: all(NAME.as_bytes()), ids: all(id), bytes, ends }
+    }
+
+    /// Creates a template from a line with `$name` and `$id` placeholders.
+    #[must_use]
+    pub fn written(line: &str) -> Self {
+        const ID: &str = "<------------------------------>";
+        let line = line.replace("$name", NAME).replace("$id", ID);
+        Self::new(&line.split(' ').collect::<Vec<_>>(), ID.as_bytes())
+    }
+
+    /// Builds the command for a lock and claim, as cheaply as hand-written code would.
+    #[must_use]
+    pub fn command(&self, name: &str, claim: u64) -> Cmd {
+        let (mut bytes, id) = (self.bytes.clone(), format!("{claim:032x}"));
+        for (places, part) in [(&self.names, name), (&self.ids, &id)] {
+            places.iter().for_each(|at| bytes[*at..][..part.len()].copy_from_slice(part.as_bytes()));
+        }
+        let (mut command, mut begins) = (Cmd::with_capacity(self.ends.len(), bytes.len()), 0);
+        for end in &self.ends {
+            command.arg(&bytes[std::mem::replace(&mut begins, *end)..*end]);
+        }
+        command
+    }
+}
+
+/// Returns the name of the lock with this number.
+#[must_use]
+pub fn name(lock: usize) -> String {
+    format!("bench-{lock:06}")
+}
+
+/// Records the commands of one Leasehold acquire and release.
+///
+/// # Errors
+///
+/// Returns an error if the server does not respond, or the commands do not have the expected form.
+pub async fn listen(url: &str) -> Result<Spoken, Trouble> {
+    let said = Arc::new(Mutex::new(Vec::new()));
+    let store =
+        RedisStore::open_through(&url.parse::<StoreUrl>()?, Clock::system(), Arc::new(Ear(said.clone())))?;
+    let client = Leasehold::builder().store(Arc::new(store));
+    let pair = async || -> Result<(), Trouble> {
+        Ok(client.lock(NAME).ttl(Duration::from_secs(30)).acquire().await?.release().await?)
+    };
+    // The first pair also loads the scripts.
+    pair().await?;
+    said.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    pair().await?;
+    let said = std::mem::take(&mut *said.lock().unwrap_or_else(PoisonError::into_inner));
+    client.close().await?;
+    let [take, give] = resp::commands(&said)
+        .try_into()
+        .map_err(|said: Vec<_>| format!("one lock took {} commands instead of two", said.len()))?;
+    // Take the id from the release command: other acquire arguments look like ids too.
+    let id = give.iter().find(|word| word.len() == 32 && word.iter().all(u8::is_ascii_hexdigit));
+    let id = id.ok_or("no claim has an id any more")?.clone();
+    let now = Clock::system().wall_micros();
+    let take: Vec<_> = take.into_iter().map(|word| lasting(word, now)).collect();
+    Ok(Spoken { take: Template::new(&take, &id), give: Template::new(&give, &id) })
+}
+
+/// Postpones near-future timestamps in an argument, so that the claim's execution deadline does not pass.
+fn lasting(mut word: Vec<u8>, now: u64) -> Vec<u8> {
+    const DIGITS: usize = 16;
+    for at in 0..(word.len() + 1).saturating_sub(DIGITS) {
+        let time =
+            std::str::from_utf8(&word[at..at + DIGITS]).ok().and_then(|digits| digits.parse::<u64>().ok());
+        if time.is_some_and(|time| time > now && time - now < AN_HOUR) {
+            word.splice(at..at + DIGITS, (now + 24 * AN_HOUR).to_string().into_bytes());
+        }
+    }
+    word
+}
+
+/// Opens connections that record what the client sends.
+struct Ear(Arc<Mutex<Vec<u8>>>);
+
+#[async_trait]
+impl Dial for Ear {
+    async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Wire>> {
+        let stream = TcpStream::connect((host, port)).await?;
+        stream.set_nodelay(true)?;
+        Ok(Box::new(Heard { stream, said: self.0.clone() }))
+    }
+}
+
+struct Heard {
+    stream: TcpStream,
+    said: Arc<Mutex<Vec<u8>>>,
+}
+
+impl AsyncRead for Heard {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(context, into)
+    }
+}
+
+impl AsyncWrite for Heard {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(context, bytes);
+        if let Poll::Ready(Ok(count)) = &written {
+            self.said.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(&bytes[..*count]);
+        }
+        written
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

@@ -1,0 +1,145 @@
+//! Records Leasehold's MySQL or MariaDB statements for one acquire and release, and replays them over one
+//! connection per task.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::TryStreamExt as _;
+use leasehold::Leasehold;
+use leasehold_harness::Trouble;
+use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
+use sqlx::{AssertSqlSafe, ConnectOptions as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::lap::Locks;
+use crate::spoken;
+
+/// Queries per acquire, and per release. Each is one round trip.
+const TEXTS: usize = 2;
+/// The bytes after the length in a query packet: sequence id 0 and `COM_QUERY`.
+const QUERY: [u8; 2] = [0, 3];
+
+type Said = Arc<Mutex<Vec<String>>>;
+
+pub(super) struct Repeating {
+    options: MySqlConnectOptions,
+    idle: Mutex<Vec<MySqlConnection>>,
+    texts: Vec<String>,
+    name: String,
+    id: String,
+    claims: AtomicU64,
+}
+
+impl Repeating {
+    pub(super) async fn open(url: &str) -> Result<Self, Trouble> {
+        let name = spoken::name(0);
+        let texts = listen(url, &name).await?;
+        let id = texts.last().and_then(|text| id_in(text)).ok_or("no claim has an id any more")?;
+        let claims = u64::from(std::process::id()) << 32;
+        let options = url.parse::<MySqlConnectOptions>()?.disable_statement_logging();
+        let (idle, claims) = (Mutex::default(), AtomicU64::new(claims));
+        Ok(Self { options, idle, texts, name: digits(&name), id, claims })
+    }
+
+    async fn say(&self, texts: &[String], lock: &str, claim: u64) -> Result<(), Trouble> {
+        let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let mut link = match idle {
+            Some(link) => link,
+            None => self.options.connect().await?,
+        };
+        for text in texts {
+            let text = text.replace(&self.name, lock).replace(&self.id, &format!("{claim:032x}"));
+            let mut said = sqlx::raw_sql(AssertSqlSafe(text)).fetch_many(&mut link);
+            while said.try_next().await?.is_some() {}
+        }
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(link);
+        Ok(())
+    }
+}
+
+impl Locks for Repeating {
+    type Lock = String;
+    type Held = u64;
+
+    fn lock(&self, name: &str) -> String {
+        digits(name)
+    }
+
+    async fn take(&self, lock: &String) -> Result<u64, Trouble> {
+        let claim = self.claims.fetch_add(1, Ordering::Relaxed);
+        self.say(&self.texts[..TEXTS], lock, claim).await?;
+        Ok(claim)
+    }
+
+    async fn give(&self, lock: &String, claim: u64) -> Result<(), Trouble> {
+        self.say(&self.texts[TEXTS..], lock, claim).await
+    }
+}
+
+fn digits(text: &str) -> String {
+    text.bytes().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Finds the claim id in a query: a 16-byte hex literal that is not a string.
+fn id_in(text: &str) -> Option<String> {
+    let mut parts = text.split("X'");
+    let mut before = parts.next()?;
+    parts.find_map(|part| {
+        let is_text = std::mem::replace(&mut before, part).ends_with("_utf8mb4 ");
+        let (id, _) = part.split_once('\'')?;
+        (!is_text && id.len() == 32).then(|| id.to_owned())
+    })
+}
+
+/// Records the queries of one Leasehold acquire and release through a proxy.
+async fn listen(url: &str, name: &str) -> Result<Vec<String>, Trouble> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let server = super::address(url)?;
+    let through = url.replace(&server, &listener.local_addr()?.to_string());
+    let said = Said::default();
+    let tap = tokio::spawn(tap(listener, server, said.clone()));
+    let client = Leasehold::connect(&through).await?;
+    // The client occasionally sends extra cleanup queries, so retry.
+    for _ in 0..16 {
+        said.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        client.lock(name).ttl(Duration::from_secs(30)).acquire().await?.release().await?;
+        let texts = said.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if texts.len() == 2 * TEXTS && texts.iter().all(|text| !text.contains("CREATE")) {
+            client.close().await?;
+            tap.abort();
+            return Ok(texts);
+        }
+    }
+    Err("one lock takes more or fewer texts than it did".into())
+}
+
+async fn tap(listener: TcpListener, server: String, said: Said) -> std::io::Result<()> {
+    loop {
+        let (client, _) = listener.accept().await?;
+        let server = TcpStream::connect(&server).await?;
+        client.set_nodelay(true)?;
+        server.set_nodelay(true)?;
+        let ((from_client, mut to_client), (mut from_server, to_server)) =
+            (client.into_split(), server.into_split());
+        tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
+        tokio::spawn(hand_on(from_client, to_server, said.clone()));
+    }
+}
+
+/// Forwards a client's packets and records its queries.
+async fn hand_on(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, said: Said) -> std::io::Result<()> {
+    loop {
+        let mut head = [0; 4];
+        from.read_exact(&mut head).await?;
+        let mut packet = vec![0; u32::from_le_bytes([head[0], head[1], head[2], 0]) as usize];
+        from.read_exact(&mut packet).await?;
+        if [head[3], *packet.first().unwrap_or(&0)] == QUERY {
+            let text = String::from_utf8_lossy(&packet[1..]).into_owned();
+            said.lock().unwrap_or_else(PoisonError::into_inner).push(text);
+        }
+        to.write_all(&[&head[..], &packet].concat()).await?;
+    }
+}

@@ -1,0 +1,43 @@
+//! ZooKeeper baselines: creating and deleting a node, and the lock of the `zookeeper-client` crate.
+
+use leasehold_harness::Trouble;
+use zookeeper_client::{Acls, Client, CreateMode, LockOptions, LockPrefix};
+
+use super::address;
+use crate::lap::Locks;
+
+pub(super) struct ZooKeeper {
+    client: Client,
+    by_recipe: bool,
+}
+
+impl ZooKeeper {
+    pub(super) async fn open(url: &str, by_recipe: bool) -> Result<Self, Trouble> {
+        Ok(Self { client: Client::connect(&address(url)?).await?, by_recipe })
+    }
+}
+
+impl Locks for ZooKeeper {
+    type Lock = String;
+    type Held = String;
+
+    fn lock(&self, name: &str) -> String {
+        format!("/theirs-{name}")
+    }
+
+    async fn take(&self, lock: &String) -> Result<String, Trouble> {
+        let acls = Acls::anyone_all();
+        if !self.by_recipe {
+            self.client.create(lock, b"", &CreateMode::Ephemeral.with_acls(acls)).await?;
+            return Ok(lock.clone());
+        }
+        let options = LockOptions::new(acls).with_ancestor_options(CreateMode::Persistent.with_acls(acls))?;
+        let held = self.client.lock(LockPrefix::new_curator(lock, "lock-")?, b"", options).await?;
+        // Dropping the guard would delete the node a second time and skew the result.
+        Ok(std::mem::ManuallyDrop::new(held).lock_path().to_owned())
+    }
+
+    async fn give(&self, _lock: &String, node: String) -> Result<(), Trouble> {
+        Ok(self.client.delete(&node, None).await?)
+    }
+}

@@ -1,0 +1,26 @@
+//! The released Cargo features still exist, and the released defaults are still defaults.
+
+const STORES: [&str; 6] = ["etcd", "mysql", "postgres", "redis", "sqlite", "zookeeper"];
+
+fn check(manifest: &str, defaults: &[&str], others: &[&str]) {
+    let manifest: toml::Table = toml::from_str(manifest).unwrap();
+    let features = manifest["features"].as_table().unwrap();
+    for name in defaults.iter().chain(others) {
+        assert!(features.contains_key(*name), "the feature {name} is gone");
+    }
+    for name in defaults {
+        let enabled = features["default"].as_array().unwrap();
+        assert!(enabled.contains(&(*name).into()), "{name} is no longer a default feature");
+    }
+}
+
+#[test]
+fn released_features_still_exist() {
+    check(
+        include_str!("../../../crates/leasehold/Cargo.toml"),
+        &["sqlite"],
+        &[&STORES[..], &["metrics"]].concat(),
+    );
+    check(include_str!("../../../crates/cli/Cargo.toml"), &[&STORES[..], &["top"]].concat(), &["otel"]);
+    check(include_str!("../../../crates/fence/Cargo.toml"), &[], &["http"]);
+}

@@ -1,0 +1,30 @@
+//! Compile-time pins of the public Rust API as released in commit 45515a8.
+//!
+//! Nothing here runs. Each item uses the API as a downstream program can: it calls a function with the released
+//! signature, builds a struct from all its fields, matches an enum without a wildcard, implements a trait with only
+//! the required methods, or requires a trait such as `Send`. An addition still compiles, and so does an item that
+//! moved and is re-exported at its old path.
+//!
+//! **If this crate stops compiling, the change breaks users. Restore the API; do not edit the pin.**
+
+/// Requires that a type implements the traits.
+macro_rules! implements {
+    ($type:ty: $($bounds:tt)+) => {
+        const _: fn() = || {
+            fn check<T: $($bounds)+>() {}
+            check::<$type>();
+        };
+    };
+}
+
+/// Requires that two paths name the same type.
+macro_rules! same_type {
+    ($one:ty, $other:ty) => {
+        const _: fn(std::marker::PhantomData<$one>) -> std::marker::PhantomData<$other> = |same| same;
+    };
+}
+
+mod api;
+#[cfg(test)]
+mod features;
+mod special;

@@ -1,0 +1,360 @@
+//! The fault catalog: each fault's duration and the guarantees that hold under it.
+
+mod database;
+mod elected;
+
+use std::time::Duration;
+
+pub use database::{MARIADB, MYSQL, POSTGRES};
+pub use elected::{ETCD, ZOOKEEPER};
+
+use super::{RECOVERY, TTL};
+use crate::servers::database::Database;
+use crate::servers::elected::Maker;
+
+/// One fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Fault {
+    /// The name on the command line.
+    pub name: &'static str,
+    /// A description.
+    pub about: &'static str,
+    /// Whether mutual exclusion is guaranteed.
+    pub exclusion: bool,
+    /// Whether the store loses all earlier grants.
+    pub forgets: bool,
+    /// The minimum and maximum duration, in percent of the TTL.
+    pub lasting: (u64, u64),
+    /// The ttl of every lease.
+    pub ttl: Duration,
+    /// The extra time until grants resume, in percent of the TTL.
+    pub(super) settles: u64,
+    pub(super) blow: Blow,
+}
+
+/// How a fault is injected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Blow {
+    Stop,
+    Restart {
+        durable: bool,
+    },
+    Flush,
+    /// Keys with an expiry are evicted under memory pressure.
+    Evict,
+    FlushScripts,
+    KillClients,
+    EatReplies,
+    EatRequests,
+    Freeze,
+    FreezeOld,
+    Delay,
+    Cut,
+    Refuse,
+    Trickle,
+    Duplicate,
+    Mishaps,
+    Deny,
+    Fill,
+    Pause,
+    Busy,
+    Demote,
+    StepForward,
+    StepBack,
+    Tremble,
+    Nodes,
+    Split(Kind),
+    Ring(Turn),
+    FailOver {
+        behind: bool,
+    },
+    Elected(Maker, Harm),
+    Database(Database, Plight),
+}
+
+/// A fault of etcd or ZooKeeper, or of the connections to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Harm {
+    LeaderKilled,
+    LeaderStopped,
+    MemberKilled,
+    MemberStopped,
+    AllStopped,
+    EatReplies,
+    Freeze,
+    /// All leases are revoked.
+    Revoke,
+    /// The history is compacted while some clients are disconnected.
+    Compact,
+}
+
+/// A fault of an SQL server, or of the connections to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Plight {
+    /// An administrator terminates all sessions.
+    Ended,
+    Restarted,
+    Stopped,
+    Killed,
+    EatReplies,
+    Freeze,
+    /// The server closes connections that are idle for two seconds.
+    Hasty,
+    /// The connection pooler restarts.
+    Pooler,
+    StepBack,
+    StepForward,
+    /// A replica that lacks the latest writes is promoted.
+    TakenOver,
+}
+
+/// The deployment whose network is partitioned.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Quorum,
+    /// With `all`, a grant must reach every replica.
+    Sentinel {
+        all: bool,
+    },
+    Cluster {
+        all: bool,
+    },
+    Elected(Maker),
+}
+
+/// A Redis Cluster fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Turn {
+    Moved,
+    HandedOver,
+    Stopped,
+    Killed,
+    Lagging,
+}
+
+const fn fault(name: &'static str, about: &'static str, lasting: (u64, u64), blow: Blow) -> Fault {
+    Fault { name, about, exclusion: true, forgets: false, lasting, ttl: TTL, settles: 0, blow }
+}
+
+/// Builds a fault that loses all grants, so holders may overlap until the old one is notified.
+const fn forgets(name: &'static str, about: &'static str, lasting: (u64, u64), blow: Blow) -> Fault {
+    Fault { exclusion: false, forgets: true, ..fault(name, about, lasting, blow) }
+}
+
+/// Builds a failover fault, in which the new primary may lack the latest grants.
+const fn loses(name: &'static str, about: &'static str, lasting: (u64, u64), blow: Blow) -> Fault {
+    Fault { exclusion: false, ..fault(name, about, lasting, blow) }
+}
+
+/// Faults of Redlock nodes and of the connections to them.
+pub const QUORUM: &[Fault] = &[fault(
+    "quorum",
+    "Of five servers one to three are killed, stopped or cut off at a time, and replies are eaten on the way",
+    (10, 150),
+    Blow::Nodes,
+)];
+
+/// One-way and two-way network partitions between servers and clients.
+pub const SPLIT: &[Fault] = &[
+    fault("quorum_split", "Five servers that are one quorum", (30, 250), Blow::Split(Kind::Quorum)),
+    loses(
+        "sentinel_split",
+        "A master and replicas, each beside a sentinel",
+        (30, 400),
+        Blow::Split(Kind::Sentinel { all: false }),
+    ),
+    fault(
+        "sentinel_split_all",
+        "The same, and with min_replicas=2, which is all of them, exclusion is promised",
+        (30, 400),
+        Blow::Split(Kind::Sentinel { all: true }),
+    ),
+    loses(
+        "cluster_split",
+        "Three masters with a replica each",
+        (30, 400),
+        Blow::Split(Kind::Cluster { all: false }),
+    ),
+    fault(
+        "cluster_split_all",
+        "The same, and with min_replicas=1, which is all of them, exclusion is promised",
+        (30, 400),
+        Blow::Split(Kind::Cluster { all: true }),
+    ),
+];
+
+/// Faults of a Redis Cluster of three masters with one replica each.
+pub const CLUSTER: &[Fault] = &[
+    fault(
+        "moved",
+        "Contended slots move from master to master, and stay half moved for a ttl",
+        (0, 100),
+        Blow::Ring(Turn::Moved),
+    ),
+    fault(
+        "handed_over",
+        "A master hands over to its replica, when told to",
+        (0, 0),
+        Blow::Ring(Turn::HandedOver),
+    ),
+    loses(
+        "master_stopped",
+        "SIGSTOP of a master, whose replica may take over",
+        (30, 280),
+        Blow::Ring(Turn::Stopped),
+    ),
+    loses(
+        "master_killed",
+        "SIGKILL of a master, whose replica may take over",
+        (0, 250),
+        Blow::Ring(Turn::Killed),
+    ),
+    loses(
+        "replica_lags",
+        "A replica that has missed what was granted last takes over at once",
+        (10, 60),
+        Blow::Ring(Turn::Lagging),
+    ),
+];
+
+/// Sentinel failovers.
+pub const SENTINEL: &[Fault] = &[
+    fault(
+        "failover",
+        "Another server takes over, by itself or ordered; and with min_replicas=2 exclusion is promised",
+        (0, 0),
+        Blow::FailOver { behind: false },
+    ),
+    Fault {
+        exclusion: false,
+        ..fault(
+            "failover_behind",
+            "One takes over that was cut off and lacks what was granted last: the old holders are told",
+            (0, 0),
+            Blow::FailOver { behind: true },
+        )
+    },
+];
+
+/// Faults of a single Redis server.
+pub const FAULTS: &[Fault] = &[
+    fault("stopped", "SIGSTOP of the server for three ttl", (300, 300), Blow::Stop),
+    fault(
+        "restarted",
+        "SIGKILL, and started again with all its data (appendfsync always)",
+        (0, 120),
+        Blow::Restart { durable: true },
+    ),
+    forgets(
+        "forgotten",
+        "SIGKILL, and started again without data",
+        (0, 40),
+        Blow::Restart { durable: false },
+    ),
+    Fault {
+        exclusion: true,
+        settles: 250,
+        ..forgets(
+            "forgotten_delayed",
+            "The same, and with restart_delay= of one ttl exclusion is promised",
+            (0, 40),
+            Blow::Restart { durable: false },
+        )
+    },
+    forgets("flushed", "FLUSHALL", (0, 0), Blow::Flush),
+    forgets(
+        "evicted",
+        "maxmemory-policy volatile-lru, and no memory left: locks go first",
+        (0, 0),
+        Blow::Evict,
+    ),
+    fault("scripts_flushed", "SCRIPT FLUSH", (0, 0), Blow::FlushScripts),
+    fault("clients_killed", "CLIENT KILL of all connections, subscriptions too", (0, 0), Blow::KillClients),
+    fault(
+        "replies_eaten",
+        "Replies of some clients are lost, with their connection",
+        (30, 150),
+        Blow::EatReplies,
+    ),
+    fault(
+        "requests_eaten",
+        "Requests of some clients are lost, with their connection",
+        (30, 150),
+        Blow::EatRequests,
+    ),
+    fault("frozen", "The ways of some clients freeze, and all comes later at once", (50, 300), Blow::Freeze),
+    fault(
+        "frozen_for_good",
+        "The open connections of some clients go silent for good",
+        (50, 200),
+        Blow::FreezeOld,
+    ),
+    fault("delayed", "All that some clients say and hear comes late", (50, 200), Blow::Delay),
+    fault("cut", "The connections of some clients are cut", (0, 0), Blow::Cut),
+    fault("refused", "Some clients are cut off, and refused", (30, 200), Blow::Refuse),
+    fault("trickled", "What some clients say and hear comes byte by byte", (50, 150), Blow::Trickle),
+    fault(
+        "duplicated",
+        "Every request of some clients arrives again, up to half a ttl later",
+        (100, 250),
+        Blow::Duplicate,
+    ),
+    fault("mishaps", "Some of everything: one message in five eaten or late", (100, 250), Blow::Mishaps),
+    fault("denied", "The right to run scripts is taken away, and given back", (50, 200), Blow::Deny),
+    fault("full", "maxmemory is reached: renewals and releases go on", (100, 200), Blow::Fill),
+    fault("paused", "CLIENT PAUSE WRITE", (50, 150), Blow::Pause),
+    fault("busy", "A script of somebody that does not end, until SCRIPT KILL", (50, 150), Blow::Busy),
+    fault("demoted", "The server becomes a replica of nobody, and a master again", (50, 150), Blow::Demote),
+    Fault {
+        exclusion: false,
+        ..fault("clock_forward", "The server's clock steps 2 to 20 s forward", (0, 0), Blow::StepForward)
+    },
+    fault("clock_back", "The server's clock steps 2 to 20 s back", (0, 0), Blow::StepBack),
+    fault(
+        "clock_trembles",
+        "The server's clock steps to and fro by 4 ms, less than the margin",
+        (0, 0),
+        Blow::Tremble,
+    ),
+];
+
+impl Fault {
+    /// Returns all faults.
+    pub fn all() -> impl Iterator<Item = &'static Self> {
+        [FAULTS, QUORUM, SPLIT, CLUSTER, SENTINEL, ETCD, ZOOKEEPER, POSTGRES, MARIADB, MYSQL]
+            .into_iter()
+            .flatten()
+    }
+
+    /// Returns the recovery deadline in TTLs. Redlock has no queue, so an unlucky client can be overtaken
+    /// many times; its longer deadline only detects clients that get nothing at all.
+    pub(super) fn recovery(&self) -> u32 {
+        match self.blow {
+            Blow::Nodes | Blow::Split(Kind::Quorum) => RECOVERY * 3,
+            _ => RECOVERY,
+        }
+    }
+
+    /// Returns whether this is a failover, which is then the only accepted cause of overlapping holders.
+    pub(super) fn replaces(&self) -> bool {
+        matches!(self.blow, Blow::FailOver { .. } | Blow::Ring(_) | Blow::Database(_, Plight::TakenOver))
+    }
+
+    /// Returns whether the server itself revokes live leases when it resumes.
+    pub(super) fn revokes(&self) -> bool {
+        !self.exclusion && matches!(self.blow, Blow::Elected(_, Harm::LeaderStopped))
+    }
+
+    /// Returns a copy that demands mutual exclusion, to verify that the checker detects the violation.
+    #[must_use]
+    pub fn demanding(&self) -> &'static Self {
+        // The leak is harmless: the program tests only this fault.
+        Box::leak(Box::new(Self { exclusion: true, ..*self }))
+    }
+
+    /// Looks up a fault by name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<&'static Self> {
+        Self::all().find(|fault| fault.name == name)
+    }
+}

@@ -1,0 +1,102 @@
+//! Summarizes chaos test results.
+
+use std::fmt;
+use std::ops::AddAssign;
+use std::time::Duration;
+
+use leasehold_witness::Books;
+
+use super::Fought;
+
+/// Totals over several rounds.
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
+pub struct Tally {
+    /// Injected faults.
+    pub struck: u64,
+    /// Granted leases.
+    pub grants: u64,
+    /// Grants that were requested while the lock was held.
+    pub contended: u64,
+    /// Renewals.
+    pub renewals: u64,
+    /// Leases reported lost.
+    pub lost: u64,
+    /// Grants that overlapped another holder.
+    pub overlaps: u64,
+    /// Stale writes that the fenced resource rejected.
+    pub refused: u64,
+    /// The longest time until every client had a lease again, in TTLs.
+    pub recovered: f64,
+}
+
+impl From<&Fought> for Tally {
+    fn from(fought: &Fought) -> Self {
+        Self {
+            struck: fought.strokes.len() as u64,
+            grants: fought.report.grants,
+            contended: fought.report.contended,
+            renewals: fought.report.renewals,
+            lost: fought.lost,
+            overlaps: fought.overlaps() as u64,
+            refused: fought.books.refused,
+            recovered: fought.recovered_after(),
+        }
+    }
+}
+
+impl AddAssign for Tally {
+    fn add_assign(&mut self, other: Self) {
+        self.struck += other.struck;
+        self.grants += other.grants;
+        self.contended += other.contended;
+        self.renewals += other.renewals;
+        self.lost += other.lost;
+        self.overlaps += other.overlaps;
+        self.refused += other.refused;
+        self.recovered = self.recovered.max(other.recovered);
+    }
+}
+
+impl Fought {
+    /// Returns the recovery time in TTLs.
+    fn recovered_after(&self) -> f64 {
+        let ttl = self.fault.ttl;
+        let waits = self.recovered.iter().map(|wait| wait.unwrap_or(ttl * self.fault.recovery()));
+        waits.max().unwrap_or(Duration::ZERO).as_secs_f64() / ttl.as_secs_f64()
+    }
+}
+
+impl fmt::Display for Fought {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { fault, seed, strokes, report, lost, endangered, meanwhile, .. } = self;
+        let Self { books, starved, .. } = self;
+        let Books { accepted, refused, lost: gone, lost_open } = books;
+        write!(
+            f,
+            "{:<16} {:>3} times, {:>5} grants ({:>5} contended), {:>4} renewals, {:>3} endangered, {:>3} lost; \
+             meanwhile {} granted, {} renewed, {} released; {} overlaps ({}); {} tokens compared; \
+             fenced writes: {accepted} accepted, {refused} refused, {gone} lost; unfenced: {lost_open} lost; \
+             all well again after {:.2} ttl; watcher late by {starved:.0?}; seed {seed}",
+            fault.name,
+            strokes.len(),
+            report.grants,
+            report.contended,
+            report.renewals,
+            endangered,
+            lost,
+            meanwhile.grants,
+            meanwhile.renewals,
+            meanwhile.releases,
+            self.overlaps(),
+            if fault.exclusion {
+                "none is promised"
+            } else if fault.revokes() {
+                "the server's fault"
+            } else {
+                "none is not promised"
+            },
+            report.tokens_compared,
+            self.recovered_after(),
+        )
+    }
+}

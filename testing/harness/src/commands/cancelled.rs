@@ -1,0 +1,25 @@
+//! Cancels acquires at every poll against a real Redis, and checks for leaks.
+
+use clap::Args;
+use leasehold_conformance::Check;
+use leasehold_harness::workloads::cancelled::{Dropped, cancelled, server};
+
+/// Checks that cancelling an acquire at any poll leaks nothing.
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    /// The number of acquires.
+    #[arg(long, default_value_t = 10_000)]
+    tries: u64,
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+}
+
+pub(crate) fn run(arguments: Arguments) -> Check {
+    let Arguments { tries, seed } = arguments;
+    let Dropped { dropped, done, looks } = cancelled(&server()?, tries, seed)?;
+    println!(
+        "{tries} acquires: {dropped} were dropped before they were done, {done} done by then; looked {looks} times, \
+         and in the end at all keys: nothing was left; seed {seed}"
+    );
+    Ok(())
+}

@@ -1,0 +1,81 @@
+//! A child process of the run-once workload.
+
+use std::cell::RefCell;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use leasehold::{BootTime, Clock, Code, Error, Leasehold, OnceOutcome, OnceRun};
+use leasehold_harness::Trouble;
+use leasehold_harness::workloads::once::{name, resource, store};
+use leasehold_harness::workloads::resource::{Had, Resource};
+
+/// How long to wait for another process's run.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// The longest step of the work, before and after its effect, in microseconds.
+const MOST_STEP: u64 = 8_000;
+
+/// Runs numbered jobs once each until its deadline.
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    /// The directory of the store and the resource.
+    #[arg(long)]
+    folder: PathBuf,
+    /// The ttl in milliseconds.
+    #[arg(long)]
+    ttl_ms: u64,
+    /// The deadline on the boot clock, in nanoseconds.
+    #[arg(long)]
+    until_ns: u64,
+    #[arg(long)]
+    seed: u64,
+}
+
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+    let Arguments { folder, ttl_ms, until_ns, seed } = arguments;
+    fastrand::seed(seed);
+    let (clock, until) = (Clock::system(), BootTime::from_nanos(until_ns));
+    let client = Leasehold::builder().timeout(Duration::from_secs(20)).connect(&store(&folder)).await?;
+    let books = RefCell::new(Resource::open(&resource(&folder))?);
+    // A late starter skips the finished jobs.
+    let mut key = books.borrow().last_done()?;
+    while clock.now() < until {
+        let once = client.once(name(key)).ttl(Duration::from_millis(ttl_ms));
+        let work = async |run: &OnceRun| pay(&books, key, run).await;
+        let outcome =
+            if fastrand::bool() { once.run(work).await } else { once.run_within(PATIENCE, work).await };
+        match outcome {
+            Ok(OnceOutcome::Ran(result)) => {
+                result?;
+                books.borrow().done(key)?;
+                key += 1;
+            }
+            // The process that ran it may have been killed before recording it.
+            Ok(OnceOutcome::AlreadyDone { .. }) => {
+                books.borrow().done(key)?;
+                key += 1;
+            }
+            Ok(OnceOutcome::InProgress(_)) => pause(20_000).await,
+            // This process was frozen past its lease, and another takes over.
+            Err(Error::Lost(_)) => {}
+            Err(error) if error.code() == Code::LOST => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    client.close().await?;
+    Ok(())
+}
+
+/// Does one job, pausing between steps so that it can be killed there.
+async fn pay(books: &RefCell<Resource>, key: u64, run: &OnceRun) -> Result<Had, Trouble> {
+    books.borrow().starts(key)?;
+    pause(MOST_STEP).await;
+    let had = books.borrow_mut().effect(key, run.token())?;
+    pause(MOST_STEP).await;
+    Ok(had)
+}
+
+async fn pause(most: u64) {
+    tokio::time::sleep(Duration::from_micros(fastrand::u64(0..=most))).await;
+}

@@ -1,0 +1,100 @@
+//! Runs the chaos tests, one fault at a time.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use leasehold_conformance::{Check, Failure};
+use leasehold_harness::chaos::campaign::{
+    CLUSTER, ETCD, FAULTS, Fault, MARIADB, MYSQL, POSTGRES, QUORUM, RECOVERY, SENTINEL, SPLIT, TTL, Unfought,
+    ZOOKEEPER, campaign,
+};
+
+/// Injects server and network faults, and checks each history.
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    /// The deployment to test.
+    #[arg(long, value_enum, default_value_t = Whose::Redis)]
+    on: Whose,
+    /// Run only this fault, from any deployment.
+    #[arg(long, conflicts_with = "on")]
+    fault: Option<String>,
+    /// Demand mutual exclusion even where it is not guaranteed, to verify that the violation is detected.
+    #[arg(long, requires = "fault")]
+    demanding: bool,
+    /// The duration per fault.
+    #[arg(long, default_value_t = 30)]
+    seconds: u64,
+    /// The seed of the first fault. Each further fault adds one.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+}
+
+/// The deployment to test.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Whose {
+    /// One Redis.
+    Redis,
+    /// Redlock with five nodes.
+    Quorum,
+    /// A master and its replicas, under sentinels.
+    Sentinel,
+    /// A Redis Cluster.
+    Cluster,
+    /// Network partitions between servers and clients.
+    Network,
+    /// Members of etcd.
+    Etcd,
+    /// Members of ZooKeeper.
+    Zookeeper,
+    /// A PostgreSQL.
+    Postgres,
+    /// A MariaDB.
+    Mariadb,
+    /// A MySQL.
+    Mysql,
+}
+
+impl Whose {
+    fn faults(self) -> &'static [Fault] {
+        match self {
+            Self::Redis => FAULTS,
+            Self::Quorum => QUORUM,
+            Self::Sentinel => SENTINEL,
+            Self::Cluster => CLUSTER,
+            Self::Network => SPLIT,
+            Self::Etcd => ETCD,
+            Self::Zookeeper => ZOOKEEPER,
+            Self::Postgres => POSTGRES,
+            Self::Mariadb => MARIADB,
+            Self::Mysql => MYSQL,
+        }
+    }
+}
+
+pub(crate) fn run(arguments: Arguments) -> Check {
+    let Arguments { on, fault, demanding, seconds, seed } = arguments;
+    let chosen: Vec<&'static Fault> = match &fault {
+        None => on.faults().iter().collect(),
+        Some(name) => {
+            let names: Vec<_> = Fault::all().map(|fault| fault.name).collect();
+            let unknown = || Failure::new(format!("there is no fault {name}, but {}", names.join(", ")));
+            let fault = Fault::named(name).ok_or_else(unknown)?;
+            vec![if demanding { fault.demanding() } else { fault }]
+        }
+    };
+    let ttl = chosen.first().map_or(TTL, |fault| fault.ttl);
+    println!("ttl {ttl:?}, {seconds} s of each fault; well again within {RECOVERY} ttl");
+    let mut bad = 0;
+    for (number, fault) in chosen.into_iter().enumerate() {
+        // The printed seed reruns a single fault.
+        match campaign(fault, Duration::from_secs(seconds), seed.wrapping_add(number as u64)) {
+            Ok(rounds) => rounds.iter().for_each(|round| println!("good {round}")),
+            Err(Unfought::Missing(tool)) => return Err(Failure::new(format!("there is no {tool} here"))),
+            Err(Unfought::Broken(failure)) => {
+                bad += 1;
+                println!("BAD  {failure}");
+            }
+        }
+    }
+    if bad == 0 { Ok(()) } else { Err(Failure::new(format!("{bad} faults broke a promise"))) }
+}

@@ -1,0 +1,84 @@
+//! Runs the contention test and checks its history.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use leasehold_conformance::check_history;
+use leasehold_harness::Trouble;
+use leasehold_harness::servers::site::{Kind, Site};
+use leasehold_harness::workloads::fight::fight_in;
+use leasehold_witness::fight::Fight;
+use leasehold_witness::handover::{after_deaths, handovers, quantile};
+
+/// Many processes contend for one lock; holders and waiters are killed and frozen at random.
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    /// The store to test.
+    #[arg(long, value_enum, default_value_t = Kind::Sqlite)]
+    on: Kind,
+    /// The number of processes.
+    #[arg(long, default_value_t = 200)]
+    processes: u32,
+    /// The duration.
+    #[arg(long, default_value_t = 60)]
+    seconds: u64,
+    /// The ttl, in milliseconds.
+    #[arg(long, default_value_t = 1000)]
+    ttl_ms: u64,
+    /// The maximum hold time, in microseconds.
+    #[arg(long, default_value_t = 2000)]
+    hold_us: u64,
+    /// Use a fair (FIFO) lock.
+    #[arg(long)]
+    fair: bool,
+    /// A new directory in which to keep the database and the histories.
+    #[arg(long)]
+    keep: Option<PathBuf>,
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+}
+
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+    let Arguments { on, processes, seconds, ttl_ms, hold_us, fair, keep, seed } = arguments;
+    let folder = tempfile::tempdir()?;
+    let place = keep.as_deref().unwrap_or(folder.path());
+    std::fs::create_dir_all(place)?;
+    // An SQLite file goes in the same directory as the histories.
+    let servers = (on != Kind::Sqlite).then(|| Site::open(on, processes)).transpose()?;
+    let store = servers.as_ref().map(Site::url);
+    // Servers detect a dead holder only when its TTL expires.
+    let by_ttl = store.is_some();
+    let plan = Fight {
+        name: "fight".to_owned(),
+        processes,
+        lasting: Duration::from_secs(seconds),
+        ttl: Duration::from_millis(ttl_ms),
+        hold: Duration::from_micros(hold_us),
+        rest: if by_ttl { Duration::from_millis(400) } else { Duration::ZERO },
+        fair,
+        disturbed: true,
+        patient: false,
+        calm: Duration::from_millis(if by_ttl { 6000 } else { 500 }),
+        seed,
+    };
+    let fought = fight_in(store.as_deref(), &plan, place).await?;
+    let report = check_history(&fought.history);
+    println!("{report}");
+    println!("{:.0} grants a second", report.grants as f64 / plan.lasting.as_secs_f64());
+    let times = handovers(&fought.history);
+    println!(
+        "killed {}, frozen {}; {} changes of process: p50 {:.2?}, p99 {:.2?}; a killed holder was followed after {:.2?} at \
+         the most; left in the store: {}; the watcher missed its time by {:.0?} at the most",
+        fought.kills,
+        fought.freezes,
+        times.len(),
+        quantile(&times, 0.5),
+        quantile(&times, 0.99),
+        after_deaths(&fought.history).last().copied().unwrap_or_default(),
+        fought.orphans,
+        fought.starved,
+    );
+    fought.judge(&report, &plan)
+}

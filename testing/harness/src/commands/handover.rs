@@ -1,0 +1,56 @@
+//! Measures how long it takes from a release until a waiter in another process has the lease.
+
+use std::time::Duration;
+
+use clap::Args;
+use leasehold_harness::Trouble;
+use leasehold_harness::workloads::fight::fight_in;
+use leasehold_witness::fight::Fight;
+use leasehold_witness::handover::{handovers, quantile};
+
+/// Several processes pass one SQLite lock around, without faults.
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    /// How many processes.
+    #[arg(long, default_value_t = 2)]
+    processes: u32,
+    /// The duration.
+    #[arg(long, default_value_t = 10)]
+    seconds: u64,
+    /// The maximum hold time, in microseconds.
+    #[arg(long, default_value_t = 10_000)]
+    hold_us: u64,
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+}
+
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+    let Arguments { processes, seconds, hold_us, seed } = arguments;
+    let folder = tempfile::tempdir()?;
+    let plan = Fight {
+        name: "fight".to_owned(),
+        processes,
+        lasting: Duration::from_secs(seconds),
+        ttl: Duration::from_secs(30),
+        hold: Duration::from_micros(hold_us),
+        rest: Duration::ZERO,
+        fair: true,
+        disturbed: false,
+        patient: false,
+        calm: Duration::from_millis(500),
+        seed,
+    };
+    let fought = fight_in(None, &plan, folder.path()).await?;
+    let times = handovers(&fought.history);
+    let at = |share| quantile(&times, share);
+    println!(
+        "{} hand-overs between {processes} processes: p50 {:.2?}  p90 {:.2?}  p99 {:.2?}  max {:.2?}",
+        times.len(),
+        at(0.5),
+        at(0.9),
+        at(0.99),
+        at(1.0)
+    );
+    if times.is_empty() { Err("nothing was handed over".into()) } else { Ok(()) }
+}

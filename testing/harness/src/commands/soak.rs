@@ -1,0 +1,31 @@
+//! Runs the soak test, which checks for leaks on every store.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum as _};
+use leasehold_conformance::Check;
+use leasehold_harness::servers::site::Kind;
+use leasehold_harness::workloads::soak::{Judged, soak};
+
+/// Runs a long mixed workload on all stores at once.
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    /// Test only this store.
+    #[arg(long, value_enum)]
+    on: Vec<Kind>,
+    #[arg(long, default_value_t = 1800)]
+    seconds: u64,
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+}
+
+pub(crate) fn run(arguments: Arguments) -> Check {
+    let Arguments { on, seconds, seed } = arguments;
+    let kinds = if on.is_empty() { Kind::value_variants().to_vec() } else { on };
+    let judged = soak(&kinds, Duration::from_secs(seconds), seed)?;
+    judged.iter().for_each(|one| println!("{one}"));
+    judged.iter().try_for_each(Judged::check)?;
+    let tenures: u64 = judged.iter().map(|one| one.tenures).sum();
+    println!("in all: {tenures} leases on {} kinds of stores, at once; nothing grew", judged.len());
+    Ok(())
+}

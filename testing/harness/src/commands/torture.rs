@@ -1,0 +1,75 @@
+//! Runs every known fault of one store and prints a summary.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use leasehold_conformance::{Check, ensure};
+use leasehold_harness::chaos::campaign::{
+    CLUSTER, ETCD, FAULTS, Fault, MARIADB, MYSQL, POSTGRES, QUORUM, SENTINEL, SPLIT, ZOOKEEPER,
+};
+use leasehold_harness::chaos::torture::{Ordeal, torture};
+use leasehold_harness::faults::hardship::Hardship;
+use leasehold_harness::servers::site::Kind;
+
+/// Cycles through every known fault of a store.
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    /// The store to test.
+    #[arg(value_enum)]
+    store: Whose,
+    /// The duration.
+    #[arg(long, default_value_t = 600)]
+    seconds: u64,
+    /// The number of faults to run in parallel, each on its own servers.
+    #[arg(long, default_value_t = 2)]
+    at_once: u32,
+    /// The seed for the order and all random choices.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+}
+
+/// The kinds of stores.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Whose {
+    Sqlite,
+    Redis,
+    Quorum,
+    Sentinel,
+    Cluster,
+    Zookeeper,
+    Etcd,
+    Postgres,
+    Mariadb,
+    Mysql,
+}
+
+impl Whose {
+    /// Returns the store's server faults, partitions and client-side faults.
+    fn ordeals(self) -> Vec<Ordeal> {
+        let (faults, network, clients): (&[Fault], Option<&str>, Option<Kind>) = match self {
+            Self::Sqlite => (&[], None, Some(Kind::Sqlite)),
+            Self::Redis => (FAULTS, None, Some(Kind::Redis)),
+            Self::Quorum => (QUORUM, Some("quorum"), None),
+            Self::Sentinel => (SENTINEL, Some("sentinel"), None),
+            Self::Cluster => (CLUSTER, Some("cluster"), None),
+            Self::Zookeeper => (ZOOKEEPER, None, Some(Kind::Zookeeper)),
+            Self::Etcd => (ETCD, None, Some(Kind::Etcd)),
+            Self::Postgres => (POSTGRES, None, Some(Kind::Postgres)),
+            Self::Mariadb => (MARIADB, None, Some(Kind::Mariadb)),
+            Self::Mysql => (MYSQL, None, Some(Kind::Mysql)),
+        };
+        let splits =
+            SPLIT.iter().filter(|fault| network.is_some_and(|network| fault.name.starts_with(network)));
+        let faults = faults.iter().chain(splits).map(Ordeal::Fault);
+        let hosts = clients.map(|kind| Hardship::ALL.map(|hardship| Ordeal::Host(kind, hardship)));
+        faults.chain(clients.map(Ordeal::Clients)).chain(hosts.into_iter().flatten()).collect()
+    }
+}
+
+pub(crate) fn run(arguments: Arguments) -> Check {
+    let Arguments { store, seconds, at_once, seed } = arguments;
+    let page = torture(&store.ordeals(), Duration::from_secs(seconds), at_once, seed)?;
+    println!("{page}");
+    ensure!(page.is_good(), "a promise was broken");
+    Ok(())
+}

@@ -1,0 +1,63 @@
+//! Measures Redis handoff latency for notified waiters and for polling waiters.
+
+use std::time::Duration;
+
+use clap::Args;
+use leasehold_harness::Trouble;
+use leasehold_harness::servers::redis::Redis;
+use leasehold_harness::workloads::waiting::{Manner, Plan, measure};
+use leasehold_witness::handover::quantile;
+
+/// Compares notification with polling, for one holder and several waiters with a client each.
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    /// The numbers of waiters.
+    #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 128])]
+    waiters: Vec<usize>,
+    /// The maximum duration of each measurement.
+    #[arg(long, default_value_t = 20)]
+    seconds: u64,
+    /// The maximum number of handoffs.
+    #[arg(long, default_value_t = 1000)]
+    hand_offs: usize,
+    /// The hold time, in microseconds.
+    #[arg(long, default_value_t = 5000)]
+    hold_us: u64,
+    /// The poll interval, in milliseconds.
+    #[arg(long, default_value_t = 50)]
+    poll_ms: u64,
+    /// Ignored: the measurement is not randomized.
+    #[arg(long, hide = true)]
+    seed: Option<u64>,
+}
+
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+    let Arguments { waiters, seconds, hand_offs, hold_us, poll_ms, seed: _ } = arguments;
+    let server = Redis::default().start()?;
+    let polls = Manner::Polls(Duration::from_millis(poll_ms));
+    for waiters in waiters {
+        let (hold, lasting) = (Duration::from_micros(hold_us), Duration::from_secs(seconds));
+        let plan = Plan { waiters, hold, hand_offs, lasting };
+        let told = measure(&server, Manner::Told, plan).await?;
+        let polled = measure(&server, polls, plan).await?;
+        println!("{waiters:>3} wait: told               {told}");
+        println!("          polls every {poll_ms:>3} ms  {polled}");
+        let times = |of: &[Duration], others: &[Duration], share| {
+            quantile(others, share).as_secs_f64() / quantile(of, share).as_secs_f64()
+        };
+        println!(
+            "          polling takes {:.1} times as long (p99 {:.1}), its waits last {:.1} times as long (p99 {:.1}), \
+             and it sends {:.1} times the commands",
+            times(&told.gaps, &polled.gaps, 0.5),
+            times(&told.gaps, &polled.gaps, 0.99),
+            times(&told.waits, &polled.waits, 0.5),
+            times(&told.waits, &polled.waits, 0.99),
+            polled.sent / told.sent,
+        );
+        if told.gaps.is_empty() || polled.gaps.is_empty() {
+            return Err("nothing was handed over".into());
+        }
+    }
+    Ok(())
+}

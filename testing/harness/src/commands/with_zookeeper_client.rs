@@ -1,0 +1,92 @@
+//! Contends for a ZooKeeper lock with the crate `zookeeper-client`. See `foreign/python/contender.py` for the
+//! protocol.
+
+use std::io::BufRead as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use leasehold::Clock;
+use leasehold_harness::Trouble;
+use leasehold_harness::interop::journal::Visitor;
+use zookeeper_client::{Acls, Client, CreateMode, LockClient, LockOptions, LockPrefix};
+
+const NAME: &str = "zookeeper-client";
+/// Long enough that no session expires on a busy machine.
+const TTL: Duration = Duration::from_secs(20);
+/// The node prefix of Curator's InterProcessMutex.
+const PREFIX: &str = "lock-";
+/// The source of the crate's version, which it does not export.
+const LOCK: &str = include_str!("../../../../Cargo.lock");
+
+/// Contends for a ZooKeeper lock with the `zookeeper-client` crate.
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    order: Order,
+}
+
+#[derive(Debug, Subcommand)]
+enum Order {
+    Contend { url: String, key: String, seconds: f64, journal: PathBuf, hold_ms: u64 },
+    Hold { url: String, key: String },
+}
+
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+    let acquired = match arguments.order {
+        Order::Hold { url, key } => {
+            let client = connect(&url).await?;
+            let lock = lock(&client, &key).await?;
+            ready()?;
+            give_back(lock).await?;
+            1
+        }
+        Order::Contend { url, key, seconds, journal, hold_ms } => {
+            let (clock, client) = (Clock::system(), connect(&url).await?);
+            let mut visitor = Visitor::open(&journal, NAME)?;
+            ready()?;
+            let until = clock.now().after(Duration::from_secs_f64(seconds));
+            let mut acquired = 0;
+            while clock.now() < until {
+                let lock = lock(&client, &key).await?;
+                acquired += 1;
+                visitor.enter(None)?;
+                tokio::time::sleep(Duration::from_millis(hold_ms)).await;
+                visitor.leave()?;
+                give_back(lock).await?;
+                tokio::time::sleep(Duration::from_micros(fastrand::u64(5_000..20_000))).await;
+            }
+            acquired
+        }
+    };
+    println!("{{\"acquired\": {acquired}}}");
+    Ok(())
+}
+
+async fn connect(url: &str) -> Result<Client, Trouble> {
+    Ok(Client::connector().with_session_timeout(TTL).connect(url).await?)
+}
+
+async fn lock<'a>(client: &'a Client, key: &str) -> Result<LockClient<'a>, Trouble> {
+    let acls = Acls::anyone_all();
+    let options = LockOptions::new(acls).with_ancestor_options(CreateMode::Container.with_acls(acls))?;
+    Ok(client.lock(LockPrefix::new_curator(key, PREFIX)?, b"", options).await?)
+}
+
+/// Deletes the lock node now. Dropping the lock would delete it only later.
+async fn give_back(lock: LockClient<'_>) -> Result<(), Trouble> {
+    Ok(lock.client().delete(lock.lock_path(), None).await?)
+}
+
+/// Reports readiness and waits for the start signal.
+fn ready() -> Result<(), Trouble> {
+    println!("{{\"client\": \"{NAME}\", \"version\": \"{}\"}}", version().ok_or("it is not in Cargo.lock")?);
+    std::io::stdin().lock().read_line(&mut String::new())?;
+    Ok(())
+}
+
+fn version() -> Option<&'static str> {
+    let mut lines = LOCK.lines().skip_while(|line| *line != "name = \"zookeeper-client\"");
+    lines.nth(1)?.strip_prefix("version = \"")?.strip_suffix('"')
+}

@@ -1,0 +1,432 @@
+//! A fault-injecting TCP proxy that drops, freezes, delays and disconnects.
+//!
+//! It produces cases such as a lost reply to an executed command, or a connection that stays open but silent.
+//! Faults apply per piece: the bytes of one read, usually one request or reply.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Sleep;
+
+/// The maximum size of a piece.
+const CHUNK: usize = 64 * 1024;
+/// How many pieces can be in flight in one direction before the proxy stops reading.
+const WINDOW: usize = 1024;
+
+/// How the proxy treats traffic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Mode {
+    /// Forwards normally.
+    #[default]
+    Pass,
+    /// Forwards requests, but closes the connection instead of forwarding a reply.
+    EatReplies,
+    /// Closes the connection instead of forwarding a request.
+    EatRequests,
+    /// Holds all traffic without closing connections, and delivers it when the mode changes.
+    Freeze,
+    /// Freezes existing connections, but forwards new ones.
+    FreezeOld,
+    /// One-way latency: each piece arrives this long after it was sent, however many are in flight. A round trip
+    /// takes twice as long. The TCP handshake is not delayed.
+    Delay(Duration),
+    /// Forwards one byte at a time with this pause, so that messages are read in parts.
+    Trickle(Duration),
+    /// Resends each request after this delay, on a separate unauthenticated connection whose replies are
+    /// discarded.
+    Duplicate(Duration),
+    /// Closes existing connections, and new ones right after accepting them.
+    Refuse,
+}
+
+/// A fault that starts at a chosen request: see [`Proxy::fail_at_request`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    /// The request is dropped and the mode becomes [`Mode::Refuse`].
+    Outage,
+    /// The request is held back and the mode becomes [`Mode::Freeze`].
+    Freeze,
+    /// The request arrives, and its connection is closed instead of the next reply. The mode does not change.
+    LostReply,
+}
+
+/// Per-message fault probabilities in percent, drawn from the seed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Odds {
+    /// The chance of dropping a reply.
+    pub eat_reply: u8,
+    /// The chance of dropping a request.
+    pub eat_request: u8,
+    /// The chance of a delay of up to [`late_by`](Self::late_by).
+    pub late: u8,
+    /// The maximum delay.
+    pub late_by: Duration,
+}
+
+/// Traffic counters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Counts {
+    /// Connections that were made.
+    pub connections: u64,
+    /// Pieces that went to the server.
+    pub requests: u64,
+    /// Pieces that came back.
+    pub replies: u64,
+    /// Pieces that were dropped.
+    pub eaten: u64,
+}
+
+#[derive(Debug, Default)]
+struct Tally {
+    connections: AtomicU64,
+    requests: AtomicU64,
+    replies: AtomicU64,
+    eaten: AtomicU64,
+}
+
+#[derive(Debug)]
+struct Shared {
+    target: Mutex<SocketAddr>,
+    mode: watch::Sender<Mode>,
+    /// Incremented by each cut, which closes all older connections.
+    age: watch::Sender<u64>,
+    eat_next: AtomicU64,
+    /// A scheduled fault, and how many requests pass before it.
+    fault: Mutex<Option<(u64, Fault)>>,
+    dice: Mutex<fastrand::Rng>,
+    odds: Mutex<Odds>,
+    tally: Tally,
+}
+
+impl Shared {
+    fn set(&self, mode: Mode) {
+        self.mode.send_replace(mode);
+        if mode == Mode::Refuse {
+            self.cut();
+        }
+    }
+
+    fn cut(&self) {
+        self.age.send_modify(|age| *age += 1);
+    }
+
+    /// Counts one request toward the scheduled fault, and returns the fault if it is due.
+    fn due_fault(&self) -> Option<Fault> {
+        let mut scheduled = lock(&self.fault);
+        match scheduled.take()? {
+            (0, fault) => return Some(fault),
+            (left, fault) => *scheduled = Some((left - 1, fault)),
+        }
+        None
+    }
+}
+
+/// A proxy on its own loopback port. Dropping it stops the proxy.
+#[derive(Debug)]
+pub struct Proxy {
+    address: SocketAddr,
+    shared: Arc<Shared>,
+    stop: Option<oneshot::Sender<()>>,
+    thread: Option<std::thread::JoinHandle<()>>,
+}
+
+impl Proxy {
+    /// Starts a proxy for `target` on its own thread, so that a test that blocks its runtime does not freeze
+    /// it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no port or thread is available.
+    pub fn start(target: SocketAddr, seed: u64) -> io::Result<Self> {
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        listener.set_nonblocking(true)?;
+        let address = listener.local_addr()?;
+        let shared = Arc::new(Shared {
+            target: Mutex::new(target),
+            mode: watch::Sender::new(Mode::Pass),
+            age: watch::Sender::new(0),
+            eat_next: AtomicU64::new(0),
+            fault: Mutex::new(None),
+            dice: Mutex::new(fastrand::Rng::with_seed(seed)),
+            odds: Mutex::default(),
+            tally: Tally::default(),
+        });
+        let (stop, stopped) = oneshot::channel();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let serving = shared.clone();
+        let thread = std::thread::Builder::new().name("proxy".to_owned()).spawn(move || {
+            runtime.block_on(async {
+                tokio::select! {
+                    () = serve(serving, listener) => {}
+                    _ = stopped => {}
+                }
+            });
+        })?;
+        Ok(Self { address, shared, stop: Some(stop), thread: Some(thread) })
+    }
+
+    /// Returns the address for clients.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Sets the mode.
+    pub fn set(&self, mode: Mode) {
+        self.shared.set(mode);
+    }
+
+    /// Lets `index` more requests pass, counted over all connections, and injects the fault at the next one.
+    pub fn fail_at_request(&self, index: u64, fault: Fault) {
+        *lock(&self.shared.fault) = Some((index, fault));
+    }
+
+    /// Whether a fault scheduled by [`fail_at_request`](Self::fail_at_request) has yet to be injected.
+    #[must_use]
+    pub fn has_pending_fault(&self) -> bool {
+        lock(&self.shared.fault).is_some()
+    }
+
+    /// Sets random per-message faults, in addition to the mode.
+    pub fn odds(&self, odds: Odds) {
+        *lock(&self.shared.odds) = odds;
+    }
+
+    /// Drops the next `count` replies and closes their connections, in any mode.
+    pub fn eat_next_replies(&self, count: u64) {
+        self.shared.eat_next.store(count, Ordering::SeqCst);
+    }
+
+    /// Switches to another server, like a DNS change, and closes existing connections.
+    pub fn lead_to(&self, target: SocketAddr) {
+        *lock(&self.shared.target) = target;
+        self.cut();
+    }
+
+    /// Closes all connections.
+    pub fn cut(&self) {
+        self.shared.cut();
+    }
+
+    /// Returns the traffic counters.
+    #[must_use]
+    pub fn counts(&self) -> Counts {
+        let Tally { connections, requests, replies, eaten } = &self.shared.tally;
+        let read = |count: &AtomicU64| count.load(Ordering::SeqCst);
+        Counts {
+            connections: read(connections),
+            requests: read(requests),
+            replies: read(replies),
+            eaten: read(eaten),
+        }
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.stop.take();
+        if let Some(thread) = self.thread.take() {
+            // A proxy that panicked has failed its test already.
+            drop(thread.join());
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+async fn serve(shared: Arc<Shared>, listener: std::net::TcpListener) {
+    let Ok(listener) = TcpListener::from_std(listener) else { return };
+    loop {
+        let Ok((client, _)) = listener.accept().await else { continue };
+        if *shared.mode.borrow() == Mode::Refuse {
+            continue;
+        }
+        shared.tally.connections.fetch_add(1, Ordering::SeqCst);
+        tokio::spawn(connect(shared.clone(), client));
+    }
+}
+
+async fn connect(shared: Arc<Shared>, client: TcpStream) {
+    let mut age = shared.age.subscribe();
+    age.mark_unchanged();
+    let target = *lock(&shared.target);
+    let Ok(server) = TcpStream::connect(target).await else { return };
+    // Disable Nagle's algorithm: latency matters here, not throughput.
+    drop(client.set_nodelay(true).and_then(|()| server.set_nodelay(true)));
+    let (from_client, to_client) = client.into_split();
+    let (from_server, to_server) = server.into_split();
+    // Connections opened during `FreezeOld` are exempt from it.
+    let newer = shared.mode.subscribe();
+    let old = Old { mode: newer, was: *shared.mode.borrow() == Mode::FreezeOld };
+    let lose_reply = AtomicBool::new(false);
+    let pump = |way, from, to| {
+        let (sender, in_flight) = mpsc::channel(WINDOW);
+        let receiving = receive(&shared, way, from, sender, old.clone(), &lose_reply);
+        let delivering = deliver(&shared, way, in_flight, to);
+        async { tokio::join!(receiving, delivering).0 }
+    };
+    tokio::select! {
+        () = pump(Way::Request, from_client, to_server) => {}
+        () = pump(Way::Reply, from_server, to_client) => {}
+        _ = age.changed() => {}
+    }
+}
+
+/// Tracks whether `FreezeOld` applies to a connection.
+#[derive(Debug, Clone)]
+struct Old {
+    mode: watch::Receiver<Mode>,
+    /// Whether the connection was opened during `FreezeOld`, and so is exempt.
+    was: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Way {
+    Request,
+    Reply,
+}
+
+/// Bytes that were read and are not yet delivered.
+struct Piece {
+    bytes: Vec<u8>,
+    /// The mode when they were read.
+    mode: Mode,
+    /// Started when they were read, so that the delays of consecutive pieces overlap.
+    delay: Pin<Box<Sleep>>,
+}
+
+/// Reads one direction of a connection, until the sender closes it or a piece is dropped.
+async fn receive(
+    shared: &Shared,
+    way: Way,
+    mut from: OwnedReadHalf,
+    in_flight: mpsc::Sender<Piece>,
+    mut old: Old,
+    lose_reply: &AtomicBool,
+) {
+    let mut buffer = vec![0; CHUNK];
+    while let Ok(length @ 1..) = from.read(&mut buffer).await {
+        let (count, fault) = match way {
+            Way::Request => (&shared.tally.requests, shared.due_fault()),
+            Way::Reply => (&shared.tally.replies, None),
+        };
+        count.fetch_add(1, Ordering::SeqCst);
+        match fault {
+            Some(Fault::Outage) => return shared.set(Mode::Refuse),
+            Some(Fault::Freeze) => shared.set(Mode::Freeze),
+            Some(Fault::LostReply) => lose_reply.store(true, Ordering::SeqCst),
+            None => {}
+        }
+        thaw(&mut old).await;
+        let mode = *old.mode.borrow();
+        if (way == Way::Reply && lose_reply.load(Ordering::SeqCst)) || eaten(shared, way, mode) {
+            shared.tally.eaten.fetch_add(1, Ordering::SeqCst);
+            return;
+        }
+        let delay = Box::pin(tokio::time::sleep(lateness(shared, mode)));
+        if in_flight.send(Piece { bytes: buffer[..length].to_vec(), mode, delay }).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Writes the pieces in order, each when it is due.
+async fn deliver(shared: &Shared, way: Way, mut in_flight: mpsc::Receiver<Piece>, mut to: OwnedWriteHalf) {
+    let twin = Arc::new(Twin::default());
+    while let Some(Piece { bytes, mode, delay }) = in_flight.recv().await {
+        delay.await;
+        // A failed write does not end the connection, because the peer's last pieces may still be in flight in the
+        // other direction. That direction ends it when it reads the close.
+        let _ = match mode {
+            Mode::Trickle(pause) => trickle(&mut to, &bytes, pause).await,
+            Mode::Duplicate(by) if way == Way::Request => {
+                twin.clone().repeat(*lock(&shared.target), bytes.clone(), by);
+                to.write_all(&bytes).await.is_ok()
+            }
+            _ => to.write_all(&bytes).await.is_ok(),
+        };
+    }
+}
+
+/// The second connection to the server, for duplicated requests.
+#[derive(Debug, Default)]
+struct Twin(tokio::sync::Mutex<Option<TcpStream>>);
+
+impl Twin {
+    /// Resends a piece after `by`.
+    fn repeat(self: Arc<Self>, target: SocketAddr, piece: Vec<u8>, by: Duration) {
+        tokio::spawn(async move {
+            tokio::time::sleep(by).await;
+            let mut stream = self.0.lock().await;
+            if stream.is_none() {
+                *stream = TcpStream::connect(target).await.ok();
+            }
+            let Some(open) = stream.as_mut() else { return };
+            // Read and discard replies, since a server stalls if its client does not read.
+            let mut replies = [0; CHUNK];
+            let sent = open.write_all(&piece).await.is_ok();
+            if !sent || matches!(open.try_read(&mut replies), Ok(0)) {
+                *stream = None;
+            }
+        });
+    }
+}
+
+/// Waits while the connection is frozen.
+async fn thaw(old: &mut Old) {
+    let was = old.was;
+    let passes = |mode: &Mode| match mode {
+        Mode::Freeze => false,
+        Mode::FreezeOld => was,
+        _ => true,
+    };
+    // An error means that the proxy is stopping, which closes the connection anyway.
+    drop(old.mode.wait_for(passes).await);
+}
+
+fn eaten(shared: &Shared, way: Way, mode: Mode) -> bool {
+    let by_mode = matches!((mode, way), (Mode::EatReplies, Way::Reply) | (Mode::EatRequests, Way::Request));
+    if by_mode {
+        return true;
+    }
+    let take = |left: u64| left.checked_sub(1);
+    let next = &shared.eat_next;
+    if way == Way::Reply && next.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take).is_ok() {
+        return true;
+    }
+    let odds = *lock(&shared.odds);
+    let percent = if way == Way::Reply { odds.eat_reply } else { odds.eat_request };
+    lock(&shared.dice).u8(..100) < percent
+}
+
+fn lateness(shared: &Shared, mode: Mode) -> Duration {
+    if let Mode::Delay(by) = mode {
+        return by;
+    }
+    let Odds { late, late_by, .. } = *lock(&shared.odds);
+    let mut dice = lock(&shared.dice);
+    if dice.u8(..100) < late { late_by.mul_f64(dice.f64()) } else { Duration::ZERO }
+}
+
+async fn trickle(to: &mut OwnedWriteHalf, piece: &[u8], pause: Duration) -> bool {
+    for byte in piece {
+        if to.write_all(&[*byte]).await.is_err() {
+            return false;
+        }
+        tokio::time::sleep(pause).await;
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,199 @@
+//! Tests of the proxy against an echo server.
+
+use std::io::{Read as _, Write as _};
+
+use super::*;
+
+/// A server that answers each line with itself.
+fn echo() -> SocketAddr {
+    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let address = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for client in listener.incoming() {
+            let mut client = client.unwrap();
+            std::thread::spawn(move || {
+                let mut bytes = [0; 1024];
+                while let Ok(count @ 1..) = client.read(&mut bytes) {
+                    if client.write_all(&bytes[..count]).is_err() {
+                        return;
+                    }
+                }
+            });
+        }
+    });
+    address
+}
+
+fn client(proxy: &Proxy) -> std::net::TcpStream {
+    let client = std::net::TcpStream::connect(proxy.address()).unwrap();
+    client.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    client
+}
+
+fn ask(client: &mut std::net::TcpStream, text: &str) -> io::Result<String> {
+    client.write_all(text.as_bytes())?;
+    let mut bytes = vec![0; text.len()];
+    client.read_exact(&mut bytes)?;
+    Ok(String::from_utf8(bytes).unwrap())
+}
+
+#[test]
+fn what_is_not_touched_passes_in_parts_too() {
+    let proxy = Proxy::start(echo(), 1).unwrap();
+    let mut one = client(&proxy);
+    assert_eq!(ask(&mut one, "hello").unwrap(), "hello");
+    proxy.set(Mode::Trickle(Duration::from_micros(100)));
+    assert_eq!(ask(&mut one, "in parts").unwrap(), "in parts");
+    assert_eq!(proxy.counts().connections, 1);
+}
+
+#[test]
+fn a_reply_is_eaten_after_its_request_arrived() {
+    let proxy = Proxy::start(echo(), 1).unwrap();
+    let mut one = client(&proxy);
+    proxy.eat_next_replies(1);
+    assert!(ask(&mut one, "hello").is_err(), "the connection is closed instead");
+    assert_eq!(proxy.counts(), Counts { connections: 1, requests: 1, replies: 1, eaten: 1 });
+    assert_eq!(ask(&mut client(&proxy), "again").unwrap(), "again");
+    proxy.set(Mode::EatRequests);
+    assert!(ask(&mut client(&proxy), "lost").is_err());
+    assert_eq!(proxy.counts().replies, 2, "it never arrived");
+}
+
+#[test]
+fn a_frozen_connection_stays_open_and_says_all_of_it_later() {
+    let proxy = Proxy::start(echo(), 1).unwrap();
+    let mut one = client(&proxy);
+    ask(&mut one, "x").unwrap();
+    proxy.set(Mode::Freeze);
+    one.write_all(b"later").unwrap();
+    one.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+    let mut bytes = [0; 5];
+    assert_eq!(one.read(&mut bytes).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+    one.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    proxy.set(Mode::Pass);
+    one.read_exact(&mut bytes).unwrap();
+    assert_eq!(&bytes, b"later");
+}
+
+#[test]
+fn old_connections_freeze_while_new_ones_pass() {
+    let proxy = Proxy::start(echo(), 1).unwrap();
+    let mut old = client(&proxy);
+    ask(&mut old, "x").unwrap();
+    proxy.set(Mode::FreezeOld);
+    assert_eq!(ask(&mut client(&proxy), "new").unwrap(), "new");
+    old.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+    assert!(ask(&mut old, "old").is_err());
+}
+
+#[test]
+fn a_cut_closes_what_is_there_and_a_refusal_what_comes() {
+    let proxy = Proxy::start(echo(), 1).unwrap();
+    let mut one = client(&proxy);
+    ask(&mut one, "x").unwrap();
+    proxy.cut();
+    assert!(ask(&mut one, "y").is_err());
+    assert_eq!(ask(&mut client(&proxy), "z").unwrap(), "z");
+    proxy.set(Mode::Refuse);
+    assert!(ask(&mut client(&proxy), "w").is_err());
+}
+
+#[test]
+fn who_comes_after_it_was_turned_reaches_the_other_server() {
+    let proxy = Proxy::start(echo(), 1).unwrap();
+    let mut one = client(&proxy);
+    ask(&mut one, "x").unwrap();
+    let nobody = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
+    proxy.lead_to(nobody);
+    assert!(ask(&mut one, "y").is_err() && ask(&mut client(&proxy), "z").is_err());
+    proxy.lead_to(echo());
+    assert_eq!(ask(&mut client(&proxy), "w").unwrap(), "w");
+}
+
+#[test]
+fn a_request_that_arrives_twice_is_answered_once() {
+    let (heard, hears) = std::sync::mpsc::channel();
+    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let address = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for client in listener.incoming() {
+            let (mut client, heard) = (client.unwrap(), heard.clone());
+            std::thread::spawn(move || {
+                let mut bytes = [0; 5];
+                while client.read_exact(&mut bytes).is_ok() && client.write_all(&bytes).is_ok() {
+                    heard.send(bytes).unwrap();
+                }
+            });
+        }
+    });
+    let proxy = Proxy::start(address, 1).unwrap();
+    proxy.set(Mode::Duplicate(Duration::from_millis(1)));
+    let mut one = client(&proxy);
+    for said in ["hello", "again"] {
+        assert_eq!(ask(&mut one, said).unwrap(), said, "no reply belongs to another request");
+    }
+    let mut all: Vec<_> = (0..4).map(|_| hears.recv_timeout(Duration::from_secs(10)).unwrap()).collect();
+    all.sort_unstable();
+    assert_eq!(all, [b"again", b"again", b"hello", b"hello"].map(|said| *said));
+}
+
+#[test]
+fn the_same_seed_has_the_same_misfortunes() {
+    let run = |seed| {
+        let proxy = Proxy::start(echo(), seed).unwrap();
+        proxy.odds(Odds { eat_reply: 30, ..Odds::default() });
+        (0..40).map(|_| ask(&mut client(&proxy), "x").is_ok()).collect::<Vec<_>>()
+    };
+    let (first, again) = (run(7), run(7));
+    assert_eq!(first, again);
+    assert!(first.iter().any(|ok| *ok) && first.iter().any(|ok| !*ok), "{first:?}");
+}
+
+#[test]
+fn delayed_pieces_are_in_flight_together() {
+    let proxy = Proxy::start(echo(), 1).unwrap();
+    proxy.set(Mode::Delay(Duration::from_secs(3600)));
+    let mut one = client(&proxy);
+    let clock = leasehold_core::Clock::system();
+    let start = clock.now();
+    for sent in 1..=3 {
+        one.write_all(b"x").unwrap();
+        while proxy.counts().requests < sent {
+            assert!(clock.now().since(start) < Duration::from_secs(30), "piece {sent} waits for the first");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+    assert_eq!(proxy.counts().replies, 0);
+}
+
+#[test]
+fn a_delay_applies_in_each_direction() {
+    let proxy = Proxy::start(echo(), 1).unwrap();
+    proxy.set(Mode::Delay(Duration::from_millis(50)));
+    let clock = leasehold_core::Clock::system();
+    let start = clock.now();
+    assert_eq!(ask(&mut client(&proxy), "x").unwrap(), "x");
+    assert!(clock.now().since(start) >= Duration::from_millis(100));
+}
+
+#[test]
+fn a_fault_starts_at_the_chosen_request() {
+    for (fault, replies, recovers) in
+        [(Fault::Outage, 1, false), (Fault::Freeze, 1, false), (Fault::LostReply, 2, true)]
+    {
+        let proxy = Proxy::start(echo(), 1).unwrap();
+        proxy.fail_at_request(1, fault);
+        let answers = || {
+            let mut client = client(&proxy);
+            if fault == Fault::Freeze && proxy.counts().requests > 0 {
+                client.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+            }
+            ask(&mut client, "x").is_ok()
+        };
+        assert!(answers() && proxy.has_pending_fault(), "{fault:?}");
+        assert!(!answers(), "{fault:?}");
+        assert_eq!(proxy.counts().replies, replies, "{fault:?}");
+        assert_eq!(answers(), recovers, "{fault:?}");
+    }
+}

@@ -1,0 +1,125 @@
+//! Leasehold's contenders: the library in this process, and a series of `leasehold run` processes.
+
+use std::path::{Path, PathBuf};
+use std::process::{Output, Stdio};
+use std::time::Duration;
+
+use leasehold::{BootTime, Clock, Error, Leasehold};
+use tokio::process::Command;
+
+use super::journal::Visitor;
+use crate::Trouble;
+
+/// The library's name in the journal.
+pub const LIBRARY: &str = "library";
+/// The name of `leasehold run` in the journal.
+pub const RUN: &str = "leasehold-run";
+/// The acquire timeout. It suffices because third-party clients pause between acquisitions.
+const WAIT: Duration = Duration::from_secs(10);
+/// The exit code of `leasehold run --busy fail` when the lock is held.
+pub(super) const BUSY: i32 = 75;
+
+/// A contender's counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Did {
+    /// How often it had the lock.
+    pub acquired: u64,
+    /// How often it lost the lease.
+    pub lost: u64,
+}
+
+/// Contends through the library until `until`.
+pub(super) async fn library(
+    client: &Leasehold,
+    name: &str,
+    journal: &Path,
+    hold: Duration,
+    until: BootTime,
+) -> Result<Did, Trouble> {
+    let clock = Clock::system();
+    let mut visitor = Visitor::open(journal, LIBRARY)?;
+    let lock = client.lock(name);
+    let mut did = Did::default();
+    while clock.now() < until {
+        let lease = match lock.acquire_within(WAIT).await {
+            Ok(lease) => lease,
+            Err(Error::TimedOut { .. }) => continue,
+            Err(error) => return Err(error.into()),
+        };
+        did.acquired += 1;
+        visitor.enter(Some(lease.token()))?;
+        clock.sleep_until(clock.now().after(hold)).await;
+        visitor.leave()?;
+        match lease.release().await {
+            Ok(()) => {}
+            Err(Error::Lost(_)) => did.lost += 1,
+            Err(error) => return Err(error.into()),
+        }
+        // Pause as long as the other clients do.
+        let pause = Duration::from_micros(fastrand::u64(5_000..20_000));
+        clock.sleep_until(clock.now().after(pause)).await;
+    }
+    Ok(did)
+}
+
+/// The `leasehold` command, isolated from the user's configuration.
+#[derive(Debug)]
+pub struct OurCommand<'a> {
+    /// The path of the binary.
+    pub program: PathBuf,
+    /// `leasehold-harness`, whose subcommand `inside` it runs.
+    pub harness: PathBuf,
+    /// Its store.
+    pub url: &'a str,
+    /// A directory for its state and configuration.
+    pub folder: &'a Path,
+}
+
+impl OurCommand<'_> {
+    /// Runs the command with these arguments and returns its output.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it cannot be started.
+    pub async fn say(&self, words: &[&str]) -> Result<Output, Trouble> {
+        let mut command = Command::new(&self.program);
+        command.args(words);
+        let theirs = std::env::vars_os().map(|(name, _)| name);
+        theirs.filter(|name| name.to_string_lossy().starts_with("LEASE")).for_each(|name| {
+            command.env_remove(name);
+        });
+        command.env("LEASEHOLD_STORE", self.url);
+        command.env("XDG_STATE_HOME", self.folder).env("XDG_CONFIG_HOME", self.folder);
+        command.current_dir(self.folder).stdin(Stdio::null()).kill_on_drop(true);
+        Ok(command.output().await?)
+    }
+
+    /// Runs `leasehold run` repeatedly until `until`.
+    pub(super) async fn contend(
+        &self,
+        name: &str,
+        journal: &Path,
+        hold: Duration,
+        until: BootTime,
+    ) -> Result<Did, Trouble> {
+        let clock = Clock::system();
+        let (harness, journal) = (self.harness.display().to_string(), journal.display().to_string());
+        let (hold, wait) = (hold.as_millis().to_string(), format!("{}s", WAIT.as_secs()));
+        let words =
+            ["run", name, "--wait", &wait, "--busy", "fail", "--", &harness, "inside", &journal, &hold];
+        let mut did = Did::default();
+        while clock.now() < until {
+            let output = self.say(&words).await?;
+            match output.status.code() {
+                Some(0) => did.acquired += 1,
+                Some(BUSY) => {}
+                _ => return Err(format!("leasehold run: {}: {}", output.status, text(&output.stderr)).into()),
+            }
+        }
+        Ok(did)
+    }
+}
+
+pub(super) fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).trim().to_owned()
+}

@@ -1,0 +1,228 @@
+//! The linearizability search of Wing and Gong with Lowe's memoization, run per lock.
+//!
+//! Each operation takes effect at one point between its start and end. The search tries the orders consistent
+//! with that, and skips any combination of remaining operations and state that it has already seen.
+
+use std::collections::HashSet;
+
+use super::model::{Rules, Step};
+
+/// The index of an event in a run.
+pub type Stamp = u32;
+/// The end of an operation that may take effect at any later time, or not at all.
+pub const NEVER: Stamp = Stamp::MAX;
+
+/// A step, and between which events it took effect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Operation<S = Step> {
+    /// The earliest point.
+    pub from: Stamp,
+    /// The latest point, or [`NEVER`] if the operation may not have happened.
+    pub to: Stamp,
+    /// The step.
+    pub step: S,
+}
+
+/// What the search found.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    /// A valid order, as operation indices.
+    Allowed(Vec<usize>),
+    /// No valid order exists.
+    Forbidden {
+        /// The longest valid prefix, as operation indices.
+        longest: Vec<usize>,
+        /// The candidates that could not follow it.
+        stuck: Vec<usize>,
+    },
+    /// The search gave up after this many states. This counts as a failure.
+    GaveUp(usize),
+}
+
+impl Verdict {
+    /// Whether an order was found.
+    #[must_use]
+    pub fn is_allowed(&self) -> bool {
+        matches!(self, Self::Allowed(_))
+    }
+}
+
+/// Searches for a valid order, visiting at most `most` states.
+#[must_use]
+pub fn search<R: Rules>(rules: R, operations: &[Operation<R::Step>], most: usize) -> Verdict {
+    let mut search =
+        Search { rules, operations, order: Vec::new(), longest: Vec::new(), seen: HashSet::new(), most };
+    let open = Set::all(operations.len());
+    match search.go(&open, &R::State::default()) {
+        Some(true) => Verdict::Allowed(search.order),
+        Some(false) => {
+            let mut open = open;
+            search.longest.iter().for_each(|at| open.remove(*at));
+            let stuck = search.may_be_next(&open);
+            Verdict::Forbidden { longest: search.longest, stuck }
+        }
+        None => Verdict::GaveUp(most),
+    }
+}
+
+/// The operations that are not in the order yet.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Set(Vec<u64>);
+
+impl Set {
+    fn all(len: usize) -> Self {
+        let mut words = vec![u64::MAX; len.div_ceil(64)];
+        if let (Some(last), true) = (words.last_mut(), !len.is_multiple_of(64)) {
+            *last = (1 << (len % 64)) - 1;
+        }
+        Self(words)
+    }
+
+    fn remove(&mut self, at: usize) {
+        self.0[at / 64] &= !(1 << (at % 64));
+    }
+
+    fn iter(&self) -> impl Iterator<Item = usize> + Clone + '_ {
+        self.0.iter().enumerate().flat_map(|(word, bits)| {
+            let mut bits = *bits;
+            std::iter::from_fn(move || {
+                let at = bits.trailing_zeros() as usize;
+                bits &= bits.wrapping_sub(1);
+                (at < 64).then_some(word * 64 + at)
+            })
+        })
+    }
+}
+
+struct Search<'a, R: Rules> {
+    rules: R,
+    operations: &'a [Operation<R::Step>],
+    order: Vec<usize>,
+    longest: Vec<usize>,
+    seen: HashSet<(Set, R::State)>,
+    most: usize,
+}
+
+impl<R: Rules> Search<'_, R> {
+    /// Returns the latest point at which the next operation can take effect.
+    fn limit(&self, open: &Set) -> Stamp {
+        let known = open.iter().map(|at| &self.operations[at]).filter(|one| !R::only_waits(one.step));
+        known.map(|operation| operation.to).min().unwrap_or(NEVER)
+    }
+
+    fn may_be_next(&self, open: &Set) -> Vec<usize> {
+        let limit = self.limit(open);
+        let next = |operation: &Operation<R::Step>| !R::only_waits(operation.step) && operation.from <= limit;
+        open.iter().filter(|at| next(&self.operations[*at])).collect()
+    }
+
+    /// Returns the state after operation `at`, if it is legal here.
+    fn after(&self, at: usize, open: &Set, limit: Stamp, state: &R::State) -> Option<R::State> {
+        let operation = self.operations[at];
+        let waits = |other: usize| {
+            let Operation { from, to, step } = self.operations[other];
+            let there = other != at && from <= limit && to >= operation.from;
+            R::waits_for(step).filter(|_| there)
+        };
+        self.rules.step(state, operation.step, open.iter().filter_map(waits))
+    }
+
+    /// Returns whether the open operations can follow from here, or `None` at the state limit.
+    fn go(&mut self, open: &Set, state: &R::State) -> Option<bool> {
+        let limit = self.limit(open);
+        if limit == NEVER {
+            return Some(true);
+        }
+        if self.seen.len() >= self.most {
+            return None;
+        }
+        if !self.seen.insert((open.clone(), state.clone())) {
+            return Some(false);
+        }
+        let mut next = self.may_be_next(open);
+        // A legal read-only step changes nothing, so taking it now loses no order.
+        let looks = |at: &&usize| {
+            R::only_looks(self.operations[**at].step) && self.after(**at, open, limit, state).is_some()
+        };
+        if let Some(at) = next.iter().find(looks).copied() {
+            next = vec![at];
+        }
+        // Try the earliest end first, which puts optional operations last.
+        next.sort_by_key(|at| self.operations[*at].to);
+        for at in next {
+            let Some(after) = self.after(at, open, limit, state) else { continue };
+            let mut left = open.clone();
+            left.remove(at);
+            self.order.push(at);
+            if self.order.len() > self.longest.len() {
+                self.longest.clone_from(&self.order);
+            }
+            if self.go(&left, &after)? {
+                return Some(true);
+            }
+            self.order.pop();
+        }
+        Some(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::model::{Kind, Want};
+    use super::*;
+
+    fn granted(from: Stamp, to: Stamp, hold: u32, token: u64) -> Operation {
+        Operation { from, to, step: Step::Granted { hold, want: Want::All, token } }
+    }
+
+    fn ended(from: Stamp, to: Stamp, hold: u32) -> Operation {
+        Operation { from, to, step: Step::Ended { hold } }
+    }
+
+    fn allowed(operations: &[Operation]) -> bool {
+        search(Kind::Mutex, operations, 10_000).is_allowed()
+    }
+
+    #[test]
+    fn two_that_overlap_are_put_in_the_order_of_their_tokens() {
+        assert!(allowed(&[granted(1, 9, 1, 2), ended(10, 11, 1), granted(0, 5, 2, 1), ended(6, 8, 2)]));
+        assert!(!allowed(&[granted(1, 2, 1, 2), ended(3, 4, 1), granted(5, 6, 2, 1), ended(7, 8, 2)]));
+    }
+
+    #[test]
+    fn what_may_not_have_happened_helps_only_where_it_fits() {
+        assert!(allowed(&[granted(1, 2, 1, 1), ended(3, NEVER, 1), granted(0, 5, 2, 2)]));
+        assert!(!allowed(&[granted(1, 2, 1, 1), ended(6, NEVER, 1), granted(0, 5, 2, 2)]));
+    }
+
+    #[test]
+    fn a_try_is_told_taken_only_because_of_somebody() {
+        let busy = |from, to| Operation { from, to, step: Step::Busy { want: Want::All } };
+        let lurks = |from, to| Operation { from, to, step: Step::Lurks { want: Want::All } };
+        assert!(!allowed(&[busy(3, 4)]));
+        assert!(allowed(&[busy(3, 4), lurks(1, NEVER)]));
+        assert!(allowed(&[busy(3, 4), lurks(1, 3)]));
+        assert!(!allowed(&[busy(3, 4), lurks(1, 2)]));
+        assert!(!allowed(&[busy(3, 4), lurks(5, 9)]));
+        assert!(allowed(&[busy(3, 5), granted(4, 6, 1, 1)]));
+        assert!(!allowed(&[busy(3, 5), granted(6, 7, 1, 1)]));
+    }
+
+    #[test]
+    fn too_many_states_are_no_verdict() {
+        let many: Vec<Operation> = (0..20).map(|hold| granted(0, 99, hold, 50 - u64::from(hold))).collect();
+        assert_eq!(search(Kind::Mutex, &many, 3), Verdict::GaveUp(3));
+    }
+
+    #[test]
+    fn more_operations_than_bits_in_a_word_are_no_matter() {
+        let pair =
+            |at: u32| [granted(at * 4, at * 4 + 1, at, u64::from(at) + 1), ended(at * 4 + 2, at * 4 + 3, at)];
+        let many: Vec<Operation> = (0..100).flat_map(pair).collect();
+        assert!(allowed(&many));
+        let mut late = many.clone();
+        late[131].from = 300;
+        late[131].to = 301;
+        assert!(!allowed(&late));
+    }
+}

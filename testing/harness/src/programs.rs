@@ -1,0 +1,49 @@
+//! Finds the workspace's binaries that tests and workloads start.
+
+use std::io;
+use std::path::PathBuf;
+
+use crate::servers::NoServer;
+
+/// Returns the path of `leasehold-harness`.
+///
+/// # Errors
+///
+/// When it has not been built.
+pub fn harness() -> io::Result<PathBuf> {
+    find("leasehold-harness").ok_or_else(|| io::Error::other("leasehold-harness has not been built"))
+}
+
+/// Returns the path of the `leasehold` command. Cargo does not rebuild it for this package's tests, so this checks that it
+/// is up to date.
+///
+/// # Errors
+///
+/// When it has not been built, or is older than one of its sources.
+pub fn leasehold() -> Result<PathBuf, NoServer> {
+    let broken = |why: String| NoServer::Broken {
+        tool: "leasehold",
+        why: format!("{why}: `cargo build -p leasehold-cli`, or test the whole workspace"),
+    };
+    let program = find("leasehold").ok_or_else(|| broken("it was not built".to_owned()))?;
+    // Cargo's dep-info file: the program, a colon, and its sources. A build for tests alone writes none.
+    let Ok(dep_info) = std::fs::read_to_string(program.with_extension("d")) else { return Ok(program) };
+    let sources = dep_info.split_once(": ").map_or("", |(_, sources)| sources.trim());
+    let built = std::fs::metadata(&program)?.modified()?;
+    for source in sources.replace("\\ ", "\0").split(' ') {
+        let source = PathBuf::from(source.replace('\0', " "));
+        if std::fs::metadata(&source)
+            .and_then(|source| source.modified())
+            .is_ok_and(|changed| changed > built)
+        {
+            return Err(broken(format!("it is older than {}", source.display())));
+        }
+    }
+    Ok(program)
+}
+
+/// Looks beside the running binary, then one directory up, because test binaries are in `deps/`.
+fn find(name: &str) -> Option<PathBuf> {
+    let exe = std::env::current_exe().ok()?;
+    exe.ancestors().skip(1).take(2).map(|folder| folder.join(name)).find(|program| program.is_file())
+}

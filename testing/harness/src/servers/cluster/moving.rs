@@ -1,0 +1,102 @@
+//! A slot that moves from one master to another, step by step, so that a test can stop in the middle.
+
+use std::io;
+
+use super::super::redis::{ask, ok, refused};
+use super::{Cluster, until};
+
+/// The timeout for migrating one key.
+const MIGRATE_MILLIS: &str = "1500";
+
+impl Cluster {
+    /// Starts a slot migration. The old master now redirects requests for keys it does not have.
+    ///
+    /// # Errors
+    ///
+    /// Fails if either master refuses.
+    pub fn begin(&self, slot: usize, to: usize) -> io::Result<Move<'_>> {
+        let from = self.master_of(slot)?;
+        let number = slot.to_string();
+        ok(&self.servers[to], &["CLUSTER", "SETSLOT", &number, "IMPORTING", &self.ids[from]])?;
+        ok(&self.servers[from], &["CLUSTER", "SETSLOT", &number, "MIGRATING", &self.ids[to]])?;
+        Ok(Move { cluster: self, slot: number, from, to })
+    }
+
+    /// Migrates a slot with all its keys.
+    ///
+    /// # Errors
+    ///
+    /// Fails if any step fails.
+    pub fn move_slot(&self, slot: usize, to: usize) -> io::Result<()> {
+        if self.master_of(slot)? != to {
+            let under_way = self.begin(slot, to)?;
+            under_way.all()?;
+            under_way.finish()?;
+        }
+        Ok(())
+    }
+}
+
+/// A slot migration in progress. Dropping it leaves the slot half migrated.
+#[derive(Debug)]
+pub struct Move<'a> {
+    cluster: &'a Cluster,
+    slot: String,
+    from: usize,
+    to: usize,
+}
+
+impl Move<'_> {
+    /// Returns up to 100 keys that have not been migrated yet.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the old master does not respond.
+    pub fn keys(&self) -> io::Result<Vec<String>> {
+        let answer = ask(&self.cluster.servers[self.from], &["CLUSTER", "GETKEYSINSLOT", &self.slot, "100"])?;
+        refused(&answer)?;
+        Ok(answer.lines().skip(1).filter(|line| !line.starts_with('$')).map(str::to_owned).collect())
+    }
+
+    /// Migrates one key, if it still exists.
+    ///
+    /// # Errors
+    ///
+    /// Fails if either master refuses.
+    pub fn key(&self, key: &str) -> io::Result<()> {
+        let Self { cluster, slot: _, from, to } = self;
+        let address = cluster.servers[*to].address();
+        let (ip, port) = (address.ip().to_string(), address.port().to_string());
+        refused(&ask(&cluster.servers[*from], &["MIGRATE", &ip, &port, key, "0", MIGRATE_MILLIS])?)
+    }
+
+    /// Migrates all keys.
+    ///
+    /// # Errors
+    ///
+    /// Fails if either master refuses.
+    pub fn all(&self) -> io::Result<()> {
+        until("all keys have been moved", || {
+            let keys = self.keys()?;
+            keys.iter().try_for_each(|key| self.key(key))?;
+            Ok(keys.is_empty())
+        })
+    }
+
+    /// Assigns the slot to the new master and informs all reachable nodes.
+    ///
+    /// # Errors
+    ///
+    /// Fails if either master refuses, as the old one does while it has keys in the slot.
+    pub fn finish(self) -> io::Result<()> {
+        let Self { cluster, slot, from, to } = self;
+        let words = ["CLUSTER", "SETSLOT", &slot, "NODE", &cluster.ids[to]];
+        ok(&cluster.servers[to], &words)?;
+        ok(&cluster.servers[from], &words)?;
+        for server in &cluster.servers {
+            // Replicas reject this command. They and paused nodes learn of the change later.
+            drop(ask(server, &words));
+        }
+        Ok(())
+    }
+}

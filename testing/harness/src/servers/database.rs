@@ -1,0 +1,216 @@
+//! A common interface to the SQL servers, for injecting faults and checking for leaks.
+
+use std::io;
+use std::net::SocketAddr;
+
+use rustix::process::Signal;
+
+use super::mysql::{self, Flavor, Mysqld};
+use super::postgres::{self, Postgres};
+use super::replica::{self, Replica};
+use super::standby::Standby;
+use super::{NoServer, Server, clock};
+
+/// The kind of SQL server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Database {
+    /// A PostgreSQL.
+    Postgres,
+    /// A MariaDB.
+    MariaDb,
+    /// A MySQL.
+    MySql,
+}
+
+/// A replica that can be promoted.
+#[derive(Debug)]
+pub enum Follower {
+    /// A PostgreSQL standby.
+    Postgres(Standby),
+    /// A MariaDB or MySQL replica.
+    Mysqld(Replica),
+}
+
+impl Database {
+    /// Starts a server sized for many clients, with extra configuration lines `more` and optionally a [fake
+    /// clock](clock::ToldClock).
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server is not installed or does not start.
+    pub fn start(self, more: &[&str], told_clock: bool) -> Result<Server, NoServer> {
+        let clock = told_clock.then(clock::library).transpose()?;
+        match self {
+            Self::Postgres => Postgres { clock, ..for_postgres(more) }.start(),
+            Self::MariaDb => Mysqld { clock, ..for_mysqld(Flavor::MariaDb, more) }.start(),
+            Self::MySql => Mysqld { clock, ..for_mysqld(Flavor::MySql, more) }.start(),
+        }
+    }
+
+    /// Returns the configuration lines that a primary needs for [replicas](Self::follow).
+    #[must_use]
+    pub fn followed(self) -> &'static [&'static str] {
+        match self {
+            Self::Postgres => &[],
+            Self::MariaDb => replica::source_lines(Flavor::MariaDb),
+            Self::MySql => replica::source_lines(Flavor::MySql),
+        }
+    }
+
+    /// Starts a replica of `primary`.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start), or if the primary is not [configured for replication](Self::followed).
+    pub fn follow(self, primary: &Server) -> Result<Follower, NoServer> {
+        Ok(match self {
+            Self::Postgres => Follower::Postgres(Standby::like(for_postgres(&[]), primary)?),
+            Self::MariaDb | Self::MySql => {
+                Follower::Mysqld(Replica::like(for_mysqld(Flavor::of(primary), &[]), primary)?)
+            }
+        })
+    }
+
+    /// Returns the store URL for user `locks` and database `locks` at `address`.
+    #[must_use]
+    pub fn url(self, address: SocketAddr) -> String {
+        let scheme = match self {
+            Self::Postgres => "postgres",
+            Self::MariaDb | Self::MySql => "mysql",
+        };
+        format!("{scheme}://locks@{address}/locks")
+    }
+
+    /// Terminates all sessions of the user `locks`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server does not respond.
+    pub fn end_sessions(self, server: &Server) -> io::Result<()> {
+        match self {
+            Self::Postgres => postgres::terminate_backends(server).map(drop),
+            Self::MariaDb | Self::MySql => mysql::kill_connections(server),
+        }
+    }
+
+    /// Shuts the server down cleanly, without waiting for clients.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is not running or does not exit in time.
+    pub fn shut_down(self, server: &mut Server) -> io::Result<()> {
+        server.end(match self {
+            Self::Postgres => Signal::INT,
+            Self::MariaDb | Self::MySql => Signal::TERM,
+        })
+    }
+
+    /// Lists what leaked after all clients exited: claim rows, advisory locks and connections. With `pooled`,
+    /// idle connections belong to the pooler and are ignored.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server does not respond.
+    pub fn left(self, server: &Server, pooled: bool) -> io::Result<Vec<String>> {
+        let left = match self {
+            Self::Postgres => postgres::ask(server, &POSTGRES_LEFT.replace("{pooled}", &pooled.to_string())),
+            Self::MariaDb | Self::MySql => mysql::ask(server, MYSQLD_LEFT),
+        };
+        Ok(left?.lines().map(str::to_owned).collect())
+    }
+}
+
+const POSTGRES_LEFT: &str = "
+    SELECT 'the claim in place ' || place || ' of ' || name FROM leasehold_claim
+    UNION ALL SELECT 'an advisory lock' FROM pg_locks WHERE locktype = 'advisory'
+    UNION ALL SELECT 'a connection, ' || state FROM pg_stat_activity
+              WHERE usename = 'locks' AND (state <> 'idle' OR NOT {pooled})";
+
+/// Named locks end with their connection, so they need no check of their own.
+const MYSQLD_LEFT: &str = "
+    SELECT CONCAT('the claim in place ', place, ' of ', name) FROM leasehold_claim
+    UNION ALL SELECT CONCAT('a connection, ', command) FROM information_schema.processlist WHERE user = 'locks'";
+
+impl Follower {
+    /// Stops replication, so that the replica falls behind.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server does not respond.
+    pub fn fall_behind(&self) -> io::Result<()> {
+        match self {
+            Self::Postgres(standby) => standby.fall_behind(),
+            Self::Mysqld(replica) => replica.fall_behind(),
+        }
+    }
+
+    /// Promotes the replica with the data it has and waits until it is writable. The old primary is not told.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server does not respond or is not promoted.
+    pub fn take_over(self) -> io::Result<Server> {
+        match self {
+            Self::Postgres(standby) => standby.promote().map(|()| standby.server),
+            Self::Mysqld(replica) => replica.promote().map(|()| replica.server),
+        }
+    }
+}
+
+/// Tests kill processes, not machines, so the page cache keeps written data and syncing to a shared disk is
+/// unnecessary.
+const POSTGRES_LINES: [&str; 2] = ["max_connections = 400", "fsync = off"];
+const MYSQLD_LINES: [&str; 2] = ["max_connections = 400", "innodb-flush-method = nosync"];
+
+fn for_postgres(more: &[&str]) -> Postgres {
+    let lines = POSTGRES_LINES.iter().chain(more);
+    lines.fold(Postgres::default(), |postgres, line| postgres.line(*line))
+}
+
+fn for_mysqld(flavor: Flavor, more: &[&str]) -> Mysqld {
+    let no_sync = match flavor {
+        Flavor::MariaDb => "debug-no-sync = on",
+        Flavor::MySql => "sync-binlog = 0",
+    };
+    let lines = MYSQLD_LINES.iter().chain(more);
+    lines.fold(Mysqld::new(flavor).line(no_sync), |server, line| server.line(*line))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::there;
+    use super::*;
+
+    fn fails_over(database: Database) {
+        let ask = if database == Database::Postgres { postgres::ask } else { mysql::ask };
+        let Some(mut primary) = there(database.start(database.followed(), false)) else { return };
+        ask(&primary, "CREATE TABLE leasehold_claim (place int, name text)").unwrap();
+        ask(&primary, "INSERT INTO leasehold_claim VALUES (1, 'a')").unwrap();
+        let follower = database.follow(&primary).unwrap();
+        match &follower {
+            Follower::Postgres(standby) => standby.caught_up(&primary).unwrap(),
+            Follower::Mysqld(replica) => replica.caught_up(&primary).unwrap(),
+        }
+        follower.fall_behind().unwrap();
+        ask(&primary, "INSERT INTO leasehold_claim VALUES (2, 'a')").unwrap();
+        database.end_sessions(&primary).unwrap();
+        database.shut_down(&mut primary).unwrap();
+        let promoted = follower.take_over().unwrap();
+        assert_eq!(database.left(&promoted, false).unwrap(), ["the claim in place 1 of a"]);
+    }
+
+    #[test]
+    fn postgres_fails_over() {
+        fails_over(Database::Postgres);
+    }
+
+    #[test]
+    fn mariadb_fails_over() {
+        fails_over(Database::MariaDb);
+    }
+
+    #[test]
+    fn mysql_fails_over() {
+        fails_over(Database::MySql);
+    }
+}

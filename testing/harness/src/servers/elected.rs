@@ -1,0 +1,181 @@
+//! A common interface to etcd and ZooKeeper clusters, for injecting faults and checking for leaks.
+
+use std::io;
+
+use super::etcd::{Etcd, Members};
+use super::net::Host;
+use super::zookeeper::{Ensemble, ZooKeeper};
+use super::{NoServer, Server, until};
+
+/// The kind of cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Maker {
+    /// An ensemble of ZooKeeper.
+    ZooKeeper,
+    /// A cluster of etcd.
+    Etcd,
+}
+
+/// A running cluster.
+#[derive(Debug)]
+pub enum Elected {
+    /// The members of an ensemble.
+    ZooKeeper(Ensemble),
+    /// The members of a cluster.
+    Etcd(Members),
+}
+
+impl Elected {
+    /// Starts `count` members and waits until they serve.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server is not installed or the cluster does not form.
+    pub fn start(maker: Maker, count: usize) -> Result<Self, NoServer> {
+        Ok(match maker {
+            Maker::ZooKeeper => Self::ZooKeeper(Ensemble::start(count, &ZooKeeper::default())?),
+            Maker::Etcd => Self::Etcd(Members::start(count, &Etcd::default())?),
+        })
+    }
+
+    /// Starts one member on each host.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn on(maker: Maker, hosts: &[Host]) -> Result<Self, NoServer> {
+        Ok(match maker {
+            Maker::ZooKeeper => Self::ZooKeeper(Ensemble::on(hosts, &ZooKeeper::default())?),
+            Maker::Etcd => Self::Etcd(Members::on(hosts, &Etcd::default())?),
+        })
+    }
+
+    /// Returns the store URL for `addresses`, with timeouts that suit these test servers.
+    #[must_use]
+    pub fn url_of(&self, addresses: &[String]) -> String {
+        let all = addresses.join(",");
+        match self {
+            Self::ZooKeeper(_) => {
+                format!("zookeeper://{all}?timeout=500ms&tick={}ms", super::zookeeper::TICK)
+            }
+            Self::Etcd(_) => format!("etcd://{all}?timeout=500ms"),
+        }
+    }
+
+    /// Returns the store URL for all members.
+    #[must_use]
+    pub fn url(&self) -> String {
+        let addresses: Vec<_> = self.servers().iter().map(|server| server.address().to_string()).collect();
+        self.url_of(&addresses)
+    }
+
+    /// Returns the members.
+    #[must_use]
+    pub fn servers(&self) -> &[Server] {
+        match self {
+            Self::ZooKeeper(Ensemble { servers, .. }) | Self::Etcd(Members { servers, .. }) => servers,
+        }
+    }
+
+    /// Returns the members, for killing and restarting them.
+    pub fn servers_mut(&mut self) -> &mut [Server] {
+        match self {
+            Self::ZooKeeper(Ensemble { servers, .. }) | Self::Etcd(Members { servers, .. }) => servers,
+        }
+    }
+
+    /// Returns the leader's index.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no leader.
+    pub fn leader(&self) -> io::Result<usize> {
+        match self {
+            Self::ZooKeeper(ensemble) => ensemble.leader(),
+            Self::Etcd(members) => members.leader(),
+        }
+    }
+
+    /// Waits for a leader other than `old` and returns its index.
+    ///
+    /// # Errors
+    ///
+    /// Fails if none is elected in time.
+    pub fn leader_after(&self, old: usize) -> io::Result<usize> {
+        let mut new = old;
+        until("another leads", || {
+            new = self.leader().unwrap_or(old);
+            Ok(new != old)
+        })?;
+        Ok(new)
+    }
+
+    /// Waits until every member serves and they agree on a leader.
+    ///
+    /// # Errors
+    ///
+    /// Fails if that takes too long.
+    pub fn settled(&self) -> io::Result<()> {
+        match self {
+            Self::ZooKeeper(ensemble) => ensemble.settled(),
+            Self::Etcd(members) => members.settled(),
+        }
+    }
+
+    /// Returns the queue length of a lock, holders included. `name` must not need escaping.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no leader responds.
+    pub fn in_line(&self, name: &str) -> io::Result<usize> {
+        Ok(self.claims()?.iter().filter(|claim| claim.contains(&format!("/{name}/"))).count())
+    }
+
+    /// Lists all queue entries and all live client leases or sessions.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no leader responds.
+    pub fn left(&self) -> io::Result<Vec<String>> {
+        let mut left = self.claims()?;
+        left.extend(match self {
+            Self::ZooKeeper(ensemble) => ensemble.sessions(ensemble.leader()?)?,
+            Self::Etcd(members) => members.leases(members.leader()?)?,
+        });
+        Ok(left)
+    }
+
+    /// Lists the entries of all queues.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no leader responds.
+    pub fn claims(&self) -> io::Result<Vec<String>> {
+        match self {
+            Self::ZooKeeper(ensemble) => ensemble.ephemerals(ensemble.leader()?),
+            Self::Etcd(members) => members.line_keys(members.leader()?),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::there;
+    use super::*;
+
+    #[test]
+    fn what_is_left_in_etcd_is_seen_until_it_is_revoked() {
+        let Some(elected) = there(Elected::start(Maker::Etcd, 1)) else { return };
+        let Elected::Etcd(members) = &elected else { unreachable!() };
+        members.ask(0, "/v3/lease/grant", r#"{"ID":"77","TTL":"5"}"#).unwrap();
+        // "lock/x/4d", the key format of `etcdctl lock`.
+        members.ask(0, "/v3/kv/put", r#"{"key":"bG9jay94LzRk","value":"","lease":"77"}"#).unwrap();
+        assert_eq!((elected.in_line("x").unwrap(), elected.in_line("y").unwrap()), (1, 0));
+        assert_eq!(elected.left().unwrap(), ["lock/x/4d", "lease 77 of 5 s"]);
+        members.revoke_all(0).unwrap();
+        assert_eq!(elected.left().unwrap(), [""; 0]);
+        for _ in 0..2 {
+            members.compact(0).unwrap();
+        }
+    }
+}

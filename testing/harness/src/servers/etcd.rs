@@ -1,0 +1,343 @@
+//! An etcd for tests: one server, or the members of a cluster.
+
+use std::io;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+
+use super::members::{Kind, ip_of};
+use super::net::Host;
+use super::{NoServer, Port, Recipe, Server, talk};
+
+/// The store keeps tombstones under leases of at least this many seconds.
+const REMEMBERED: u64 = 16;
+const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+
+/// The configuration of a test etcd.
+#[derive(Debug, Clone, Default)]
+pub struct Etcd {
+    /// Extra command-line arguments, such as `--quota-backend-bytes=1048576`.
+    pub words: Vec<String>,
+    /// The host of a test network to run on, instead of this machine.
+    pub host: Option<Host>,
+    member: Member,
+}
+
+/// Cluster membership.
+#[derive(Debug, Clone, Default)]
+struct Member {
+    number: usize,
+    /// Its peer port. A single server reserves one when it starts.
+    peers_at: Option<Arc<Port>>,
+    /// The value of `--initial-cluster`.
+    all: String,
+}
+
+impl Etcd {
+    /// Starts the server and waits until it responds.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is not installed or does not start.
+    pub fn start(mut self) -> Result<Server, NoServer> {
+        if self.member.peers_at.is_none() {
+            self.member.peers_at = Some(Arc::new(Port::reserve()?));
+        }
+        Server::start(self)
+    }
+
+    /// Adds a command-line argument.
+    #[must_use]
+    pub fn word(mut self, word: impl Into<String>) -> Self {
+        self.words.push(word.into());
+        self
+    }
+}
+
+/// Returns the store URL.
+#[must_use]
+pub fn url(server: &Server) -> String {
+    format!("etcd://{}", server.address())
+}
+
+/// Sends a request to the JSON gateway, such as `/v3/maintenance/status` with `{}`, and returns the response.
+///
+/// # Errors
+///
+/// Fails if the request fails.
+pub fn ask(server: &Server, path: &str, body: &str) -> io::Result<String> {
+    talk::http(None, server.address(), path, Some(body))
+}
+
+/// Returns the number of KV and lease requests that the server has received.
+///
+/// # Errors
+///
+/// Fails if the server does not respond.
+pub fn requests(server: &Server) -> io::Result<u64> {
+    // HTTP/1.0 avoids chunked encoding, which splits lines.
+    let metrics = talk::all_of(None, server.address(), "GET /metrics HTTP/1.0\r\n\r\n")?;
+    let started = metrics.lines().filter(|line| line.starts_with("grpc_server_started_total"));
+    let ours = started.filter(|line| line.contains("etcdserverpb.KV") || line.contains("etcdserverpb.Lease"));
+    Ok(ours.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum())
+}
+
+/// Returns all keys and values as text.
+///
+/// # Errors
+///
+/// Fails if the server does not respond.
+pub fn keys(server: &Server) -> io::Result<Vec<(String, String)>> {
+    let said = ask(server, "/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#)?;
+    let said: serde_json::Value = serde_json::from_str(unchunked(&said)).map_err(io::Error::other)?;
+    let pairs = said["kvs"].as_array().into_iter().flatten();
+    Ok(pairs.map(|pair| (plain(&text(&pair["key"])), plain(&text(&pair["value"])))).collect())
+}
+
+/// Returns the keys that start with `prefix`.
+///
+/// # Errors
+///
+/// Fails if the server does not respond.
+pub fn keys_from(server: &Server, prefix: &str) -> io::Result<Vec<String>> {
+    let all = keys(server)?.into_iter().map(|(key, _)| key);
+    Ok(all.filter(|key| key.starts_with(prefix)).collect())
+}
+
+/// Deletes a key.
+///
+/// # Errors
+///
+/// Fails if the server does not respond.
+pub fn remove(server: &Server, key: &str) -> io::Result<()> {
+    ask(server, "/v3/kv/deleterange", &format!(r#"{{"key":"{}"}}"#, written(key))).map(drop)
+}
+
+impl Recipe for Etcd {
+    fn tool(&self) -> &'static str {
+        "etcd"
+    }
+
+    fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
+        let Self { words, host, member } = self;
+        let Member { number, peers_at, all } = member;
+        let (ip, name) = (self.ip(), name(*number));
+        let at = format!("http://{ip}:{port}");
+        let peers_at = peers_at.as_ref().ok_or_else(|| io::Error::other("no peer port"))?.number();
+        let peers = format!("http://{ip}:{peers_at}");
+        let all = if all.is_empty() { format!("{name}={peers}") } else { all.clone() };
+        let mut command = Host::command_on(host.as_ref(), program);
+        command.arg(format!("--name={name}"));
+        command.arg(format!("--data-dir={}", folder.join("data").display()));
+        command.arg(format!("--listen-client-urls={at}")).arg(format!("--advertise-client-urls={at}"));
+        command
+            .arg(format!("--listen-peer-urls={peers}"))
+            .arg(format!("--initial-advertise-peer-urls={peers}"));
+        command.arg(format!("--initial-cluster={all}"));
+        command.args(["--logger=zap", "--log-outputs=stderr", "--log-level=warn"]);
+        command.args(words).current_dir(folder);
+        Ok(command)
+    }
+
+    fn answers(&self, _folder: &Path, port: u16) -> bool {
+        // Healthy means that it has a leader and can accept writes.
+        let health = talk::http(self.host(), (self.ip(), port).into(), "/health", None);
+        health.is_ok_and(|health| health.contains("true"))
+    }
+
+    fn host(&self) -> Option<&Host> {
+        self.host.as_ref()
+    }
+}
+
+fn name(number: usize) -> String {
+    format!("m{number}")
+}
+
+/// The members of a cluster.
+pub type Members = super::members::Members<Etcd>;
+
+/// A member's reported status.
+struct Status {
+    id: String,
+    leader: String,
+}
+
+impl Kind for Etcd {
+    const SCHEME: &'static str = "etcd";
+
+    fn members(&self, count: usize, hosts: &[Host]) -> io::Result<Vec<Self>> {
+        let ports = (0..count).map(|_| Port::reserve().map(Arc::new)).collect::<io::Result<Vec<_>>>()?;
+        let one = |member: usize| {
+            format!("{}=http://{}:{}", name(member), ip_of(hosts, member), ports[member].number())
+        };
+        let all = (0..count).map(one).collect::<Vec<_>>().join(",");
+        let member = |number: usize| {
+            let member = Member { number, peers_at: Some(Arc::clone(&ports[number])), all: all.clone() };
+            Self { host: hosts.get(number).cloned(), member, ..self.clone() }
+        };
+        Ok((0..count).map(member).collect())
+    }
+
+    fn start(self) -> Result<Server, NoServer> {
+        Self::start(self)
+    }
+
+    /// Returns the leader that a majority of all members reports.
+    fn leader(members: &Members) -> Option<usize> {
+        let count = members.servers.len();
+        let told: Vec<_> = (0..count).map(|member| members.status(member).ok()).collect();
+        let says = |leader: &str| told.iter().flatten().filter(|status| status.leader == leader).count();
+        let leads =
+            |status: &Option<Status>| status.as_ref().is_some_and(|status| says(&status.id) * 2 > count);
+        told.iter().position(leads)
+    }
+
+    /// Every member answers, and all name the same leader.
+    fn is_settled(members: &Members) -> bool {
+        let count = members.servers.len();
+        let told: Vec<_> = (0..count).filter_map(|member| members.status(member).ok()).collect();
+        let leader = told.first().map(|status| status.leader.clone()).unwrap_or_default();
+        let agreed = told.iter().all(|status| status.leader == leader);
+        told.len() == count && agreed && told.iter().any(|status| status.id == leader)
+    }
+}
+
+impl Members {
+    /// Sends a request to a member's JSON gateway.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the request fails.
+    pub fn ask(&self, member: usize, path: &str, body: &str) -> io::Result<serde_json::Value> {
+        let said = talk::http(self.host(member), self.servers[member].address(), path, Some(body))?;
+        serde_json::from_str(unchunked(&said)).map_err(io::Error::other)
+    }
+
+    /// Compacts the history up to the current revision.
+    ///
+    /// # Errors
+    ///
+    /// As [`ask`](Self::ask).
+    pub fn compact(&self, member: usize) -> io::Result<()> {
+        let now = text(&self.ask(member, "/v3/kv/range", r#"{"key":"AA=="}"#)?["header"]["revision"]);
+        match self.ask(member, "/v3/kv/compaction", &format!(r#"{{"revision":"{now}","physical":true}}"#)) {
+            // Nothing was written since the last compaction.
+            Err(error) if error.to_string().contains("has been compacted") => Ok(()),
+            said => said.map(drop),
+        }
+    }
+
+    /// Revokes all leases.
+    ///
+    /// # Errors
+    ///
+    /// As [`ask`](Self::ask).
+    pub fn revoke_all(&self, member: usize) -> io::Result<()> {
+        for id in self.lease_ids(member)? {
+            match self.ask(member, "/v3/lease/revoke", &format!(r#"{{"ID":"{id}"}}"#)) {
+                // Its owner revoked it first.
+                Err(error) if error.to_string().contains("lease not found") => {}
+                said => drop(said?),
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the keys of all queues under the default prefix.
+    pub(super) fn line_keys(&self, member: usize) -> io::Result<Vec<String>> {
+        let said =
+            self.ask(member, "/v3/kv/range", r#"{"key":"AA==","range_end":"AA==","keys_only":true}"#)?;
+        let keys = said["kvs"].as_array().into_iter().flatten().map(|pair| plain(&text(&pair["key"])));
+        Ok(keys.filter(|key| key.starts_with("lock/") && !key.starts_with("lock/~")).collect())
+    }
+
+    /// Lists the leases of claims. Longer leases hold tombstones and are skipped.
+    pub(super) fn leases(&self, member: usize) -> io::Result<Vec<String>> {
+        let mut short = Vec::new();
+        for id in self.lease_ids(member)? {
+            let said = self.ask(member, "/v3/lease/timetolive", &format!(r#"{{"ID":"{id}"}}"#))?;
+            let ttl = text(&said["grantedTTL"]).parse::<u64>().unwrap_or(0);
+            if (1..REMEMBERED).contains(&ttl) {
+                short.push(format!("lease {id} of {ttl} s"));
+            }
+        }
+        Ok(short)
+    }
+
+    fn lease_ids(&self, member: usize) -> io::Result<Vec<String>> {
+        let said = self.ask(member, "/v3/lease/leases", "{}")?;
+        Ok(said["leases"].as_array().into_iter().flatten().map(|lease| text(&lease["ID"])).collect())
+    }
+
+    fn status(&self, member: usize) -> io::Result<Status> {
+        if !self.servers[member].is_awake() {
+            return Err(io::ErrorKind::NotConnected.into());
+        }
+        let said = self.ask(member, "/v3/maintenance/status", "{}")?;
+        Ok(Status { id: text(&said["header"]["member_id"]), leader: text(&said["leader"]) })
+    }
+}
+
+fn text(value: &serde_json::Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+/// Decodes base64.
+fn plain(written: &str) -> String {
+    let mut bytes = Vec::new();
+    let (mut bits, mut count) = (0_u32, 0);
+    for digit in written.bytes().filter_map(|byte| DIGITS.iter().position(|digit| *digit == byte)) {
+        (bits, count) = (bits << 6 | u32::try_from(digit).unwrap_or(0), count + 6);
+        if count >= 8 {
+            count -= 8;
+            bytes.push((bits >> count) as u8);
+        }
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// Encodes text as base64, for the JSON gateway.
+#[must_use]
+pub fn written(plain: &str) -> String {
+    let mut text = String::new();
+    for three in plain.as_bytes().chunks(3) {
+        let bits =
+            three.iter().fold(0_u32, |bits, byte| bits << 8 | u32::from(*byte)) << (8 * (3 - three.len()));
+        for digit in 0..4 {
+            let value = bits >> (18 - 6 * digit) & 63;
+            text.push(if digit > three.len() { '=' } else { char::from(DIGITS[value as usize]) });
+        }
+    }
+    text
+}
+
+/// Strips the chunk framing from a JSON body that was sent as one chunk.
+fn unchunked(body: &str) -> &str {
+    let (start, end) = (body.find('{').unwrap_or(0), body.rfind('}').map_or(body.len(), |end| end + 1));
+    &body[start..end]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::there;
+    use super::*;
+
+    #[test]
+    fn what_is_written_is_read_again() {
+        assert_eq!([written("a"), written("ab"), written("abc")], ["YQ==", "YWI=", "YWJj"]);
+        for text in ["", "lock/demo/7587", "~\u{ff}"] {
+            assert_eq!(plain(&written(text)), text);
+        }
+    }
+
+    #[test]
+    fn one_starts_dies_and_goes_on() {
+        let Some(mut server) = there(Etcd::default().start()) else { return };
+        assert!(ask(&server, "/v3/kv/put", r#"{"key":"YQ==","value":"Yg=="}"#).unwrap().contains("revision"));
+        server.kill();
+        assert!(ask(&server, "/v3/kv/range", r#"{"key":"YQ=="}"#).is_err());
+        server.go_on().unwrap();
+        assert!(ask(&server, "/v3/kv/range", r#"{"key":"YQ=="}"#).unwrap().contains("Yg=="));
+    }
+}

@@ -1,0 +1,333 @@
+//! Runs real servers as child processes, each with its own directory and port.
+//!
+//! # Adding a kind of server
+//!
+//! Add a file to this module. Shared code handles the port, the directory, the readiness wait, the log,
+//! killing, test networks, running as a non-root user (`nobody`) and cached data directories (`template`).
+//! The file provides:
+//!
+//! | item | used by |
+//! |---|---|
+//! | a public configuration type with `Default`, a `line` or `word` method for extra settings, `host: Option<Host>` and `start` | every test that needs the server |
+//! | a `Recipe`: the program, its command and files, and a readiness check, if possible without a client library (`talk`) | [`Server`] |
+//! | `url(&Server)`, or `url` with a `more` suffix for several servers | store tests, which add a prefix and a timeout |
+//! | `ask`, and helpers that list and delete stored data | tests of outside changes to the store, and CLI tests |
+//! | a test that the server keeps its data across a kill and restart | the file itself |
+//! | with leader election: a [`Kind`](members::Kind) for [`Members`](members::Members), and a variant of [`Maker`](elected::Maker) | chaos and partition tests |
+//!
+//! The program is found by its name ([`find`]); `LEASEHOLD_TEST_SERVERS` selects another version under the
+//! same name. `xtask/src/servers/catalog.rs` lists where each program comes from.
+
+pub mod certificates;
+pub mod clock;
+pub mod cluster;
+pub mod database;
+pub mod elected;
+pub mod etcd;
+mod family;
+mod locate;
+pub mod members;
+pub mod mysql;
+pub mod net;
+mod nobody;
+pub mod nodes;
+pub mod pgbouncer;
+mod port;
+pub mod postgres;
+pub mod redis;
+pub mod replica;
+pub mod sentinel;
+pub mod site;
+pub mod standby;
+pub mod synced;
+mod talk;
+mod template;
+pub mod zookeeper;
+
+use std::fs::File;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use leasehold_core::Clock;
+pub use locate::{find, require};
+use net::Host;
+pub use port::Port;
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+/// The startup timeout.
+const PATIENCE: Duration = Duration::from_secs(90);
+/// The timeout for elections, failovers and replication, sized for a busy machine.
+const SETTLED: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(10);
+/// The longest pause between two checks of a starting server.
+const MAX_PAUSE: Duration = Duration::from_millis(40);
+
+/// The reason a server could not be started.
+#[derive(Debug, thiserror::Error)]
+pub enum NoServer {
+    /// It is not installed. Tests that need it report themselves as skipped.
+    #[error("there is no {} here: {}", .0, locate::remedy(.0))]
+    Missing(&'static str),
+    /// It does not start.
+    #[error("{tool} does not start: {why}")]
+    Broken {
+        /// The program.
+        tool: &'static str,
+        /// The end of its output.
+        why: String,
+    },
+    /// A file or process could not be created.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// Unwraps a started server, or prints a skip notice and returns `None` if it is not installed.
+///
+/// # Panics
+///
+/// Panics if it is installed but does not start.
+pub fn there<T>(started: Result<T, NoServer>) -> Option<T> {
+    match started {
+        Ok(started) => Some(started),
+        Err(missing @ NoServer::Missing(_)) => {
+            // The test runner lists lines with this prefix.
+            eprintln!("skipped: {missing}");
+            None
+        }
+        Err(error) => panic!("{error}"),
+    }
+}
+
+/// How to start one kind of server and check that it is ready.
+pub(crate) trait Recipe: Send + Sync {
+    /// The program.
+    fn tool(&self) -> &'static str;
+    /// Writes the server's files to `folder` and returns its command. Data from an earlier run is kept.
+    fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command>;
+    /// Returns whether the server is ready.
+    fn answers(&self, folder: &Path, port: u16) -> bool;
+    /// Returns the server's host, or `None` if it runs locally.
+    fn host(&self) -> Option<&Host> {
+        None
+    }
+    /// Where it listens.
+    fn ip(&self) -> Ipv4Addr {
+        Host::ip(self.host())
+    }
+    /// Returns whether the server forks worker processes.
+    fn is_many(&self) -> bool {
+        false
+    }
+    /// Cleans up what a kill leaves outside the server's directory.
+    fn left_behind(&self, _folder: &Path) {}
+}
+
+/// A running server. Dropping it kills the server and removes its directory.
+pub struct Server {
+    recipe: Box<dyn Recipe>,
+    program: PathBuf,
+    folder: TempDir,
+    port: Port,
+    child: Option<Child>,
+}
+
+impl Server {
+    /// Starts a server on a free port and waits until it responds.
+    pub(crate) fn start(recipe: impl Recipe + 'static) -> Result<Self, NoServer> {
+        let program = require(recipe.tool())?;
+        let (folder, port) = (tempfile::tempdir()?, Port::reserve()?);
+        let mut server = Self { recipe: Box::new(recipe), program, folder, port, child: None };
+        server.go_on()?;
+        Ok(server)
+    }
+
+    /// Restarts the server with the same directory and port after [`kill`](Self::kill), and waits until it
+    /// responds.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server does not respond.
+    pub fn go_on(&mut self) -> Result<(), NoServer> {
+        self.start_again()?;
+        let clock = Clock::system();
+        let until = clock.now().after(PATIENCE);
+        let mut pause = Duration::from_millis(4);
+        while !self.recipe.answers(self.folder.path(), self.port.number()) {
+            if !self.runs() || clock.now() >= until {
+                let why = self.last_words();
+                self.kill();
+                return Err(NoServer::Broken { tool: self.recipe.tool(), why });
+            }
+            std::thread::sleep(pause);
+            pause = (pause + pause / 4).min(MAX_PAUSE);
+        }
+        Ok(())
+    }
+
+    /// Restarts the server with the same directory and port, without waiting for it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the process cannot be spawned.
+    pub fn start_again(&mut self) -> Result<(), NoServer> {
+        self.kill();
+        let log = File::create(self.log_file())?;
+        let mut command = self.recipe.command(&self.program, self.folder.path(), self.port.number())?;
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        self.child = Some(command.spawn()?);
+        Ok(())
+    }
+
+    /// Returns whether the process is running.
+    pub fn runs(&mut self) -> bool {
+        self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
+    }
+
+    /// Kills the server with SIGKILL and waits for it to exit. Its files are kept.
+    pub fn kill(&mut self) {
+        let others = if self.runs() { self.others() } else { Vec::new() };
+        family::signal(&others, Signal::KILL);
+        if let Some(mut child) = self.child.take() {
+            // This also kills a stopped process.
+            drop(child.kill());
+            drop(child.wait());
+        }
+        drop(family::gone(&others));
+    }
+
+    /// Sends a shutdown signal and waits for the server to exit. [`go_on`](Self::go_on) restarts it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is not running or does not exit in time.
+    pub fn end(&mut self, signal: Signal) -> io::Result<()> {
+        self.signal(signal)?;
+        until("the server ends", || Ok(!self.runs()))?;
+        self.child = None;
+        Ok(())
+    }
+
+    /// Sends a signal. STOP and CONT go to all of the server's processes.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is not running.
+    pub fn signal(&self, signal: Signal) -> io::Result<()> {
+        let pid = self.pid().ok_or(io::ErrorKind::NotFound)?;
+        if signal == Signal::STOP || signal == Signal::CONT {
+            family::signal(&self.others(), signal);
+        }
+        Ok(kill_process(pid, signal)?)
+    }
+
+    /// Returns the server's descendants. Leaves the server stopped so that it cannot fork more.
+    fn others(&self) -> Vec<Pid> {
+        let first = self.pid().filter(|_| self.recipe.is_many());
+        first.map_or_else(Vec::new, |first| {
+            family::signal(&[first], Signal::STOP);
+            family::below(first)
+        })
+    }
+
+    /// Its process id, while it runs.
+    #[must_use]
+    pub fn pid(&self) -> Option<Pid> {
+        self.child.as_ref().and_then(|child| Pid::from_raw(child.id().cast_signed()))
+    }
+
+    /// Returns whether the process exists and is not stopped. Check this to avoid a request timing out.
+    #[must_use]
+    pub fn is_awake(&self) -> bool {
+        let pid = self.pid().map_or(0, |pid| pid.as_raw_nonzero().get());
+        std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") T "))
+    }
+
+    /// Where it listens.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        (self.recipe.ip(), self.port.number()).into()
+    }
+
+    /// Where it keeps its files.
+    #[must_use]
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// Returns the server's log.
+    #[must_use]
+    pub fn log(&self) -> String {
+        std::fs::read_to_string(self.log_file()).unwrap_or_default()
+    }
+
+    fn log_file(&self) -> PathBuf {
+        self.folder.path().join("server.log")
+    }
+
+    /// The end of the log: several servers log their shutdown after the error that caused it.
+    fn last_words(&self) -> String {
+        let log = self.log();
+        let lines: Vec<&str> = log.lines().filter(|line| !line.trim().is_empty()).collect();
+        if lines.is_empty() {
+            return "its log is empty".to_owned();
+        }
+        lines[lines.len().saturating_sub(10)..].join("\n")
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.kill();
+        self.recipe.left_behind(self.folder.path());
+    }
+}
+
+impl std::fmt::Debug for Server {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { recipe, program: _, folder, port, child } = self;
+        f.debug_struct("Server")
+            .field("tool", &recipe.tool())
+            .field("folder", &folder.path())
+            .field("port", &port.number())
+            .field("runs", &child.is_some())
+            .finish()
+    }
+}
+
+/// Polls until `holds` returns true, or fails after `SETTLED`.
+fn until(what: &str, mut holds: impl FnMut() -> io::Result<bool>) -> io::Result<()> {
+    let clock = Clock::system();
+    let end = clock.now().after(SETTLED);
+    while !holds()? {
+        if clock.now() >= end {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, format!("in vain: {what}")));
+        }
+        std::thread::sleep(PAUSE);
+    }
+    Ok(())
+}
+
+/// Returns the comma-separated addresses for a store URL.
+fn addresses(servers: &[Server]) -> String {
+    servers.iter().map(|server| server.address().to_string()).collect::<Vec<_>>().join(",")
+}
+
+/// Starts servers in parallel, since some do not respond until a majority is up.
+fn start_all<T: Send>(
+    recipes: Vec<T>,
+    start: impl Fn(T) -> Result<Server, NoServer> + Sync,
+) -> Result<Vec<Server>, NoServer> {
+    std::thread::scope(|scope| {
+        let start = &start;
+        let starting: Vec<_> = recipes.into_iter().map(|recipe| scope.spawn(move || start(recipe))).collect();
+        let started = starting.into_iter().map(|server| match server.join() {
+            Ok(server) => server,
+            Err(panic) => std::panic::resume_unwind(panic),
+        });
+        started.collect()
+    })
+}

@@ -1,0 +1,53 @@
+//! Independent Redis servers for Redlock.
+
+use super::net::Host;
+use super::redis::{Redis, ask};
+use super::{NoServer, Server, start_all};
+
+/// Independent servers.
+#[derive(Debug)]
+pub struct Nodes {
+    /// The nodes.
+    pub servers: Vec<Server>,
+}
+
+impl Nodes {
+    /// Starts `count` servers configured as `redis`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if Redis is not installed or a server does not start.
+    pub fn start(count: usize, redis: &Redis) -> Result<Self, NoServer> {
+        // Start them in parallel, since each takes a while.
+        let servers = start_all(vec![redis.clone(); count], Redis::start)?;
+        Ok(Self { servers })
+    }
+
+    /// Starts one server on each host.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn on(hosts: &[Host], redis: &Redis) -> Result<Self, NoServer> {
+        let servers = hosts.iter().map(|host| redis.clone().on(host).start()).collect::<Result<_, _>>()?;
+        Ok(Self { servers })
+    }
+
+    /// Returns the Redlock URL with `more` appended, such as `?node_timeout=1s`.
+    #[must_use]
+    pub fn url(&self, more: &str) -> String {
+        url(self.servers.iter().map(|server| server.address().to_string()), more)
+    }
+
+    /// Counts the reachable nodes that have `key`.
+    #[must_use]
+    pub fn having(&self, key: &str) -> usize {
+        let has = |server: &&Server| ask(server, &["EXISTS", key]).is_ok_and(|said| said.starts_with(":1"));
+        self.servers.iter().filter(has).count()
+    }
+}
+
+/// Returns the Redlock URL for `addresses`.
+pub fn url(addresses: impl Iterator<Item = String>, more: &str) -> String {
+    format!("redlock+redis://{}{more}", addresses.collect::<Vec<_>>().join(","))
+}

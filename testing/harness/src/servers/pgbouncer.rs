@@ -1,0 +1,135 @@
+//! A test PgBouncer in transaction pooling mode.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+
+use super::net::Host;
+pub use super::postgres::url;
+use super::postgres::{PASSWORD, ask_as};
+use super::{NoServer, Recipe, Server, find, nobody, talk};
+
+/// Opens and closes an admin console session, which works even without a PostgreSQL backend.
+const HELLO: &str = "\0\0\0\x2b\0\x03\0\0user\0pgbouncer\0database\0pgbouncer\0\0X\0\0\0\x04";
+
+/// The configuration of a test PgBouncer.
+#[derive(Debug, Clone)]
+pub struct PgBouncer {
+    /// Lines of its configuration, such as `default_pool_size = 2`.
+    pub lines: Vec<String>,
+    /// The host of a test network to run on, instead of this machine.
+    pub host: Option<Host>,
+    behind: SocketAddr,
+}
+
+impl PgBouncer {
+    /// Configures a PgBouncer in front of the PostgreSQL or proxy at `behind`.
+    #[must_use]
+    pub fn at(behind: SocketAddr) -> Self {
+        Self { lines: Vec::new(), host: None, behind }
+    }
+
+    /// Starts a PgBouncer in front of `server` and waits until it responds. Its [`url`] has the PostgreSQL
+    /// format.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is not installed or does not start.
+    pub fn before(server: &Server) -> Result<Server, NoServer> {
+        Self::at(server.address()).start()
+    }
+
+    /// Starts it and waits until it responds.
+    ///
+    /// # Errors
+    ///
+    /// As [`before`](Self::before).
+    pub fn start(self) -> Result<Server, NoServer> {
+        Server::start(self)
+    }
+
+    /// Adds a configuration line.
+    #[must_use]
+    pub fn line(mut self, line: impl Into<String>) -> Self {
+        self.lines.push(line.into());
+        self
+    }
+}
+
+/// Runs an admin command, such as `SHOW POOLS` or `KILL locks`, and returns one row per line.
+///
+/// # Errors
+///
+/// Fails if the command fails.
+pub fn ask(server: &Server, words: &str) -> io::Result<String> {
+    let psql = find("psql").ok_or(io::ErrorKind::NotFound)?;
+    ask_as(&psql, server, ["--username=pgbouncer", "--dbname=pgbouncer"], words)
+}
+
+impl Recipe for PgBouncer {
+    fn tool(&self) -> &'static str {
+        "pgbouncer"
+    }
+
+    fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
+        let Self { lines, host, behind } = self;
+        nobody::give(folder)?;
+        // The password is for the backend. PgBouncer itself trusts all clients.
+        let users = folder.join("users.txt");
+        std::fs::write(&users, format!("\"locks\" \"{PASSWORD}\"\n\"pgbouncer\" \"\"\n"))?;
+        let mut all = vec![
+            "[databases]".to_owned(),
+            format!("locks = host={} port={}", behind.ip(), behind.port()),
+            "[pgbouncer]".to_owned(),
+            format!("listen_addr = {}", self.ip()),
+            format!("listen_port = {port}"),
+            format!("unix_socket_dir = {}", folder.display()),
+            format!("auth_file = {}", users.display()),
+            "auth_type = trust".to_owned(),
+            "admin_users = pgbouncer".to_owned(),
+            "pool_mode = transaction".to_owned(),
+        ];
+        all.extend(lines.iter().cloned());
+        let file = folder.join("pgbouncer.ini");
+        std::fs::write(&file, all.join("\n") + "\n")?;
+        let mut command = nobody::command_on(host.as_ref(), program);
+        command.arg(file).current_dir(folder);
+        Ok(command)
+    }
+
+    fn answers(&self, _folder: &Path, port: u16) -> bool {
+        let said = talk::all_of(self.host(), (self.ip(), port).into(), HELLO);
+        said.is_ok_and(|said| said.starts_with('R'))
+    }
+
+    fn host(&self) -> Option<&Host> {
+        self.host.as_ref()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Stdio;
+
+    use super::super::postgres::Postgres;
+    use super::super::there;
+    use super::*;
+
+    #[test]
+    fn queries_reach_postgres_before_and_after_a_restart() {
+        let Some(behind) = there(Postgres { password: true, ..Postgres::default() }.start()) else { return };
+        let Some(mut server) = there(PgBouncer::before(&behind)) else { return };
+        let asks = |server: &Server| {
+            let mut psql = Command::new(find("psql").unwrap());
+            psql.args(["--no-psqlrc", "--no-password", "--tuples-only", "--no-align"]).arg(url(server));
+            psql.arg("--command=SELECT current_user").stdin(Stdio::null()).output().unwrap().stdout
+        };
+        assert_eq!(asks(&server), b"locks\n");
+        server.kill();
+        assert_eq!(asks(&server), b"");
+        server.go_on().unwrap();
+        assert_eq!(asks(&server), b"locks\n");
+        assert!(ask(&server, "SHOW POOLS").unwrap().contains("locks|locks|"));
+    }
+}

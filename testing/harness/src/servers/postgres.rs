@@ -1,0 +1,309 @@
+//! A test PostgreSQL with an unprivileged role that owns one database.
+
+use std::fs::Permissions;
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rustix::process::Signal;
+
+use super::certificates::Certificates;
+use super::locate::beside;
+use super::net::Host;
+use super::talk::said_by;
+use super::{NoServer, Recipe, Server, clock, nobody, standby, talk, template};
+
+/// The role's password, if [required](Postgres::password). It has characters that URLs must escape.
+pub const PASSWORD: &str = "open/sesame:100%@";
+pub(super) const ESCAPED: &str = "open%2Fsesame%3A100%25%40";
+
+/// Arguments for `initdb`. Where ICU is available, text does not sort bytewise, as in most installations.
+const INITDB: [&str; 5] =
+    ["--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C.UTF-8", "--no-sync"];
+const ORDERED: [&str; 2] = ["--locale-provider=icu", "--icu-locale=en"];
+/// A startup message followed by a terminate message.
+const HELLO: &str = "\0\0\0\x29\0\x03\0\0user\0postgres\0database\0postgres\0\0X\0\0\0\x04";
+/// The error field for a rejected login (SQLSTATE 28000).
+const NOT_YOU: &str = "C28000";
+
+/// The configuration of a test PostgreSQL.
+#[derive(Debug, Clone, Default)]
+pub struct Postgres {
+    /// Lines of its configuration, such as `max_connections = 10`.
+    pub lines: Vec<String>,
+    /// TCP connections need the [`PASSWORD`].
+    pub password: bool,
+    /// TCP connections must use TLS. See [`Certificates::of`] for the CA.
+    pub tls: bool,
+    /// The fake clock library: see [`clock::library`].
+    pub clock: Option<PathBuf>,
+    /// The host of a test network to run on, instead of this machine.
+    pub host: Option<Host>,
+    /// The primary, if this is a standby.
+    pub(super) primary: Option<SocketAddr>,
+}
+
+impl Postgres {
+    /// Starts the server and waits until it responds.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is not installed or does not start.
+    pub fn start(self) -> Result<Server, NoServer> {
+        Server::start(self)
+    }
+
+    /// Adds a configuration line.
+    #[must_use]
+    pub fn line(mut self, line: impl Into<String>) -> Self {
+        self.lines.push(line.into());
+        self
+    }
+}
+
+/// Returns the store URL for role `locks` and database `locks`.
+#[must_use]
+pub fn url(server: &Server) -> String {
+    format!("postgres://locks@{}/locks", server.address())
+}
+
+/// The same with the [`PASSWORD`].
+#[must_use]
+pub fn password_url(server: &Server) -> String {
+    format!("postgres://locks:{ESCAPED}@{}/locks", server.address())
+}
+
+/// Runs SQL as the superuser in the database `locks`. Returns one row per line, with `|` between columns.
+///
+/// # Errors
+///
+/// Fails if the server does not respond or a statement fails.
+pub fn ask(server: &Server, sql: &str) -> io::Result<String> {
+    ask_as(&beside(&server.program, "psql")?, server, ["--username=postgres", "--dbname=locks"], sql)
+}
+
+/// Runs `psql` against the Unix socket in the server's directory.
+pub(super) fn ask_as(psql: &Path, server: &Server, who: [&str; 2], sql: &str) -> io::Result<String> {
+    let mut psql = Command::new(psql);
+    psql.env("PGCONNECT_TIMEOUT", "5").args(["--no-psqlrc", "--no-password", "--quiet", "--no-align"]);
+    psql.args(["--tuples-only", "--set=ON_ERROR_STOP=1"]).args(who);
+    psql.arg(format!("--host={}", server.folder().display()));
+    psql.arg(format!("--port={}", server.address().port())).arg(format!("--command={sql}"));
+    said_by(&mut psql)
+}
+
+/// Terminates all sessions of the role `locks`, waits for them to end and returns their number.
+///
+/// # Errors
+///
+/// Fails if the server does not respond.
+pub fn terminate_backends(server: &Server) -> io::Result<u32> {
+    let end = "SELECT count(pg_terminate_backend(pid, 30000)) FROM pg_stat_activity WHERE usename = 'locks'";
+    ask(server, end)?.parse().map_err(io::Error::other)
+}
+
+/// Shuts the server down cleanly and restarts it, as a package upgrade does.
+///
+/// # Errors
+///
+/// Fails if it does not exit or does not come back.
+pub fn restart(server: &mut Server) -> Result<(), NoServer> {
+    server.end(Signal::INT)?;
+    server.go_on()
+}
+
+impl Recipe for Postgres {
+    fn tool(&self) -> &'static str {
+        "postgres"
+    }
+
+    fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
+        let Self { lines, password, tls, clock, host, primary } = self;
+        let data = folder.join("data");
+        if !data.exists() {
+            nobody::give(folder)?;
+        }
+        if let Some(primary) = primary
+            && !data.exists()
+        {
+            standby::copy(&beside(program, "pg_basebackup")?, host.as_ref(), *primary, &data)?;
+        }
+        if !data.exists() {
+            template::copy(program, &format!("{INITDB:?} {ORDERED:?} {SETUP}"), &data, |new| {
+                make(program, new)
+            })?;
+        }
+        let mut all = vec![
+            format!("listen_addresses = '{}'", self.ip()),
+            format!("port = {port}"),
+            format!("unix_socket_directories = '{}'", folder.display()),
+            // Keep shared memory in the data directory, so that a kill does not leak it.
+            "dynamic_shared_memory_type = mmap".to_owned(),
+            "shared_buffers = 32MB".to_owned(),
+        ];
+        if *tls {
+            let made = Certificates::of(folder);
+            made.make()?;
+            let Certificates { ca: _, certificate, key } = made;
+            // PostgreSQL rejects a key that others can read.
+            std::fs::set_permissions(&key, Permissions::from_mode(0o600))?;
+            let files = [("ssl_cert_file", certificate), ("ssl_key_file", key)];
+            all.extend(files.map(|(name, file)| format!("{name} = '{}'", file.display())));
+            all.push("ssl = on".to_owned());
+        }
+        all.extend(primary.map(standby::follows).into_iter().flatten());
+        all.extend(lines.iter().cloned());
+        std::fs::write(data.join("postgresql.conf"), all.join("\n") + "\n")?;
+        let login = if *password { "scram-sha-256" } else { "trust" };
+        let over = if *tls { "hostssl" } else { "host" };
+        let who =
+            format!("local all all trust\nhost replication all all trust\n{over} all all all {login}\n");
+        std::fs::write(data.join("pg_hba.conf"), who)?;
+        let mut command = nobody::command_on(host.as_ref(), &program.canonicalize()?);
+        command.arg("-D").arg(data).current_dir(folder);
+        if let Some(library) = clock {
+            clock::give(&mut command, library, folder)?;
+        }
+        Ok(command)
+    }
+
+    fn answers(&self, _folder: &Path, port: u16) -> bool {
+        // A ready server accepts us, asks for a password, or rejects us for not using TLS. Before that it
+        // reports that it is starting up.
+        let said = talk::all_of(self.host(), (self.ip(), port).into(), HELLO);
+        said.is_ok_and(|said| said.starts_with('R') || said.contains(NOT_YOU))
+    }
+
+    fn host(&self) -> Option<&Host> {
+        self.host.as_ref()
+    }
+
+    /// PostgreSQL forks one process per session, plus background workers.
+    fn is_many(&self) -> bool {
+        true
+    }
+
+    fn left_behind(&self, folder: &Path) {
+        forget_memory(folder);
+    }
+}
+
+/// Creates the role and its database, one statement per line.
+const SETUP: &str = "CREATE ROLE locks LOGIN PASSWORD '{}';\nCREATE DATABASE locks OWNER locks;\n";
+
+/// Initializes a data directory.
+fn make(program: &Path, data: &Path) -> io::Result<()> {
+    let folder = data.parent().unwrap_or(data);
+    nobody::give(folder)?;
+    let initdb = |order: &[&str]| {
+        let mut initdb = nobody::command_on(None, &beside(program, "initdb")?);
+        said_by(initdb.args(INITDB).args(order).arg("-D").arg(data).current_dir(folder))
+    };
+    match initdb(&ORDERED) {
+        Err(error) if error.to_string().contains("ICU is not supported") => initdb(&[]),
+        result => result,
+    }?;
+    let mut words = tempfile::tempfile()?;
+    words.write_all(SETUP.replace("{}", PASSWORD).as_bytes())?;
+    io::Seek::rewind(&mut words)?;
+    // Single-user mode needs no port.
+    let mut alone = nobody::command_on(None, &program.canonicalize()?);
+    alone.args(["--single", "-D"]).arg(data).arg("postgres").current_dir(folder);
+    said_by(alone.stdin(words)).map(drop)
+}
+
+/// Removes the System V shared memory segment that a killed PostgreSQL leaks. The system allows only a few
+/// thousand.
+fn forget_memory(folder: &Path) {
+    let notes = std::fs::read_to_string(folder.join("data/postmaster.pid")).unwrap_or_default();
+    let id = notes.lines().nth(6).and_then(|line| line.split_whitespace().nth(1));
+    if let Some(id) = id {
+        let mut forget = Command::new("ipcrm");
+        drop(said_by(forget.args(["-m", id])));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Stdio;
+
+    use super::super::certificates::HOST;
+    use super::super::clock::ToldClock;
+    use super::super::there;
+    use super::*;
+
+    #[test]
+    fn one_starts_dies_and_goes_on_with_what_it_had() {
+        let Some(mut server) = there(Postgres::default().start()) else { return };
+        ask(&server, "CREATE TABLE a (b text); INSERT INTO a VALUES ('c')").unwrap();
+        server.kill();
+        assert!(ask(&server, "SELECT b FROM a").is_err());
+        server.go_on().unwrap();
+        assert_eq!(ask(&server, "SELECT b FROM a").unwrap(), "c");
+        restart(&mut server).unwrap();
+        assert_eq!(ask(&server, "SELECT b FROM a").unwrap(), "c");
+    }
+
+    /// Builds a `psql` command that connects by URL.
+    fn ask_by(server: &Server, url: &str, sql: &str) -> Command {
+        let mut psql = Command::new(beside(&server.program, "psql").unwrap());
+        psql.args(["--no-psqlrc", "--no-password", "--quiet", "--tuples-only", "--no-align"]);
+        psql.arg(format!("--command={sql}")).arg(url).stdin(Stdio::null());
+        psql
+    }
+
+    #[test]
+    fn its_role_owns_its_database_and_has_no_other_rights() {
+        let Some(server) = there(Postgres::default().start()) else { return };
+        let asks = |sql| ask_by(&server, &url(&server), sql).output().unwrap().status.success();
+        assert!(asks("CREATE TABLE a (b text)") && !asks("CREATE ROLE other"));
+    }
+
+    #[test]
+    fn where_it_wants_a_password_only_who_knows_it_comes_in() {
+        let Some(server) = there(Postgres { password: true, ..Postgres::default() }.start()) else { return };
+        let asks = |url: String| ask_by(&server, &url, "SELECT 1").output().unwrap().status.success();
+        assert!(asks(password_url(&server)) && !asks(url(&server)));
+    }
+
+    #[test]
+    fn where_it_wants_tls_nobody_comes_in_without() {
+        let Some(server) = there(Postgres { tls: true, ..Postgres::default() }.start()) else { return };
+        let ca = Certificates::of(server.folder()).ca;
+        let asks = |more: String| {
+            let url = format!("postgres://locks@{HOST}:{}/locks?{more}", server.address().port());
+            ask_by(&server, &url, "SELECT 1").output().unwrap().status.success()
+        };
+        assert!(asks(format!("sslmode=verify-full&sslrootcert={}", ca.display())));
+        assert!(!asks("sslmode=disable".to_owned()));
+    }
+
+    #[test]
+    fn a_session_ends_when_it_is_terminated_and_rests_while_the_server_is_stopped() {
+        let Some(server) = there(Postgres::default().start()) else { return };
+        let count = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'locks' AND state = 'active'";
+        let mut session = ask_by(&server, &url(&server), "SELECT pg_sleep(600)");
+        let mut session = session.stderr(Stdio::null()).spawn().unwrap();
+        super::super::until("it sleeps", || Ok(ask(&server, count)? == "1")).unwrap();
+        server.signal(Signal::STOP).unwrap();
+        assert!(ask(&server, "SELECT 1").is_err());
+        server.signal(Signal::CONT).unwrap();
+        assert_eq!(ask(&server, count).unwrap(), "1");
+        assert_eq!(terminate_backends(&server).unwrap(), 1);
+        assert!(!session.wait().unwrap().success());
+    }
+
+    #[test]
+    fn its_clock_is_moved() {
+        let Some(clock) = there(clock::library()).map(Some) else { return };
+        let Some(server) = there(Postgres { clock, ..Postgres::default() }.start()) else { return };
+        let now = || -> i64 {
+            ask(&server, "SELECT extract(epoch FROM clock_timestamp())::bigint").unwrap().parse().unwrap()
+        };
+        let before = now();
+        ToldClock::of(&server).unwrap().step(-3_600_000_000_000).unwrap();
+        assert!(now() + 3000 < before);
+    }
+}

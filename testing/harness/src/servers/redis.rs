@@ -1,0 +1,247 @@
+//! A test Redis or compatible server that listens on a port and on a Unix socket.
+
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use leasehold_core::Clock;
+
+use super::certificates::{Certificates, HOST};
+use super::clock::ToldClock;
+use super::net::Host;
+use super::{NoServer, Recipe, Server, clock};
+
+/// The configuration of a test Redis.
+#[derive(Debug, Clone, Default)]
+pub struct Redis {
+    /// Lines of its configuration, such as `maxmemory 2mb`. By default it keeps nothing on disk.
+    pub lines: Vec<String>,
+    /// The fake clock library: see [`clock::library`].
+    pub clock: Option<PathBuf>,
+    /// The TCP port requires TLS; the Unix socket does not. See [`Certificates::of`] for the CA.
+    pub tls: bool,
+    /// A directory of certificates shared with other servers. By default it has its own.
+    pub certificates: Option<PathBuf>,
+    /// The host of a test network to run on, instead of this machine.
+    pub host: Option<Host>,
+    /// A wrapper command, such as a profiler with its flags.
+    pub under: Vec<String>,
+}
+
+impl Redis {
+    /// Starts the server and waits until it responds.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is not installed or does not start.
+    pub fn start(self) -> Result<Server, NoServer> {
+        Server::start(self)
+    }
+
+    /// Enables cluster mode.
+    #[must_use]
+    pub fn clustered(self) -> Self {
+        self.line("cluster-enabled yes")
+    }
+
+    /// Runs it on `host`.
+    #[must_use]
+    pub fn on(self, host: &Host) -> Self {
+        Self { host: Some(host.clone()), ..self }
+    }
+
+    /// Adds a configuration line.
+    #[must_use]
+    pub fn line(mut self, line: impl Into<String>) -> Self {
+        self.lines.push(line.into());
+        self
+    }
+}
+
+/// Returns the store URL for the TCP port.
+#[must_use]
+pub fn url(server: &Server) -> String {
+    format!("redis://{}", server.address())
+}
+
+/// Returns the TLS store URL, with the certificate's host name and the CA.
+#[must_use]
+pub fn tls_url(server: &Server) -> String {
+    let ca = Certificates::of(server.folder()).ca;
+    format!("rediss://{HOST}:{}?ca={}", server.address().port(), ca.display())
+}
+
+/// Returns the store URL for the Unix socket.
+#[must_use]
+pub fn socket_url(server: &Server) -> String {
+    format!("redis+unix://{}", socket(server).display())
+}
+
+/// Offsets the server's [fake clock](Redis::clock) from the system time.
+///
+/// # Errors
+///
+/// Fails if the clock file cannot be written.
+pub fn step(server: &Server, nanos: i64) -> io::Result<()> {
+    ToldClock::of(server)?.step(nanos)
+}
+
+/// Freezes the server's fake clock, so that nothing expires.
+///
+/// # Errors
+///
+/// Fails if the clock file cannot be written.
+pub fn freeze(server: &Server, clock: &Clock) -> io::Result<()> {
+    ToldClock::of(server)?.set(clock.wall_micros())
+}
+
+/// Returns the path of the Unix socket.
+#[must_use]
+pub fn socket(server: &Server) -> PathBuf {
+    socket_in(server.folder())
+}
+
+fn socket_in(folder: &Path) -> PathBuf {
+    folder.join("redis.sock")
+}
+
+/// Sends a command without a client library and returns the first chunk of the raw reply.
+///
+/// # Errors
+///
+/// Fails if the server does not respond.
+pub fn ask(server: &Server, words: &[&str]) -> io::Result<String> {
+    ask_at(&socket(server), words)
+}
+
+pub(crate) fn ask_at(socket: &Path, words: &[&str]) -> io::Result<String> {
+    let mut stream = UnixStream::connect(socket)?;
+    stream.set_read_timeout(Some(Duration::from_secs(2)))?;
+    let mut request = format!("*{}\r\n", words.len());
+    for word in words {
+        request.push_str(&format!("${}\r\n{word}\r\n", word.len()));
+    }
+    stream.write_all(request.as_bytes())?;
+    let mut bytes = vec![0; 64 * 1024];
+    let count = stream.read(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes[..count]).into_owned())
+}
+
+/// Returns the configuration for TLS on `port` with the certificates in `folder`.
+pub(super) fn tls_lines(port: u16, folder: &Path) -> io::Result<[String; 5]> {
+    let certificates = Certificates::of(folder);
+    certificates.make()?;
+    let Certificates { ca, certificate, key } = certificates;
+    Ok([
+        format!("tls-port {port}"),
+        format!("tls-ca-cert-file {}", ca.display()),
+        format!("tls-cert-file {}", certificate.display()),
+        format!("tls-key-file {}", key.display()),
+        "tls-auth-clients no".to_owned(),
+    ])
+}
+
+/// Sends a command and returns its bulk string reply.
+pub(crate) fn said(server: &Server, words: &[&str]) -> io::Result<String> {
+    let answer = ask(server, words)?;
+    refused(&answer)?;
+    let text = answer.split_once("\r\n").map(|(_length, text)| text.trim_end());
+    text.map(str::to_owned).ok_or_else(|| io::Error::other(answer.clone()))
+}
+
+/// Converts an error reply to an error.
+pub(crate) fn refused(answer: &str) -> io::Result<()> {
+    if answer.starts_with('-') { Err(io::Error::other(answer.trim().to_owned())) } else { Ok(()) }
+}
+
+/// Sends a command and expects `+OK`.
+pub(crate) fn ok(server: &Server, words: &[&str]) -> io::Result<()> {
+    let answer = ask(server, words)?;
+    if answer.starts_with("+OK") { Ok(()) } else { Err(io::Error::other(format!("{words:?}: {answer}"))) }
+}
+
+impl Recipe for Redis {
+    fn tool(&self) -> &'static str {
+        "redis-server"
+    }
+
+    fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
+        let mut lines = vec![
+            format!("bind {}", self.ip()),
+            format!("port {}", if self.tls { 0 } else { port }),
+            format!("unixsocket {}", socket_in(folder).display()),
+            format!("dir {}", folder.display()),
+            "save \"\"".to_owned(),
+            "daemonize no".to_owned(),
+        ];
+        if self.tls {
+            lines.extend(tls_lines(port, self.certificates.as_deref().unwrap_or(folder))?);
+        }
+        if self.host.is_some() {
+            // Only the test can reach this host.
+            lines.push("protected-mode no".to_owned());
+        }
+        lines.extend(self.lines.iter().cloned());
+        let file = folder.join("redis.conf");
+        std::fs::write(&file, lines.join("\n") + "\n")?;
+        let words: Vec<&Path> = self.under.iter().map(Path::new).chain([program]).collect();
+        let mut command = Host::command_on(self.host.as_ref(), words[0]);
+        command.args(&words[1..]).arg(file).current_dir(folder);
+        if let Some(library) = &self.clock {
+            clock::give(&mut command, library, folder)?;
+        }
+        Ok(command)
+    }
+
+    fn answers(&self, folder: &Path, _port: u16) -> bool {
+        // A server that demands a password is also ready.
+        let answer = ask_at(&socket_in(folder), &["PING"]);
+        answer.is_ok_and(|answer| answer.starts_with("+PONG") || answer.starts_with("-NOAUTH"))
+    }
+
+    fn host(&self) -> Option<&Host> {
+        self.host.as_ref()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::there;
+    use super::*;
+
+    #[test]
+    fn it_starts_dies_and_goes_on_in_its_folder() {
+        let redis = Redis::default().line("appendonly yes").line("appendfsync always");
+        let Some(mut server) = there(redis.start()) else { return };
+        assert_eq!(ask(&server, &["SET", "a", "b"]).unwrap(), "+OK\r\n");
+        server.kill();
+        assert!(ask(&server, &["GET", "a"]).is_err());
+        server.go_on().unwrap();
+        assert_eq!(ask(&server, &["GET", "a"]).unwrap(), "$1\r\nb\r\n");
+    }
+
+    #[test]
+    fn its_clock_is_moved() {
+        let Some(clock) = there(clock::library()) else { return };
+        let redis = Redis { clock: Some(clock), ..Redis::default() };
+        let Some(server) = there(redis.start()) else { return };
+        let time = || -> u64 { ask(&server, &["TIME"]).unwrap().lines().nth(2).unwrap().parse().unwrap() };
+        let before = time();
+        step(&server, -3_600_000_000_000).unwrap();
+        // Redis caches the time and updates it a few times per second.
+        while time() + 3000 > before {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+
+    #[test]
+    fn a_line_that_it_does_not_know_is_told() {
+        match Redis::default().line("no-such-thing 1").start() {
+            Err(missing @ NoServer::Missing(_)) => eprintln!("skipped: {missing}"),
+            Err(NoServer::Broken { why, .. }) => assert!(!why.is_empty()),
+            other => panic!("{other:?}"),
+        }
+    }
+}

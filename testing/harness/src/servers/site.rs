@@ -1,0 +1,131 @@
+//! A single server of any kind, or an SQLite file, for many concurrent clients.
+
+use std::io;
+use std::path::PathBuf;
+
+use clap::ValueEnum;
+
+use crate::servers::database::Database;
+use crate::servers::elected::{Elected, Maker};
+use crate::servers::redis::{Redis, ask, url};
+use crate::servers::{NoServer, Server, mysql, postgres};
+
+/// The stores that need at most one server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Kind {
+    /// An SQLite file.
+    Sqlite,
+    /// A Redis.
+    Redis,
+    /// An etcd, whose minimum lease is two seconds.
+    Etcd,
+    /// A ZooKeeper.
+    Zookeeper,
+    /// A PostgreSQL.
+    Postgres,
+    /// A MariaDB.
+    Mariadb,
+    /// A MySQL.
+    Mysql,
+}
+
+/// A running store.
+#[derive(Debug)]
+pub enum Site {
+    /// An SQLite file in a temporary directory.
+    File(PathBuf, tempfile::TempDir),
+    /// One Redis.
+    Redis(Server),
+    /// A single etcd or ZooKeeper server.
+    Elected(Elected),
+    /// A database.
+    Database(Database, Server),
+}
+
+impl Site {
+    /// Starts a store sized for `processes` client processes.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server is not installed or does not start.
+    pub fn open(kind: Kind, processes: u32) -> Result<Self, NoServer> {
+        // Each process has a few connections.
+        let connections = format!("max_connections = {}", processes * 6);
+        let database = |database: Database| -> Result<Self, NoServer> {
+            Ok(Self::Database(database, database.start(&[&connections], false)?))
+        };
+        match kind {
+            Kind::Sqlite => {
+                let folder = tempfile::tempdir()?;
+                Ok(Self::File(folder.path().join("locks.db"), folder))
+            }
+            Kind::Redis => Redis::default().start().map(Self::Redis),
+            Kind::Etcd => Elected::start(Maker::Etcd, 1).map(Self::Elected),
+            Kind::Zookeeper => Elected::start(Maker::ZooKeeper, 1).map(Self::Elected),
+            Kind::Postgres => database(Database::Postgres),
+            Kind::Mariadb => database(Database::MariaDb),
+            Kind::Mysql => database(Database::MySql),
+        }
+    }
+
+    /// The URL of the store.
+    #[must_use]
+    pub fn url(&self) -> String {
+        match self {
+            Self::File(path, _) => format!("sqlite:{}", path.display()),
+            Self::Redis(server) => url(server),
+            Self::Elected(elected) => elected.url(),
+            Self::Database(database, server) => database.url(server.address()),
+        }
+    }
+
+    /// Counts all stored keys, nodes or rows.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server does not respond.
+    pub fn kept(&self) -> io::Result<u64> {
+        let number = |text: &str| {
+            let digits: String = text.chars().filter(char::is_ascii_digit).collect();
+            digits.parse().map_err(|_| io::Error::other(format!("no number: {text}")))
+        };
+        match self {
+            Self::File(path, _) => kept_in_file(path).map_err(io::Error::other),
+            Self::Redis(server) => number(&ask(server, &["DBSIZE"])?),
+            Self::Elected(Elected::Etcd(members)) => {
+                // This range covers all keys.
+                let range = r#"{"key": "AA==", "range_end": "AA==", "count_only": true}"#;
+                let said = members.ask(0, "/v3/kv/range", range)?;
+                number(said["count"].as_str().unwrap_or("0"))
+            }
+            Self::Elected(Elected::ZooKeeper(ensemble)) => {
+                let said = ensemble.ask(0, "mntr")?;
+                number(said.lines().find_map(|line| line.strip_prefix("zk_znode_count")).unwrap_or(""))
+            }
+            Self::Database(Database::Postgres, server) => number(&postgres::ask(server, &rows())?),
+            Self::Database(Database::MariaDb | Database::MySql, server) => {
+                number(&mysql::ask(server, &rows())?)
+            }
+        }
+    }
+}
+
+/// The tables that grow with use.
+const TABLES: [&str; 5] = ["name", "claim", "ended", "mark", "record"];
+
+fn rows() -> String {
+    let counts = TABLES.map(|table| format!("(SELECT count(*) FROM leasehold_{table})"));
+    format!("SELECT {}", counts.join(" + "))
+}
+
+fn kept_in_file(path: &PathBuf) -> rusqlite::Result<u64> {
+    let connection = rusqlite::Connection::open(path)?;
+    let mut tables = connection.prepare("SELECT name FROM sqlite_schema WHERE type = 'table'")?;
+    let tables: Vec<String> = tables.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?;
+    let mut rows = 0;
+    for table in tables {
+        let sql = format!("SELECT count(*) FROM \"{table}\"");
+        rows += connection.query_row(&sql, [], |row| row.get::<_, i64>(0))?.unsigned_abs();
+    }
+    Ok(rows)
+}

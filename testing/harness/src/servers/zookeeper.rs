@@ -1,0 +1,286 @@
+//! A ZooKeeper for tests: one server, or the members of an ensemble.
+
+use std::io;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+
+use zookeeper_client::{Client, Error};
+
+use super::members::{Kind, ip_of};
+use super::net::Host;
+use super::{NoServer, Port, Recipe, Server, talk};
+
+/// The tick time in milliseconds. The minimum session timeout is two ticks.
+pub const TICK: u64 = 500;
+/// The launcher that runs `java` with ZooKeeper on the class path.
+pub const TOOL: &str = "zookeeper-java";
+const MAIN: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+
+/// The configuration of a test ZooKeeper.
+#[derive(Debug, Clone, Default)]
+pub struct ZooKeeper {
+    /// Lines of its configuration, such as `maxSessionTimeout=5000`.
+    pub lines: Vec<String>,
+    /// Java system properties, such as `jute.maxbuffer=4096`.
+    pub properties: Vec<String>,
+    /// The host of a test network to run on, instead of this machine.
+    pub host: Option<Host>,
+    /// The server ID in an ensemble, or `None` if standalone.
+    member: Option<usize>,
+    /// Keeps the ensemble's quorum and election ports reserved.
+    peer_ports: Vec<Arc<Port>>,
+}
+
+impl ZooKeeper {
+    /// Starts the server and waits until it responds.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is not installed or does not start.
+    pub fn start(self) -> Result<Server, NoServer> {
+        Server::start(self)
+    }
+
+    /// Adds a configuration line.
+    #[must_use]
+    pub fn line(mut self, line: impl Into<String>) -> Self {
+        self.lines.push(line.into());
+        self
+    }
+
+    /// Adds a Java system property.
+    #[must_use]
+    pub fn property(mut self, property: impl Into<String>) -> Self {
+        self.properties.push(property.into());
+        self
+    }
+}
+
+/// Returns the store URL.
+#[must_use]
+pub fn url(server: &Server) -> String {
+    format!("zookeeper://{}", server.address())
+}
+
+/// Sends a four-letter command, such as `mntr`.
+///
+/// # Errors
+///
+/// Fails if the server does not respond.
+pub fn ask(server: &Server, word: &str) -> io::Result<String> {
+    talk::all_of(None, server.address(), word)
+}
+
+/// Returns all descendants of a path with their data as text.
+///
+/// # Errors
+///
+/// Fails if the server does not respond.
+pub fn nodes(server: &Server, below: &str) -> io::Result<Vec<(String, String)>> {
+    with_client(server, async |client| {
+        let (mut found, mut left) = (Vec::new(), vec![below.to_owned()]);
+        while let Some(path) = left.pop() {
+            let children = match client.list_children(&path).await {
+                Err(Error::NoNode) => continue,
+                children => children?,
+            };
+            for child in children {
+                let child = format!("{}/{child}", path.trim_end_matches('/'));
+                match client.get_data(&child).await {
+                    Err(Error::NoNode) => continue,
+                    data => found.push((child.clone(), String::from_utf8_lossy(&data?.0).into_owned())),
+                }
+                left.push(child);
+            }
+        }
+        Ok(found)
+    })
+}
+
+/// Deletes a node.
+///
+/// # Errors
+///
+/// Fails if the server does not respond.
+pub fn remove(server: &Server, path: &str) -> io::Result<()> {
+    with_client(server, async |client| match client.delete(path, None).await {
+        // Its owner deleted it first.
+        Err(Error::NoNode) => Ok(()),
+        done => done,
+    })
+}
+
+/// Overwrites the data of a node.
+///
+/// # Errors
+///
+/// When it does not answer, or there is no such node.
+pub fn overwrite(server: &Server, path: &str, data: &str) -> io::Result<()> {
+    with_client(server, async |client| client.set_data(path, data.as_bytes(), None).await.map(drop))
+}
+
+/// Runs `speaks` in a temporary session.
+fn with_client<T>(server: &Server, speaks: impl AsyncFnOnce(&Client) -> Result<T, Error>) -> io::Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let said = runtime.block_on(async {
+        let client = Client::connect(&server.address().to_string()).await?;
+        speaks(&client).await
+    });
+    said.map_err(io::Error::other)
+}
+
+impl Recipe for ZooKeeper {
+    fn tool(&self) -> &'static str {
+        TOOL
+    }
+
+    fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
+        let Self { lines, properties, host, member, peer_ports: _ } = self;
+        let data = folder.join("data");
+        std::fs::create_dir_all(&data)?;
+        if let Some(member) = member {
+            std::fs::write(data.join("myid"), member.to_string())?;
+        }
+        let mut all = vec![
+            format!("dataDir={}", data.display()),
+            format!("clientPort={port}"),
+            format!("clientPortAddress={}", self.ip()),
+            format!("tickTime={TICK}"),
+            "admin.enableServer=false".to_owned(),
+            "maxClientCnxns=0".to_owned(),
+            "4lw.commands.whitelist=*".to_owned(),
+        ];
+        all.extend(lines.iter().cloned());
+        let file = folder.join("zookeeper.cfg");
+        std::fs::write(&file, all.join("\n") + "\n")?;
+        let mut command = Host::command_on(host.as_ref(), program);
+        command.arg("-Xmx192m");
+        command.args(properties.iter().map(|property| format!("-D{property}")));
+        command.arg(MAIN).arg(file).current_dir(folder);
+        Ok(command)
+    }
+
+    fn answers(&self, _folder: &Path, port: u16) -> bool {
+        // A member that has no leader says that it does not serve.
+        mode(self.host(), port).is_ok_and(|mode| mode != Mode::None)
+    }
+
+    fn host(&self) -> Option<&Host> {
+        self.host.as_ref()
+    }
+}
+
+/// What a server is at the moment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Alone,
+    Leader,
+    Follower,
+    /// It does not serve.
+    None,
+}
+
+fn mode(host: Option<&Host>, port: u16) -> io::Result<Mode> {
+    let said = talk::all_of(host, (Host::ip(host), port).into(), "srvr")?;
+    let mode = said.lines().find_map(|line| line.strip_prefix("Mode: "));
+    Ok(match mode {
+        Some("standalone") => Mode::Alone,
+        Some("leader") => Mode::Leader,
+        Some("follower") => Mode::Follower,
+        _ => Mode::None,
+    })
+}
+
+/// The members of an ensemble.
+pub type Ensemble = super::members::Members<ZooKeeper>;
+
+impl Kind for ZooKeeper {
+    const SCHEME: &'static str = "zookeeper";
+
+    fn members(&self, count: usize, hosts: &[Host]) -> io::Result<Vec<Self>> {
+        if count == 1 {
+            return Ok(vec![Self { host: hosts.first().cloned(), ..self.clone() }]);
+        }
+        let mut lines = vec!["initLimit=20".to_owned(), "syncLimit=4".to_owned()];
+        let mut peer_ports = self.peer_ports.clone();
+        for member in 0..count {
+            let (ip, quorum, election) = (ip_of(hosts, member), Port::reserve()?, Port::reserve()?);
+            lines.push(format!("server.{}={ip}:{}:{}", member + 1, quorum.number(), election.number()));
+            peer_ports.extend([quorum, election].map(Arc::new));
+        }
+        let like = Self { lines: [lines, self.lines.clone()].concat(), peer_ports, ..self.clone() };
+        let member = |member: usize| {
+            let (host, member) = (hosts.get(member).cloned(), Some(member + 1));
+            Self { host, member, ..like.clone() }
+        };
+        Ok((0..count).map(member).collect())
+    }
+
+    fn start(self) -> Result<Server, NoServer> {
+        Self::start(self)
+    }
+
+    /// Returns the member that reports being the leader.
+    fn leader(members: &Ensemble) -> Option<usize> {
+        let awake = |member: &usize| members.servers[*member].is_awake();
+        (0..members.servers.len()).filter(awake).find(|member| members.says_it_leads(*member))
+    }
+
+    /// Every member serves, and one of them leads.
+    fn is_settled(members: &Ensemble) -> bool {
+        let modes = (0..members.servers.len()).map(|member| members.mode(member).unwrap_or(Mode::None));
+        let modes: Vec<_> = modes.collect();
+        let leaders = modes.iter().filter(|mode| **mode == Mode::Leader).count();
+        !modes.contains(&Mode::None) && (leaders == 1 || modes == [Mode::Alone])
+    }
+}
+
+impl Ensemble {
+    /// Sends a four-letter command to a member.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server does not respond.
+    pub fn ask(&self, member: usize, word: &str) -> io::Result<String> {
+        talk::all_of(self.host(member), self.servers[member].address(), word)
+    }
+
+    /// Lists the ephemeral nodes that a member knows of.
+    pub(super) fn ephemerals(&self, member: usize) -> io::Result<Vec<String>> {
+        let said = self.ask(member, "dump")?;
+        Ok(said.lines().map(str::trim).filter(|line| line.starts_with('/')).map(str::to_owned).collect())
+    }
+
+    /// Describes the live sessions that the leader counts, if any.
+    pub(super) fn sessions(&self, leader: usize) -> io::Result<Vec<String>> {
+        let said = self.ask(leader, "mntr")?;
+        let count = said.lines().find_map(|line| line.strip_prefix("zk_global_sessions\t"));
+        let count = count.ok_or_else(|| io::Error::other(format!("no count of sessions: {said}")))?;
+        Ok(if count == "0" { Vec::new() } else { vec![format!("{count} sessions")] })
+    }
+
+    /// Whether a member says that it leads.
+    pub(super) fn says_it_leads(&self, member: usize) -> bool {
+        matches!(self.mode(member), Ok(Mode::Leader | Mode::Alone))
+    }
+
+    fn mode(&self, member: usize) -> io::Result<Mode> {
+        mode(self.host(member), self.servers[member].address().port())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::there;
+    use super::*;
+
+    #[test]
+    fn one_starts_dies_and_goes_on() {
+        let Some(mut server) = there(ZooKeeper::default().start()) else { return };
+        assert!(ask(&server, "srvr").unwrap().contains("Mode: standalone"));
+        server.kill();
+        assert!(ask(&server, "srvr").is_err());
+        server.go_on().unwrap();
+    }
+}

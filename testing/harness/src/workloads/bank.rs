@@ -1,0 +1,176 @@
+//! A fencing test in which bank tellers are frozen past their lease's expiry.
+//!
+//! Each teller acquires the bank's lock, reads two balances, pauses and writes both back, relying on that
+//! lock instead of database locks. A teller frozen during the pause writes stale balances. With fencing the
+//! write is rejected; without it money is lost or created.
+
+mod db;
+mod vault;
+
+use std::fmt;
+use std::process::Stdio;
+use std::time::Duration;
+
+use leasehold::{Clock, Leasehold};
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::process::{Child, Command};
+pub use vault::{ACCOUNTS, Books, Vault};
+
+use crate::{Trouble, programs};
+
+/// The name of the lock and of the fence.
+pub const NAME: &str = "bank";
+/// The number of transfers after which a frozen teller's reads are assumed stale.
+const MOVES: usize = 10;
+/// Extra time to reach the required counts on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(180);
+const PAUSE: Duration = Duration::from_millis(10);
+/// The maximum pause between reading and writing. It dominates the hold time, so that freezes land there.
+pub const THOUGHT: Duration = Duration::from_millis(50);
+
+/// The workload's configuration.
+#[derive(Debug, Clone)]
+pub struct Bank {
+    /// The URL of the store with the lock.
+    pub store: String,
+    /// The URL of the database with the accounts: `postgres://`, `mysql://` or `sqlite:`. Its tables are
+    /// recreated.
+    pub data: String,
+    /// Whether the database checks fencing tokens.
+    pub fenced: bool,
+    /// The number of tellers.
+    pub tellers: u32,
+    /// The ttl of each lease.
+    pub ttl: Duration,
+    /// The minimum duration.
+    pub lasting: Duration,
+    /// The number of stale tellers required before the run ends.
+    pub late: usize,
+    /// The random seed.
+    pub seed: u64,
+}
+
+/// The results of a run.
+#[derive(Debug)]
+pub struct Day {
+    /// Whether the database checked fencing tokens.
+    pub fenced: bool,
+    /// The number of freezes.
+    pub freezes: u32,
+    /// The required number of stale tellers.
+    pub wanted: usize,
+    /// The final state of the database.
+    pub books: Books,
+}
+
+impl Day {
+    /// Checks that balances are correct with fencing, and wrong without it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if that does not hold, or too few tellers were stale.
+    pub fn judge(&self) -> Result<(), Trouble> {
+        let Self { fenced, freezes, wanted, books } = self;
+        let late = if *fenced { books.refused } else { books.late };
+        let wrong = match (books.is_right(), *fenced) {
+            (false, true) => "money was lost or made in spite of the fence".to_owned(),
+            (_, true) if books.late > 0 => format!("{} wrote after a later holder", books.late),
+            _ if books.moves < MOVES => format!("{} moves are too few to lose any", books.moves),
+            _ if late < *wanted => {
+                format!("of {freezes} frozen tellers {late} came too late, {wanted} were to")
+            }
+            (true, false) => "nothing was lost without a fence: this test would see no loss".to_owned(),
+            _ => return Ok(()),
+        };
+        Err(wrong.into())
+    }
+}
+
+impl fmt::Display for Day {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { fenced, freezes, wanted: _, books } = self;
+        let how = if *fenced { "with fencing" } else { "without   " };
+        write!(f, "{how}: {freezes} tellers frozen; {books}")
+    }
+}
+
+/// A teller process.
+struct Teller {
+    child: Child,
+    pid: Pid,
+}
+
+/// Starts the tellers, repeatedly freezes the lock holder, and returns the final state.
+///
+/// # Errors
+///
+/// Fails if the store or database is unreachable, or a teller exits.
+pub async fn open(bank: &Bank) -> Result<Day, Trouble> {
+    let mut vault = Vault::open(&bank.data, bank.fenced).await?;
+    vault.fill().await?;
+    let client = Leasehold::builder().timeout(Duration::from_secs(20)).connect(&bank.store).await?;
+    let clock = client.clock().clone();
+    let mut tellers = (0..bank.tellers).map(|number| start(bank, number)).collect::<Result<Vec<_>, _>>()?;
+    let until = clock.now().after(bank.lasting);
+    let end = until.after(PATIENCE);
+    let mut random = fastrand::Rng::with_seed(bank.seed);
+    let mut freezes = 0;
+    loop {
+        for Teller { child, .. } in &mut tellers {
+            if let Some(status) = child.try_wait()? {
+                return Err(format!("a teller ended with {status}").into());
+            }
+        }
+        let day = Day { fenced: bank.fenced, freezes, wanted: bank.late, books: vault.books().await? };
+        let now = clock.now();
+        // A stale write may happen to do no damage, so continue until the expected outcome shows.
+        if (now >= until && day.judge().is_ok()) || now >= end {
+            break;
+        }
+        let holder = client.inspect(NAME).await?.holders.first().and_then(|holder| pid(holder.owner.pid));
+        // Freeze at a random point of the work, not only at its start.
+        clock.sleep_until(clock.now().after(THOUGHT.mul_f64(random.f64()))).await;
+        if let Some(teller) = tellers.iter().find(|teller| Some(teller.pid) == holder) {
+            kill_process(teller.pid, Signal::STOP)?;
+            freezes += 1;
+            let went_on = until_others_moved(&mut vault, &clock, bank.ttl * 4).await;
+            kill_process(teller.pid, Signal::CONT)?;
+            went_on?;
+        }
+    }
+    for teller in &mut tellers {
+        teller.child.kill().await?;
+    }
+    client.close().await?;
+    Ok(Day { fenced: bank.fenced, freezes, wanted: bank.late, books: vault.books().await? })
+}
+
+fn pid(number: u32) -> Option<Pid> {
+    Pid::from_raw(number.cast_signed())
+}
+
+fn start(bank: &Bank, number: u32) -> Result<Teller, Trouble> {
+    let mut command = Command::new(programs::harness()?);
+    command
+        .arg("teller")
+        .args(["--store", &bank.store, "--data", &bank.data])
+        .args(["--ttl-ms", &bank.ttl.as_millis().to_string()])
+        .args(["--seed", &(bank.seed + u64::from(number)).to_string()])
+        .args(bank.fenced.then_some("--fenced"))
+        .stdin(Stdio::null())
+        .kill_on_drop(true);
+    let child = command.spawn()?;
+    let pid = child.id().and_then(pid).ok_or("no process id")?;
+    Ok(Teller { child, pid })
+}
+
+/// Waits for other tellers to make transfers, for at most `most`: a teller frozen while holding database
+/// locks blocks them all.
+async fn until_others_moved(vault: &mut Vault, clock: &Clock, most: Duration) -> Result<(), Trouble> {
+    let before = vault.books().await?.moves;
+    let end = clock.now().after(most);
+    while vault.books().await?.moves < before + MOVES && clock.now() < end {
+        clock.sleep_until(clock.now().after(PAUSE)).await;
+    }
+    Ok(())
+}

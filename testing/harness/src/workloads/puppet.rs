@@ -1,0 +1,151 @@
+//! Controls a child process that executes lock commands line by line and reports timestamps.
+
+use std::collections::HashMap;
+use std::process::Stdio;
+use std::time::Duration;
+
+use leasehold::{BootTime, Clock};
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+
+use crate::{Trouble, programs};
+
+/// The response timeout for commands that do not block.
+const PROMPT: Duration = Duration::from_secs(20);
+
+/// A response: a keyword, a boot time and key-value pairs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Answer {
+    /// What happened: `granted`, `released`, `busy`, `failed`, `lost` ..
+    pub word: String,
+    /// When, on the boot clock that all processes share.
+    pub at: BootTime,
+    /// What else is known, such as the token.
+    pub facts: HashMap<String, String>,
+}
+
+impl Answer {
+    /// Formats a response line.
+    #[must_use]
+    pub fn line(word: &str, at: BootTime, facts: &[(&str, String)]) -> String {
+        let facts: String = facts.iter().map(|(key, value)| format!(" {key}={value}")).collect();
+        format!("{word} {}{facts}", at.as_nanos())
+    }
+
+    fn parse(line: &str) -> Option<Self> {
+        let mut words = line.split(' ');
+        let word = words.next()?.to_owned();
+        let at = BootTime::from_nanos(words.next()?.parse().ok()?);
+        let facts = words.filter_map(|fact| fact.split_once('='));
+        Some(Self { word, at, facts: facts.map(|(k, v)| (k.to_owned(), v.to_owned())).collect() })
+    }
+
+    /// Returns the response's fencing token.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it has none.
+    pub fn token(&self) -> Result<u64, Trouble> {
+        let text = self.facts.get("token").ok_or_else(|| format!("no token in {self:?}"))?;
+        Ok(text.parse()?)
+    }
+}
+
+/// A handle to the child process. Dropping it kills the process.
+#[derive(Debug)]
+pub struct Puppet {
+    child: Child,
+    pid: Pid,
+    stdin: ChildStdin,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl Puppet {
+    /// Starts `leasehold-harness puppet` on this store.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it cannot be started or does not report ready.
+    pub async fn start(store: &str) -> Result<Self, Trouble> {
+        let mut command = Command::new(programs::harness()?);
+        command.args(["puppet", store]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+        let mut child = command.spawn()?;
+        let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or("it has no process id")?;
+        let stdin = child.stdin.take().ok_or("it has no stdin")?;
+        let stdout = child.stdout.take().ok_or("it has no stdout")?;
+        let mut puppet = Self { child, pid, stdin, lines: BufReader::new(stdout).lines() };
+        puppet.expect("ready").await?;
+        Ok(puppet)
+    }
+
+    /// Sends a command, such as `acquire NAME TTL_MS [fair] [at-least=MS]`, `try NAME TTL_MS`, `release`,
+    /// `check` or `fork-check`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the child closed its stdin.
+    pub async fn tell(&mut self, order: &str) -> Result<(), Trouble> {
+        self.stdin.write_all(format!("{order}\n").as_bytes()).await?;
+        Ok(self.stdin.flush().await?)
+    }
+
+    /// Reads the next response.
+    ///
+    /// # Errors
+    ///
+    /// Fails if none arrives within `most`.
+    pub async fn hear(&mut self, most: Duration) -> Result<Answer, Trouble> {
+        let line = tokio::time::timeout(most, self.lines.next_line())
+            .await
+            .map_err(|_| format!("no answer in {most:?}"))??
+            .ok_or("it ended")?;
+        Answer::parse(&line).ok_or_else(|| format!("it said {line:?}").into())
+    }
+
+    /// Reads the next response, which must have the keyword `word`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it has another keyword or does not arrive.
+    pub async fn expect(&mut self, word: &str) -> Result<Answer, Trouble> {
+        let answer = self.hear(PROMPT).await?;
+        if answer.word == word {
+            Ok(answer)
+        } else {
+            Err(format!("{word} expected, {answer:?} heard").into())
+        }
+    }
+
+    /// Sends a command and expects the response `word`.
+    ///
+    /// # Errors
+    ///
+    /// As [`tell`](Self::tell) and [`expect`](Self::expect).
+    pub async fn ask(&mut self, order: &str, word: &str) -> Result<Answer, Trouble> {
+        self.tell(order).await?;
+        self.expect(word).await
+    }
+
+    /// Sends a signal and returns the time just before it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the process no longer exists.
+    pub fn signal(&self, signal: Signal) -> Result<BootTime, Trouble> {
+        let before = Clock::system().now();
+        kill_process(self.pid, signal)?;
+        Ok(before)
+    }
+
+    /// Kills the process, waits for it, and returns the time just before the kill.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the process no longer exists.
+    pub async fn kill(mut self) -> Result<BootTime, Trouble> {
+        let before = self.signal(Signal::KILL)?;
+        self.child.wait().await?;
+        Ok(before)
+    }
+}

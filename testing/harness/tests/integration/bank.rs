@@ -1,0 +1,44 @@
+//! Checks that fencing rejects the stale writes of tellers who were frozen past their lease.
+
+use std::time::Duration;
+
+use leasehold_harness::servers::{mysql, postgres, there};
+use leasehold_harness::workloads::bank::{self, Bank};
+
+/// Checks that balances are correct with fencing, and that the test detects a loss without it.
+async fn open(store: String, data: String) {
+    for fenced in [true, false] {
+        let bank = Bank {
+            store: store.clone(),
+            data: data.clone(),
+            fenced,
+            tellers: 16,
+            ttl: Duration::from_secs(1),
+            lasting: Duration::ZERO,
+            late: 2,
+            seed: 1,
+        };
+        let day = bank::open(&bank).await.unwrap();
+        println!("{day}");
+        day.judge().unwrap();
+    }
+}
+
+#[tokio::test]
+async fn late_tellers_lose_no_money_in_sqlite() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = |name: &str| format!("sqlite:{}", folder.path().join(name).display());
+    open(file("locks.db"), file("money.db")).await;
+}
+
+#[tokio::test]
+async fn late_tellers_lose_no_money_in_postgres_where_their_lock_is_as_well() {
+    let Some(server) = there(postgres::Postgres::default().start()) else { return };
+    open(postgres::url(&server), postgres::url(&server)).await;
+}
+
+#[tokio::test]
+async fn late_tellers_lose_no_money_in_mariadb() {
+    let Some(server) = there(mysql::Mysqld::mariadb().start()) else { return };
+    open(mysql::url(&server), mysql::url(&server)).await;
+}

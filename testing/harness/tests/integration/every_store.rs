@@ -1,0 +1,245 @@
+//! Two-client tests on each store for what the random programs omit: lock sets, elections, handovers,
+//! cooldowns and locks that span two stores. The engine's own tests cover these in depth on the in-memory
+//! store.
+
+use std::any::Any;
+use std::time::Duration;
+
+use leasehold::{Clock, Error, LeaseTicket, Leasehold, OnceOutcome, Queueing};
+use leasehold_harness::servers::cluster::{Cluster, Shape};
+use leasehold_harness::servers::etcd::{Etcd, url as etcd_url};
+use leasehold_harness::servers::nodes::Nodes;
+use leasehold_harness::servers::redis::{Redis, socket_url};
+use leasehold_harness::servers::there;
+
+const TTL: Duration = Duration::from_secs(3);
+/// Longer than the TTL: a lease that is still held after this was renewed.
+const BEYOND_TTL: Duration = Duration::from_secs(4);
+
+/// A store URL, and a guard that keeps the store running.
+struct Place {
+    url: String,
+    _kept: Box<dyn Any>,
+}
+
+impl Place {
+    async fn client(&self) -> Leasehold {
+        Leasehold::connect(&self.url).await.unwrap()
+    }
+
+    async fn two(&self) -> (Leasehold, Leasehold) {
+        (self.client().await, self.client().await)
+    }
+}
+
+fn sqlite_file() -> Place {
+    let folder = tempfile::tempdir().unwrap();
+    let url = format!("sqlite:{}", folder.path().join("locks.db").display());
+    Place { url, _kept: Box::new(folder) }
+}
+
+fn redis() -> Option<Place> {
+    there(Redis::default().start()).map(|server| Place { url: socket_url(&server), _kept: Box::new(server) })
+}
+
+fn etcd() -> Option<Place> {
+    there(Etcd::default().start()).map(|server| Place { url: etcd_url(&server), _kept: Box::new(server) })
+}
+
+/// The lock names in these tests span several slots.
+fn cluster() -> Option<Place> {
+    there(Cluster::start(&Shape { replicas: 0, ..Shape::default() }))
+        .map(|cluster| Place { url: cluster.url(""), _kept: Box::new(cluster) })
+}
+
+fn quorum() -> Option<Place> {
+    there(Nodes::start(5, &Redis::default()))
+        .map(|nodes| Place { url: nodes.url("?restart_delay=0s&node_timeout=1s"), _kept: Box::new(nodes) })
+}
+
+/// Polls until `is_so` returns true, for at most 20 TTLs.
+async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
+    let clock = Clock::system();
+    let deadline = clock.now().after(TTL * 20);
+    while !is_so().await {
+        assert!(clock.now() < deadline, "not within 20 ttl: {what}");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+}
+
+async fn waits(client: &Leasehold, name: &str) {
+    until("it stands in line", async || client.inspect(name).await.unwrap().waiters.len() == 1).await;
+}
+
+async fn several_names_are_taken_all_or_none(place: Place) {
+    let (one, two) = place.two().await;
+    let set = one.lock_all(["a", "b", "c"]).ttl(TTL).acquire().await.unwrap();
+    assert_eq!(set.tokens().count(), 3);
+    assert!(two.lock_all(["b", "d"]).try_acquire().await.unwrap().is_none(), "{}", place.url);
+    let free = two.lock("d").try_acquire().await.unwrap().expect("none of them was taken");
+    free.release().await.unwrap();
+    let other = two.clone();
+    let other = tokio::spawn(async move { other.lock_all(["c", "d"]).acquire().await });
+    tokio::time::sleep(BEYOND_TTL).await;
+    set.check().expect("all are renewed");
+    assert!(!other.is_finished());
+    set.release().await.unwrap();
+    other.await.unwrap().unwrap().release().await.unwrap();
+}
+
+async fn one_leads_after_the_other_and_whoever_watches_knows(place: Place) {
+    let (one, two) = place.two().await;
+    let term = one.election("leader").ttl(TTL).campaign().await.unwrap();
+    let mut watch = place.client().await.election("leader").watch();
+    until("it is seen to lead", async || watch.latest().is_some_and(|leader| leader.token == term.token()))
+        .await;
+    let second = two.election("leader").ttl(TTL);
+    let campaign = tokio::spawn(async move { second.campaign().await });
+    if one.capabilities().queueing != Queueing::Never {
+        waits(&one, "leader").await;
+    }
+    let first = term.token();
+    term.resign().await.unwrap();
+    let term = campaign.await.unwrap().unwrap();
+    assert!(term.token() > first, "{}", place.url);
+    while watch.latest().map(|leader| leader.token) != Some(term.token()) {
+        watch.changed().await.unwrap();
+    }
+    term.resign().await.unwrap();
+}
+
+async fn a_lease_goes_to_another_owner_and_is_never_free(place: Place) {
+    let (giver, taker) = place.two().await;
+    let lease = giver.lock("moving").ttl(TTL).note("to the other").acquire().await.unwrap();
+    let old = lease.token();
+    let given = lease.hand_over().await.unwrap();
+    // The lease stays held beyond its TTL while it awaits the takeover.
+    tokio::time::sleep(BEYOND_TTL).await;
+    assert!(taker.lock("moving").try_acquire().await.unwrap().is_none(), "{}", place.url);
+    let ticket = LeaseTicket::from_bytes(&given.ticket().to_bytes()).unwrap();
+    let lease = taker.take_over(ticket.clone()).await.unwrap();
+    assert!(lease.check().unwrap() > old);
+    given.taken().await.unwrap();
+    assert!(matches!(giver.take_over(ticket).await, Err(Error::Lost(_))), "a ticket is good for once");
+    lease.release().await.unwrap();
+    giver.lock("moving").try_acquire().await.unwrap().expect("it is free").release().await.unwrap();
+}
+
+async fn a_reader_becomes_the_writer_when_the_others_are_gone(place: Place) {
+    let (one, two) = place.two().await;
+    let reader = two.rwlock("book").read().ttl(TTL).acquire().await.unwrap();
+    let mut writer = one.rwlock("book").upgradeable().ttl(TTL).acquire().await.unwrap();
+    assert!(writer.try_upgrade().await.unwrap().is_none(), "somebody reads: {}", place.url);
+    let old = writer.token();
+    let upgrade = tokio::spawn(async move { (writer.upgrade().await, writer) });
+    until("no more readers are let in", async || {
+        match two.rwlock("book").read().try_acquire().await.unwrap() {
+            Some(reader) => {
+                reader.release().await.unwrap();
+                false
+            }
+            None => true,
+        }
+    })
+    .await;
+    reader.release().await.unwrap();
+    let (upgraded, mut writer) = upgrade.await.unwrap();
+    assert!(upgraded.unwrap() > old);
+    assert!(two.rwlock("book").read().try_acquire().await.unwrap().is_none());
+    writer.downgrade().await.unwrap();
+    two.rwlock("book").read().try_acquire().await.unwrap().expect("a reader again").release().await.unwrap();
+    writer.release().await.unwrap();
+}
+
+async fn a_downgrade_is_refused_and_changes_nothing(place: Place) {
+    let (one, two) = place.two().await;
+    let mut writer = one.rwlock("book").write().ttl(TTL).acquire().await.unwrap();
+    assert!(matches!(writer.downgrade().await, Err(Error::Unsupported(_))), "{}", place.url);
+    assert!(two.rwlock("book").read().try_acquire().await.unwrap().is_none(), "it is the writer still");
+    writer.release().await.unwrap();
+}
+
+async fn a_name_stays_shut_for_at_least_as_long_as_it_was_to(place: Place) {
+    let (one, two) = place.two().await;
+    let least = BEYOND_TTL;
+    let start = one.clock().now();
+    one.lock("task").ttl(TTL).at_least(least).acquire().await.unwrap().release().await.unwrap();
+    assert!(two.lock("task").try_acquire().await.unwrap().is_none());
+    assert!(two.inspect("task").await.unwrap().closed.is_some(), "{}", place.url);
+    two.lock("task").acquire_within(TTL * 20).await.unwrap().release().await.unwrap();
+    assert!(one.clock().now().since(start) >= least, "not before its time: {}", place.url);
+}
+
+async fn what_is_done_once_is_told_to_whoever_comes_later(place: Place) {
+    let (one, two) = place.two().await;
+    let ran = one.once("report").run(async |_| Ok::<_, ()>(17)).await.unwrap();
+    assert!(matches!(ran, OnceOutcome::Ran(Ok(17))));
+    let again = two.once("report").run(async |_| -> Result<(), ()> { panic!("it is done") }).await.unwrap();
+    let OnceOutcome::AlreadyDone { by, .. } = again else { panic!("it is done: {}", place.url) };
+    assert_eq!(by, one.owner().id());
+}
+
+#[tokio::test]
+async fn a_lock_of_sqlite_and_redis_excludes_those_who_know_one_of_them() {
+    let (old, Some(new)) = (sqlite_file(), redis()) else { return };
+    let ((old_one, old_two), (new_one, new_two)) = (old.two().await, new.two().await);
+    let both = old_one.lock("x").ttl(TTL).and(new_one.lock("x").ttl(TTL));
+    let pair = both.acquire().await.unwrap();
+    assert!(old_two.lock("x").try_acquire().await.unwrap().is_none());
+    assert!(new_two.lock("x").try_acquire().await.unwrap().is_none());
+    tokio::time::sleep(BEYOND_TTL).await;
+    pair.check().expect("both are renewed");
+    pair.release().await.unwrap();
+    let lease = new_two.lock("x").try_acquire().await.unwrap().expect("it is free");
+    assert!(both.try_acquire().await.unwrap().is_none());
+    old_two.lock("x").try_acquire().await.unwrap().expect("none was taken").release().await.unwrap();
+    lease.release().await.unwrap();
+}
+
+/// Defines a module of tests for one store: the checks that apply to all stores, and those listed.
+macro_rules! checks {
+    ($store:ident = $start:expr $(, $check:ident)*) => {
+        mod $store {
+            use super::*;
+
+            checks!(@tests $start;
+                several_names_are_taken_all_or_none,
+                one_leads_after_the_other_and_whoever_watches_knows,
+                a_name_stays_shut_for_at_least_as_long_as_it_was_to
+                $(, $check)*
+            );
+        }
+    };
+    (@tests $start:expr; $($check:ident),+) => {
+        $(#[tokio::test]
+        async fn $check() {
+            let Some(place) = $start else { return };
+            super::$check(place).await;
+        })+
+    };
+}
+
+checks!(
+    sqlite = Some(sqlite_file()),
+    what_is_done_once_is_told_to_whoever_comes_later,
+    a_lease_goes_to_another_owner_and_is_never_free,
+    a_reader_becomes_the_writer_when_the_others_are_gone
+);
+checks!(
+    redis = redis(),
+    what_is_done_once_is_told_to_whoever_comes_later,
+    a_lease_goes_to_another_owner_and_is_never_free,
+    a_reader_becomes_the_writer_when_the_others_are_gone
+);
+checks!(
+    redis_cluster = cluster(),
+    what_is_done_once_is_told_to_whoever_comes_later,
+    a_lease_goes_to_another_owner_and_is_never_free,
+    a_reader_becomes_the_writer_when_the_others_are_gone
+);
+checks!(
+    etcd = etcd(),
+    what_is_done_once_is_told_to_whoever_comes_later,
+    a_downgrade_is_refused_and_changes_nothing
+);
+checks!(redlock = quorum());

@@ -1,0 +1,78 @@
+//! Injects at least twenty host faults per store: contending processes are frozen, starved of CPU and have
+//! their clocks stepped.
+
+use std::time::Duration;
+
+use leasehold_conformance::{Happened, Least, Record};
+use leasehold_core::Clock;
+use leasehold_harness::faults::hardship::{Hardship, Quarters};
+use leasehold_harness::servers::site::{Kind, Site};
+use leasehold_harness::servers::there;
+use leasehold_harness::workloads::fight::fight_until_conclusive;
+use leasehold_witness::fight::Fight;
+
+const PROCESSES: u32 = 8;
+/// The shortest TTL that every store supports.
+const TTL: Duration = Duration::from_secs(2);
+const LEAST: Least = Least { grants: 50, contended: 10, faults: 20 };
+
+/// Runs the test and returns its history, or `None` if it was skipped.
+async fn endured(kind: Kind) -> Option<Vec<Record>> {
+    let site = there(Site::open(kind, PROCESSES + 4))?;
+    let quarters: Vec<_> = there(Hardship::ALL.into_iter().map(Quarters::open).collect())?;
+    let plan = Fight {
+        name: "fight".to_owned(),
+        processes: PROCESSES,
+        lasting: TTL * 7,
+        ttl: TTL,
+        hold: Duration::from_millis(60),
+        rest: TTL / 8,
+        fair: false,
+        disturbed: false,
+        patient: true,
+        calm: TTL,
+        seed: 1,
+    };
+    let rounds = fight_until_conclusive(&quarters, &site.url(), &plan, LEAST).await.unwrap();
+    rounds.iter().for_each(|(_, report)| println!("{report}"));
+    Some(rounds.into_iter().flat_map(|(fought, _)| fought.history).collect())
+}
+
+#[tokio::test]
+async fn on_sqlite_whose_tokens_go_by_the_clocks_of_its_clients() {
+    let Some(history) = endured(Kind::Sqlite).await else { return };
+    let now = Clock::system().wall_micros();
+    let is_ahead =
+        |record: &Record| matches!(record.what, Happened::Granted { token, .. } if token.get() > now);
+    assert!(history.iter().any(is_ahead), "no client has seen its clock step");
+}
+
+#[tokio::test]
+async fn on_redis() {
+    endured(Kind::Redis).await;
+}
+
+#[tokio::test]
+async fn on_etcd() {
+    endured(Kind::Etcd).await;
+}
+
+#[tokio::test]
+async fn on_zookeeper() {
+    endured(Kind::Zookeeper).await;
+}
+
+#[tokio::test]
+async fn on_postgres() {
+    endured(Kind::Postgres).await;
+}
+
+#[tokio::test]
+async fn on_mariadb() {
+    endured(Kind::Mariadb).await;
+}
+
+#[tokio::test]
+async fn on_mysql() {
+    endured(Kind::Mysql).await;
+}

@@ -1,0 +1,19 @@
+//! Tests with many processes, real servers and injected faults. A test's name contains the store that it runs on.
+#![expect(
+    clippy::expect_used,
+    clippy::unwrap_used,
+    reason = "a failed unwrap fails the test and names the line"
+)]
+
+mod bank;
+mod every_store;
+mod faults;
+mod fight;
+mod foreign;
+mod hardship;
+mod net;
+mod partitions;
+mod primitives;
+mod redis;
+mod redlock;
+mod sqlite;

@@ -1,0 +1,26 @@
+//! Tests what each store guarantees when the network is partitioned while a command or program holds a lock.
+
+mod command;
+mod elected;
+mod holder;
+mod redis_cluster;
+mod redis_sentinel;
+mod redlock;
+
+use std::time::Duration;
+
+use leasehold_core::Clock;
+use leasehold_harness::servers::there;
+
+/// The timeout for any expected event.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Polls until `holds` returns true.
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let clock = Clock::system();
+    let end = clock.now().after(PATIENCE);
+    while !holds() {
+        assert!(clock.now() < end, "in vain: {what}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}

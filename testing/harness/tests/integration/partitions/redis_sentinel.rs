@@ -1,0 +1,77 @@
+//! Tests a master and two replicas, each with a sentinel on its host, when the master is partitioned off
+//! together with a client.
+
+use leasehold_harness::servers::NoServer;
+use leasehold_harness::servers::net::Net;
+use leasehold_harness::servers::sentinel::{Shape, Watched};
+
+use super::command::Run;
+use super::{there, until};
+
+/// The hosts of the two clients.
+const ONE: usize = 3;
+const OTHER: usize = 4;
+
+struct World {
+    // Declared first, so that the servers are dropped before the network.
+    watched: Watched,
+    net: Net,
+    folder: tempfile::TempDir,
+}
+
+impl World {
+    fn start() -> Result<Self, NoServer> {
+        let net = Net::start(5)?;
+        let watched = Watched::start(&Shape { hosts: net.hosts[..3].to_vec(), ..Shape::default() })?;
+        Ok(Self { watched, net, folder: tempfile::tempdir()? })
+    }
+
+    fn run(&self, host: usize, who: &str, more: &str) -> Run {
+        Run::start(&self.net.hosts[host], &self.watched.url(more), self.folder.path(), who)
+    }
+
+    /// Waits until the second client is queued, isolates the master with the first client, and waits for the
+    /// failover.
+    fn parts(&self) {
+        until("the second stands in line", || self.watched.has(0, "lh:{lock:x}:p"));
+        self.net.cut(&[0, ONE], &[1, 2, OTHER]).unwrap();
+        self.watched.master_after(0).unwrap();
+    }
+}
+
+#[test]
+fn with_replicas_that_must_have_it_a_command_beside_the_old_master_is_dead_before_the_next() {
+    let Some(world) = there(World::start()) else { return };
+    let mut first = world.run(ONE, "first", "?min_replicas=1");
+    let (_, low) = first.runs();
+    let mut second = world.run(OTHER, "second", "?min_replicas=1");
+    world.parts();
+    first.is_lost();
+    let (entered, high) = second.runs();
+    assert!(first.last() < entered, "both were in: until {:?}, from {entered:?}", first.last());
+    assert!(low < high, "{low:?}, {high:?}");
+    world.net.heal().unwrap();
+    second.stops();
+    let mut third = world.run(ONE, "third", "?min_replicas=1");
+    let (_, highest) = third.runs();
+    assert!(high < highest, "{high:?}, {highest:?}");
+    third.stops();
+}
+
+#[test]
+fn without_them_both_may_live_for_a_while_and_the_token_tells_them_apart() {
+    let Some(world) = there(World::start()) else { return };
+    let mut first = world.run(ONE, "first", "");
+    let (_, low) = first.runs();
+    let second = world.run(OTHER, "second", "");
+    world.parts();
+    let (entered, high) = second.runs();
+    assert!(low < high, "{low:?}, {high:?}");
+    // This is why exclusion is not guaranteed: the old master keeps renewing the first lease.
+    until("the first one lives on", || first.last() > entered);
+    world.net.heal().unwrap();
+    // Once the old master is demoted, the first client learns of its loss.
+    first.is_lost();
+    let dead = first.last();
+    until("the second one lives on", || second.last() > dead);
+}

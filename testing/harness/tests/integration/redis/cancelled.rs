@@ -1,0 +1,24 @@
+//! A tenth of what `cargo xtask prove cancelled-redis` does: 1,000 acquires that are dropped on a real Redis server.
+
+use leasehold_harness::servers::there;
+use leasehold_harness::workloads::cancelled::{cancelled, server};
+
+const MAX_ROUNDS: u64 = 10;
+
+#[test]
+fn a_thousand_acquires_that_are_dropped_after_each_poll_leave_no_key_and_no_place() {
+    let Some(server) = there(server()) else { return };
+    // How many acquires complete before they are dropped depends on the machine's load.
+    let (mut dropped, mut done, mut looks) = (0, 0, 0);
+    for seed in 1..=MAX_ROUNDS {
+        let round = cancelled(&server, 1000, seed).unwrap();
+        println!("{round:?}");
+        dropped += round.dropped;
+        done += round.done;
+        looks += round.looks;
+        if dropped > 300 && done > 100 && looks > 100 {
+            return;
+        }
+    }
+    panic!("too little happened: {dropped} dropped, {done} completed, {looks} inspections");
+}

@@ -1,0 +1,369 @@
+//! Tests Redlock on real Redis nodes that die, pause, lose data or are misconfigured.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use leasehold::{Check, Clock, Code, Error, Health, LeaseState, Leasehold, Token};
+use leasehold_harness::programs;
+use leasehold_harness::servers::nodes::{Nodes, url};
+use leasehold_harness::servers::redis::{Redis, ask};
+use leasehold_harness::servers::{Server, there};
+use rustix::process::Signal;
+
+const TTL: Duration = Duration::from_secs(2);
+const RUN_TTL: Duration = Duration::from_secs(3);
+/// The timeout for any expected event.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Starts `count` nodes, or prints a skip notice and returns `None`.
+fn nodes(count: usize) -> Option<Nodes> {
+    there(Nodes::start(count, &Redis::default()))
+}
+
+/// Connects without a restart delay, since the nodes have just started.
+async fn client(nodes: &Nodes) -> Leasehold {
+    connect(&nodes.url("?restart_delay=0s")).await
+}
+
+async fn connect(url: &str) -> Leasehold {
+    Leasehold::builder().timeout(Duration::from_secs(1)).connect(url).await.unwrap()
+}
+
+async fn token(client: &Leasehold, name: &str) -> Token {
+    let lease = client.lock(name).ttl(TTL).acquire_within(PATIENCE).await.unwrap();
+    let token = lease.token();
+    lease.release().await.unwrap();
+    token
+}
+
+/// Polls until `holds` returns true.
+async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let clock = Clock::system();
+    let end = clock.now().after(PATIENCE);
+    while !holds() {
+        assert!(clock.now() < end, "in vain: {what}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+#[tokio::test]
+async fn two_of_five_may_die_or_stand_still() {
+    let Some(mut nodes) = nodes(5) else { return };
+    let client = client(&nodes).await;
+    let mut last = token(&client, "x").await;
+    let mut rises = async |what: &str| {
+        let token = token(&client, "x").await;
+        assert!(token > last, "{what}: {token:?} after {last:?}");
+        last = token;
+    };
+    nodes.servers[4].signal(Signal::STOP).unwrap();
+    for _ in 0..20 {
+        rises("one stands still").await;
+    }
+    nodes.servers[0].kill();
+    rises("and one is dead").await;
+    nodes.servers[4].kill();
+    rises("two are dead").await;
+    nodes.servers[0].go_on().unwrap();
+    nodes.servers[4].go_on().unwrap();
+    rises("they are there again").await;
+}
+
+#[tokio::test]
+async fn one_that_stands_still_holds_nobody_up() {
+    let Some(nodes) = nodes(5) else { return };
+    // A timeout so long that waiting for the node would show, even on a busy machine.
+    let client = connect(&nodes.url("?restart_delay=0s&node_timeout=10s")).await;
+    token(&client, "x").await;
+    nodes.servers[2].signal(Signal::STOP).unwrap();
+    let clock = Clock::system();
+    let start = clock.now();
+    let lease = client.lock("x").ttl(Duration::from_secs(300)).acquire_within(PATIENCE).await.unwrap();
+    client.inspect("x").await.unwrap();
+    lease.release().await.unwrap();
+    assert!(clock.now().since(start) < Duration::from_secs(10), "it was waited for");
+}
+
+#[tokio::test]
+async fn three_dead_ones_are_named_within_the_deadline() {
+    let Some(mut nodes) = nodes(5) else { return };
+    let client = client(&nodes).await;
+    token(&client, "x").await;
+    nodes.servers[..3].iter_mut().for_each(Server::kill);
+    let clock = Clock::system();
+    let start = clock.now();
+    let error = client.lock("x").ttl(TTL).acquire_within(PATIENCE).await.unwrap_err();
+    assert!(clock.now().since(start) < PATIENCE, "within the deadline: {error}");
+    assert_eq!(error.code(), Code::QUORUM, "{error}");
+    let told = error.to_string();
+    assert!(told.contains("2 of 5 nodes answered, 3 are needed"), "{told}");
+    for server in &nodes.servers {
+        assert!(told.contains(&server.address().to_string()), "{told}");
+    }
+    // The partial grants on the live nodes are released.
+    until("nothing is left", || nodes.having("lock:x") == 0).await;
+}
+
+#[tokio::test]
+async fn a_node_that_may_have_forgotten_has_no_say() {
+    let Some(mut nodes) = nodes(3) else { return };
+    let url = nodes.url("?longest_ttl=3s");
+    let one = Leasehold::builder().timeout(Duration::from_millis(200)).connect(&url).await.unwrap();
+    // Freshly started nodes may have lost leases, so they cannot vote. On a busy machine some may also time
+    // out.
+    let clock = Clock::system();
+    let end = clock.now().after(PATIENCE);
+    loop {
+        let error = one.lock("x").ttl(TTL).attempt().await.unwrap_err();
+        assert!(matches!(error, Error::Store(_)), "{error}");
+        if error.to_string().contains("started recently") {
+            break;
+        }
+        assert!(clock.now() < end, "{error}");
+    }
+    let lease = one.lock("x").ttl(TTL).or_wait().await;
+    // Restart two nodes without data, so that a majority has forgotten the holder.
+    for node in 0..2 {
+        nodes.servers[node].go_on().unwrap();
+    }
+    let two = connect(&url).await;
+    loop {
+        match two.lock("x").ttl(TTL).attempt().await {
+            Ok(_) => {
+                assert_ne!(lease.state(), LeaseState::Held, "two hold it");
+                break;
+            }
+            Err(Error::Busy(_)) => {}
+            Err(error) => assert!(matches!(error, Error::Store(_)), "{error}"),
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Retries an acquire while the nodes cannot vote yet.
+trait OrWait {
+    async fn or_wait(self) -> leasehold::Lease;
+}
+
+impl OrWait for leasehold::Lock {
+    async fn or_wait(self) -> leasehold::Lease {
+        let clock = Clock::system();
+        let end = clock.now().after(PATIENCE);
+        loop {
+            match self.clone().attempt().await {
+                Ok(lease) => return lease,
+                Err(error) => assert!(clock.now() < end, "in vain: {error}"),
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_server_under_two_names_has_one_vote() {
+    let Some(nodes) = nodes(2) else { return };
+    let addresses = [
+        nodes.servers[0].address().to_string(),
+        format!("localhost:{}", nodes.servers[0].address().port()),
+        nodes.servers[1].address().to_string(),
+    ];
+    // The only live server is listed twice, which must not count as two of three.
+    let mut nodes = nodes;
+    nodes.servers[1].kill();
+    let client = connect(&url(addresses.into_iter(), "?restart_delay=0s")).await;
+    let error = client.lock("x").ttl(TTL).attempt().await.unwrap_err();
+    assert_eq!(error.code(), Code::QUORUM, "{error}");
+    assert!(error.to_string().contains("this is the same server as"), "{error}");
+}
+
+#[tokio::test]
+async fn a_replica_has_no_say() {
+    let Some(mut nodes) = nodes(3) else { return };
+    let port = nodes.servers[0].address().port().to_string();
+    assert!(ask(&nodes.servers[1], &["REPLICAOF", "127.0.0.1", &port]).unwrap().starts_with("+OK"));
+    let client = client(&nodes).await;
+    token(&client, "x").await;
+    nodes.servers[2].kill();
+    let error = client.lock("x").ttl(TTL).acquire_within(PATIENCE).await.unwrap_err();
+    assert_eq!(error.code(), Code::QUORUM, "{error}");
+    assert!(error.to_string().contains("a replica of 127.0.0.1"), "{error}");
+}
+
+#[tokio::test]
+async fn a_command_is_dead_in_time_when_three_vanish() {
+    let Some(mut nodes) = nodes(5) else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let beat = folder.path().join("beat");
+    let script = format!("while :; do date >> {}; sleep 0.02; done", beat.display());
+    let mut command = tokio::process::Command::new(programs::leasehold().unwrap());
+    command.args(["run", "x", "--ttl", "3s", "--", "sh", "-c", &script]);
+    command.env("LEASEHOLD_STORE", nodes.url("?restart_delay=0s"));
+    command.env("XDG_STATE_HOME", folder.path()).env("XDG_CONFIG_HOME", folder.path());
+    command.stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
+    let run = command.spawn().unwrap();
+    until("it holds", || beat.exists() && nodes.having("lock:x") == 5).await;
+    let clock = Clock::system();
+    let start = clock.now();
+    nodes.servers[..2].iter_mut().for_each(Server::kill);
+    nodes.servers[2].signal(Signal::STOP).unwrap();
+    let output = run.wait_with_output().await.unwrap();
+    assert!(!output.status.success());
+    let told = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(told.contains("LH0031"), "{told}");
+    // The command must die within one TTL, after which its lease has expired on every node.
+    let last = std::fs::metadata(&beat).unwrap().modified().unwrap().elapsed().unwrap();
+    let lived = clock.now().since(start).saturating_sub(last);
+    assert!(lived < RUN_TTL, "the command lived for {lived:?}");
+}
+
+/// Returns the result of the doctor's `members` check for this URL.
+async fn members(url: &str) -> Check {
+    let checks = connect(url).await.checkup(TTL).await.unwrap();
+    checks.into_iter().find(|check| check.name == "members").unwrap()
+}
+
+#[tokio::test]
+async fn a_client_with_a_list_that_was_replaced_is_refused() {
+    let Some(nodes) = nodes(5) else { return };
+    let addresses: Vec<String> = nodes.servers.iter().map(|server| server.address().to_string()).collect();
+    let of = |count: usize, more: &str| url(addresses[..count].iter().cloned(), more);
+    let three = of(3, "?restart_delay=0s");
+    let old = connect(&three).await;
+    token(&old, "x").await;
+    assert_eq!(members(&three).await.health, Health::Ok);
+    // The node list grows with a higher epoch, so a new client with the old list gets no majority.
+    let five = of(5, "?restart_delay=0s&epoch=2");
+    let last = token(&connect(&five).await, "x").await;
+    let error = connect(&three)
+        .await
+        .lock("x")
+        .ttl(TTL)
+        .attempt()
+        .await
+        .expect_err("a client with the replaced node list must be refused");
+    let told = error.to_string();
+    assert!(told.contains("epoch 2 has") && told.contains("this client has epoch 0"), "{told}");
+    assert!(addresses.iter().all(|address| told.contains(address)), "{told}");
+    assert!(error.help().unwrap().contains("epoch=2"), "{error:?}");
+    // A connected client continues until its connections close, so the operator must close them when changing
+    // the list.
+    for server in &nodes.servers[..3] {
+        drop(ask(server, &["CLIENT", "KILL", "TYPE", "normal"]));
+    }
+    let refused = async |client: &Leasehold| match client.lock("x").ttl(TTL).attempt().await {
+        Ok(lease) => {
+            lease.release().await.unwrap();
+            false
+        }
+        Err(error) => error.to_string().contains("epoch 2 has"),
+    };
+    let clock = Clock::system();
+    let end = clock.now().after(PATIENCE);
+    while !refused(&old).await {
+        assert!(clock.now() < end, "it goes on with the old list");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    // Current clients work regardless of node order, or of one node that disagrees.
+    let mut turned = addresses.clone();
+    turned.reverse();
+    let turned = url(turned.into_iter(), "?restart_delay=0s&epoch=2");
+    assert!(ask(&nodes.servers[0], &["HSET", "leasehold:quorum:lock:", "other:1", "9 1"]).is_ok());
+    assert!(token(&connect(&turned).await, "x").await > last);
+    assert_eq!(members(&turned).await.health, Health::Ok);
+}
+
+#[tokio::test]
+async fn clients_that_name_other_nodes_are_warned_of_and_not_stopped() {
+    let Some(nodes) = nodes(5) else { return };
+    let addresses: Vec<String> = nodes.servers.iter().map(|server| server.address().to_string()).collect();
+    let of = |some: &[usize]| url(some.iter().map(|at| addresses[*at].clone()), "?restart_delay=0s");
+    let (one, other) = (of(&[0, 1, 2]), of(&[2, 3, 4]));
+    token(&connect(&one).await, "x").await;
+    token(&connect(&other).await, "x").await;
+    for url in [&one, &other] {
+        let check = members(url).await;
+        assert_eq!(check.health, Health::Warning, "{check:?}");
+        assert!(check.says.contains(&addresses[0]) && check.says.contains(&addresses[4]), "{check:?}");
+        assert!(check.fix.is_some_and(|fix| fix.contains("epoch=")));
+    }
+    // Third-party clients on the same nodes register no list and are not checked.
+    assert!(ask(&nodes.servers[2], &["SET", "lock:foreign", "x", "NX", "PX", "1000"]).is_ok());
+}
+
+#[tokio::test]
+async fn answers_that_come_when_most_of_the_ttl_is_over_are_no_lease() {
+    let Some(nodes) = nodes(5) else { return };
+    let client = client(&nodes).await;
+    token(&client, "x").await;
+    for server in &nodes.servers {
+        assert!(ask(server, &["CLIENT", "PAUSE", "4000", "ALL"]).is_ok());
+    }
+    let error = client.lock("x").ttl(TTL).attempt().await.unwrap_err();
+    assert!(error.to_string().contains("0 of 5 nodes answered"), "{error}");
+    // Grants that executed late are released, so they do not block the next client for a TTL.
+    client.lock("x").ttl(TTL).or_wait().await.release().await.unwrap();
+    until("nothing is left", || nodes.having("lock:x") == 0).await;
+}
+
+#[tokio::test]
+async fn who_waited_for_long_has_the_whole_ttl() {
+    let Some(nodes) = nodes(3) else { return };
+    let (one, two) = (client(&nodes).await, client(&nodes).await);
+    let held = one.lock("x").ttl(TTL).acquire().await.unwrap();
+    let waits = tokio::spawn(async move { two.lock("x").ttl(TTL).acquire_within(PATIENCE).await });
+    tokio::time::sleep(TTL * 2).await;
+    held.release().await.unwrap();
+    let lease = waits.await.unwrap().unwrap();
+    // The TTL counts from the successful attempt, not the first. A busy machine may use up part of it.
+    assert!(lease.remaining() > TTL / 2, "{:?}", lease.remaining());
+    tokio::time::sleep(TTL * 2).await;
+    lease.check().expect("it is renewed");
+}
+
+#[tokio::test]
+async fn nodes_that_forget_one_after_the_other_lose_nothing() {
+    let Some(mut nodes) = nodes(3) else { return };
+    let (one, two) = (client(&nodes).await, client(&nodes).await);
+    let lease = one.lock("x").ttl(TTL).acquire().await.unwrap();
+    // A node's key may belong to another client's brief attempt, so compare it with the holder's.
+    let on = |nodes: &Nodes, node: usize| {
+        let told = ask(&nodes.servers[node], &["GET", "lock:x"]).unwrap_or_default();
+        // The value starts with the claim ID. The rest differs between nodes.
+        told.lines().nth(1).and_then(|value| value.get(..16)).map(str::to_owned)
+    };
+    until("each has it", || nodes.having("lock:x") == 3).await;
+    let value = on(&nodes, 0);
+    let each_has_it = |nodes: &Nodes| (0..3).all(|node| on(nodes, node) == value);
+    for node in [2, 1, 0, 2] {
+        until("each has it", || each_has_it(&nodes)).await;
+        nodes.servers[node].go_on().unwrap();
+        match two.lock("x").ttl(TTL).try_acquire().await {
+            Ok(None) | Err(Error::Store(_)) => {}
+            other => panic!("it is held: {other:?}"),
+        }
+    }
+    until("each has it", || each_has_it(&nodes)).await;
+    lease.check().expect("it is held all the time");
+    lease.release().await.unwrap();
+}
+
+#[tokio::test]
+async fn what_is_no_lock_in_its_place_is_told_and_left_alone() {
+    let Some(nodes) = nodes(5) else { return };
+    let client = client(&nodes).await;
+    for count in [3, 5] {
+        for server in &nodes.servers[..count] {
+            // Retry, since nodes that granted the lock release it in the background.
+            until("there is something else in its place", || {
+                drop(ask(server, &["HSET", "lock:data", "field", "user-data"]));
+                ask(server, &["HGET", "lock:data", "field"]).is_ok_and(|said| said.contains("user-data"))
+            })
+            .await;
+        }
+        let error = client.lock("data").ttl(TTL).acquire_within(PATIENCE).await.unwrap_err();
+        assert!(error.to_string().contains("the key lock:data is a hash"), "{error}");
+    }
+    for server in &nodes.servers {
+        assert!(ask(server, &["HGET", "lock:data", "field"]).unwrap().contains("user-data"));
+    }
+}

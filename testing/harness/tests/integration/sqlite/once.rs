@@ -1,0 +1,17 @@
+//! A short version of the extended `once` test: 50 processes are killed and frozen at random points.
+
+use std::time::Duration;
+
+use leasehold_harness::workloads::once::{Plan, once};
+
+const SECONDS: u64 = 6;
+
+#[tokio::test]
+async fn fifty_processes_that_are_killed_at_random_have_each_effect_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let plan =
+        Plan { processes: 50, lasting: Duration::from_secs(SECONDS), ttl: Duration::from_secs(1), seed: 1 };
+    let outcome = once(&plan, folder.path()).await.unwrap();
+    println!("{outcome}");
+    outcome.judge(SECONDS).unwrap();
+}

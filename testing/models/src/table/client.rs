@@ -1,0 +1,229 @@
+//! A SQL client. It retries under the same id, counts validity from the send time, and releases by id.
+
+use leasehold_core::{BootTime, ServerTime, TOMBSTONE_LIFE, Token, valid_until};
+
+use super::server::{Reading, Request, Said, Stage, Verb};
+use super::{Mutant, Table, World};
+use crate::clock::at_millis;
+use crate::statement::Id;
+
+/// The client's current phase.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub enum Phase {
+    /// No active claim.
+    #[default]
+    Idle,
+    /// Acquiring the lock.
+    Claiming {
+        /// The claim id.
+        id: Id,
+        /// Whether the last request was answered.
+        heard: bool,
+    },
+    /// The lock was granted. The lease may have expired unnoticed.
+    Holding {
+        /// The claim id.
+        id: Id,
+        /// The fencing token.
+        token: Token,
+        /// The client's validity deadline.
+        until: BootTime,
+        /// When the last renewal was sent.
+        asked: u32,
+    },
+    /// Releasing a claim that may have been granted.
+    Leaving {
+        /// The claim id.
+        id: Id,
+        /// Whether to start a cooldown.
+        shuts: bool,
+    },
+}
+
+/// A client.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Client {
+    /// The client's current phase.
+    pub phase: Phase,
+    /// Number of claims so far.
+    pub claims: u8,
+    /// Number of renewals so far.
+    pub renewals: u8,
+    /// The highest token that it has seen.
+    pub seen: Option<Token>,
+    /// The last reading of the server's clock, and when it was received.
+    pub server: Option<(Reading, u32)>,
+}
+
+impl Client {
+    /// Returns the current claim id.
+    pub(super) fn id(&self) -> Option<Id> {
+        match self.phase {
+            Phase::Idle => None,
+            Phase::Claiming { id, .. } | Phase::Holding { id, .. } | Phase::Leaving { id, .. } => Some(id),
+        }
+    }
+
+    /// Returns whether the client believes that it holds the lock.
+    pub(super) fn holds(&self, time: u32) -> bool {
+        matches!(self.phase, Phase::Holding { until, .. } if at_millis(time) < until)
+    }
+
+    /// Builds a claim request with its execution deadline.
+    fn claim(&self, time: u32) -> Verb {
+        let Some((server, heard)) = self.server else {
+            return Verb::Claim { not_after: None, steps: u8::MAX, seen: self.seen };
+        };
+        let now = server.now + u64::from(time.saturating_sub(heard));
+        let not_after = Some(ServerTime::from_micros(now * 1000).after(TOMBSTONE_LIFE / 2));
+        Verb::Claim { not_after, steps: server.steps, seen: self.seen }
+    }
+}
+
+impl World {
+    fn send(&mut self, id: Id, verb: Verb) {
+        let request = Request { id, sent: self.time, verb, stage: Stage::Sent };
+        if !self.requests.contains(&request) {
+            self.requests.push(request);
+            // Sort, so that equivalent request sets are the same state.
+            self.requests.sort_by_key(|request| (request.id, request.sent));
+        }
+    }
+
+    /// Returns whether the client's current request is still pending.
+    pub(super) fn is_asking(&self, client: u8) -> bool {
+        self.requests.iter().any(|request| match self.clients[usize::from(client)].phase {
+            Phase::Idle => false,
+            Phase::Claiming { id, .. } => request.id == id && matches!(request.verb, Verb::Claim { .. }),
+            Phase::Holding { id, .. } => request.id == id && matches!(request.verb, Verb::Renew { .. }),
+            Phase::Leaving { id, .. } => request.id == id && matches!(request.verb, Verb::Release { .. }),
+        })
+    }
+}
+
+impl Table {
+    pub(super) fn ask(&self, world: &mut World, client: u8) {
+        let time = world.time;
+        let me = &mut world.clients[usize::from(client)];
+        me.claims += 1;
+        let id = (client, me.claims);
+        me.phase = Phase::Claiming { id, heard: false };
+        let claim = me.claim(time);
+        world.send(id, claim);
+    }
+
+    /// Retries a request that was not answered or not yet granted.
+    pub(super) fn ask_again(&self, world: &mut World, client: u8) {
+        let time = world.time;
+        let me = &mut world.clients[usize::from(client)];
+        match &mut me.phase {
+            Phase::Claiming { heard: false, .. } if self.is(Mutant::NewId) => self.ask(world, client),
+            Phase::Claiming { id, heard } => {
+                *heard = false;
+                let id = *id;
+                let claim = me.claim(time);
+                world.send(id, claim);
+            }
+            Phase::Leaving { id, shuts } => {
+                let (id, shuts) = (*id, *shuts);
+                world.send(id, Verb::Release { shuts });
+            }
+            Phase::Idle | Phase::Holding { .. } => {}
+        }
+    }
+
+    pub(super) fn prolong(&self, world: &mut World, client: u8) {
+        let time = world.time;
+        let me = &mut world.clients[usize::from(client)];
+        if let Phase::Holding { id, token, asked, .. } = &mut me.phase {
+            me.renewals += 1;
+            *asked = time;
+            let (id, token) = (*id, *token);
+            world.send(id, Verb::Renew { token });
+        }
+    }
+
+    /// Releases or cancels the client's claim.
+    pub(super) fn leave(&self, world: &mut World, client: u8, shuts: bool) {
+        let me = &mut world.clients[usize::from(client)];
+        if let Some(id) = me.id() {
+            me.phase = Phase::Leaving { id, shuts };
+            world.send(id, Verb::Release { shuts });
+        }
+    }
+
+    /// Crashes and restarts a client with a new connection. Its in-flight requests still arrive.
+    pub(super) fn die(&self, world: &mut World, client: u8) {
+        let (time, read) = (world.time, world.read());
+        let me = &mut world.clients[usize::from(client)];
+        world.dead.extend(me.id());
+        match &mut me.phase {
+            // The mutant reads from a file that it holds the lock, but not since when.
+            Phase::Holding { until, .. } if self.is(Mutant::BelievesItsFile) => {
+                *until = self.until(time, time, self.ttl);
+            }
+            _ => *me = Client { claims: me.claims, server: Some((read, time)), ..Client::default() },
+        }
+    }
+
+    /// Writes to the protected resource, which rejects tokens below the highest it has seen.
+    pub(super) fn write(&self, world: &mut World, client: u8) {
+        let Phase::Holding { token, .. } = world.clients[usize::from(client)].phase else { return };
+        let when = world.granted.iter().rposition(|granted| *granted == token);
+        if world.fence.is_some_and(|(highest, _)| token < highest) && !self.is(Mutant::Unfenced) {
+            world.seen.refused = true;
+            return;
+        }
+        world.overwritten |= !world.fell && world.fence.is_some_and(|(_, last)| when < last);
+        world.fence = Some((token, when));
+    }
+
+    /// Handles a response.
+    pub(super) fn hear(&self, world: &mut World, index: usize) {
+        let time = world.time;
+        let Request { id, sent, verb: _, stage } = world.requests.remove(index);
+        let Stage::Answered(read, said) = stage else { return };
+        let me = &mut world.clients[usize::from(id.0)];
+        // `Late` means that the server's clock has stepped, so discard the cached reading.
+        me.server = (said != Said::Late).then_some((read, time));
+        if me.id() != Some(id) {
+            return;
+        }
+        match (&mut me.phase, said) {
+            (Phase::Claiming { .. }, Said::Granted { token, ttl, again }) => {
+                me.seen = me.seen.max(Some(token));
+                let until = self.until(sent, time, ttl);
+                me.phase = Phase::Holding { id, token, until, asked: time };
+                world.seen.found |= again;
+                world.seen.outlived |= !world.dead.is_empty();
+                if at_millis(time) >= until {
+                    self.leave(world, id.0, false);
+                }
+            }
+            (Phase::Claiming { heard, .. }, Said::Waits | Said::Late) => *heard = true,
+            (Phase::Claiming { .. }, Said::Spent)
+            | (Phase::Holding { .. }, Said::Lost)
+            | (Phase::Leaving { .. }, Said::Released) => me.phase = Phase::Idle,
+            (Phase::Holding { until, asked, .. }, Said::Kept(ttl)) => {
+                let over = at_millis(time) >= *until;
+                let sent = if self.is(Mutant::CountsForLast) { *asked } else { sent };
+                let then = self.until(sent, time, ttl);
+                // A lost lease must stay lost, because its holder may have acted on the loss.
+                if !over || self.is(Mutant::ComesBack) {
+                    world.came_back |= over && at_millis(time) < then;
+                    world.seen.renewed |= *until < then;
+                    *until = then.max(*until);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns a lease's validity deadline.
+    fn until(&self, sent: u32, heard: u32, ttl: std::time::Duration) -> BootTime {
+        if self.is(Mutant::NoMargin) {
+            return at_millis(sent).after(ttl);
+        }
+        valid_until(at_millis(if self.is(Mutant::CountsFromReply) { heard } else { sent }), ttl)
+    }
+}

@@ -1,0 +1,545 @@
+//! A ZooKeeper client, with one session, one connection and one claim at a time.
+//!
+//! Lease validity counts from the last session touch that is known to have reached the leader before a quorum
+//! write for the lease.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use leasehold_core::BootTime;
+
+use super::ensemble::{Forward, Health, Node, Session, SessionId, Write};
+use super::{Id, Mutant, World, ZooKeeper};
+use crate::clock::{at, holds_until};
+
+/// The client's current phase.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub enum Phase {
+    /// No active claim.
+    #[default]
+    Idle,
+    /// A create request is in flight on the current connection.
+    Asking(Id),
+    /// The connection broke, so it is unknown whether the node was created.
+    Searching {
+        /// The claim id.
+        id: Id,
+        /// Whether a request is in flight.
+        asked: bool,
+    },
+    /// The node is in the queue, behind another.
+    Waiting {
+        /// The claim id.
+        id: Id,
+        /// The node.
+        node: Node,
+        /// The waiter's progress.
+        stage: Stage,
+    },
+    /// The lock was granted.
+    Holding {
+        /// The claim id.
+        id: Id,
+        /// The fencing token.
+        token: u8,
+        /// The time from which validity counts.
+        base: u8,
+        /// The client's validity deadline.
+        until: BootTime,
+        /// Whether a renewal is in flight.
+        renewing: bool,
+        /// The transaction that created the node.
+        made: u8,
+    },
+    /// Renewing another session's lease, by replacing that session's node.
+    Taking {
+        /// The claim id.
+        id: Id,
+        /// The node to replace.
+        node: Node,
+        /// The validity deadline that applies meanwhile, if any.
+        until: Option<BootTime>,
+        /// Whether a request is in flight.
+        asked: bool,
+    },
+    /// Deleting the claim's node.
+    Leaving {
+        /// The claim id.
+        id: Id,
+        /// Restricts the delete to the node created by this transaction, since another session may own the
+        /// claim by now.
+        made: Option<u8>,
+        /// Whether the delete was sent on the current connection.
+        asked: bool,
+    },
+}
+
+/// The waiter's progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Stage {
+    /// About to read the queue.
+    Look,
+    /// About to watch this claim's node.
+    Arm(Id),
+    /// Watching this claim's node.
+    Armed(Id),
+    /// First in the queue.
+    First,
+    /// Waiting for a quorum to confirm that the client's own node still exists.
+    Confirming,
+}
+
+/// A server's response. Responses arrive in order.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum Reply {
+    /// The response to a cheap request that touches the session.
+    Touched {
+        /// When the request was sent.
+        sent: u8,
+    },
+    /// The watched node was deleted.
+    Gone,
+    /// The response to a quorum write.
+    Done {
+        /// The transaction id.
+        zxid: u8,
+        /// The time from which lease validity counts.
+        base: u8,
+        /// The requested write.
+        write: Write,
+        /// Whether the write succeeded.
+        ok: bool,
+        /// The claim's node, as the server sees it at that point.
+        mine: Option<Node>,
+        /// The predecessor in the queue.
+        ahead: Option<Id>,
+    },
+}
+
+/// A client.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct Client {
+    /// The server that it is connected to.
+    pub link: Option<u8>,
+    /// How many connections it has had.
+    pub connection: u8,
+    /// The session that the client believes it has.
+    pub session: Option<SessionId>,
+    /// The last transaction seen. The client does not connect to a server that is behind it.
+    pub zxid: u8,
+    /// The send time of the latest touch that reaches the leader before any request sent from now on.
+    pub ripe: Option<u8>,
+    /// The send time of a touch that was answered less than half a tick ago.
+    pub fresh: Option<u8>,
+    /// When the client last touched its session.
+    pub touched: Option<u8>,
+    /// Unread responses.
+    pub replies: VecDeque<Reply>,
+    /// The client's current phase.
+    pub phase: Phase,
+    /// Number of claims so far.
+    pub claims: u8,
+    /// Number of renewals so far.
+    pub renewals: u8,
+}
+
+/// Returns a claim's node and its predecessor.
+fn place(line: &[Node], id: Id) -> (Option<Node>, Option<Id>) {
+    let mine = line.iter().position(|node| node.id == id);
+    let ahead = mine.and_then(|place| place.checked_sub(1)).map(|place| line[place].id);
+    (mine.map(|place| line[place]), ahead)
+}
+
+impl Client {
+    /// Returns the current claim id.
+    pub(super) fn id(&self) -> Option<Id> {
+        match self.phase {
+            Phase::Idle => None,
+            Phase::Asking(id)
+            | Phase::Searching { id, .. }
+            | Phase::Waiting { id, .. }
+            | Phase::Holding { id, .. }
+            | Phase::Taking { id, .. }
+            | Phase::Leaving { id, .. } => Some(id),
+        }
+    }
+
+    /// Returns the transaction that created the client's own node. A release over any session deletes only
+    /// that node, because another client may have taken the claim over.
+    fn made(&self) -> Option<u8> {
+        match self.phase {
+            Phase::Holding { made, .. } => Some(made),
+            Phase::Leaving { made, .. } => made,
+            _ => None,
+        }
+    }
+
+    /// Returns whether the client believes that it holds the lock.
+    pub(super) fn holds(&self, time: u8) -> bool {
+        match self.phase {
+            Phase::Holding { until, .. } | Phase::Taking { until: Some(until), .. } => at(time) < until,
+            _ => false,
+        }
+    }
+
+    /// Advances by half a tick, after which a fresh touch has reached the leader.
+    pub(super) fn ripen(&mut self) {
+        self.ripe = self.ripe.max(self.fresh.take());
+    }
+
+    /// Drops the connection and its pending responses.
+    pub(super) fn disconnect(&mut self) {
+        (self.link, self.ripe, self.fresh) = (None, None, None);
+        self.replies.clear();
+        match &mut self.phase {
+            Phase::Idle => {}
+            Phase::Asking(id) => self.phase = Phase::Searching { id: *id, asked: false },
+            Phase::Searching { asked, .. } | Phase::Leaving { asked, .. } | Phase::Taking { asked, .. } => {
+                *asked = false;
+            }
+            Phase::Waiting { stage, .. } => *stage = Stage::Look,
+            Phase::Holding { renewing, .. } => *renewing = false,
+        }
+    }
+
+    /// Fires the client's watch if this change to the queue deleted the watched node.
+    pub(super) fn notice(&mut self, before: &[Node], now: &[Node]) {
+        let Phase::Waiting { stage: Stage::Armed(ahead), .. } = self.phase else { return };
+        let stands = |line: &[Node]| line.iter().any(|node| node.id == ahead);
+        if stands(before) && !stands(now) {
+            self.replies.push_back(Reply::Gone);
+        }
+    }
+
+    /// Queues the response to a quorum write.
+    pub(super) fn answer(&mut self, zxid: u8, base: u8, write: Write, ok: bool, line: &[Node]) {
+        let (mine, ahead) = self.id().map_or((None, None), |id| place(line, id));
+        self.replies.push_back(Reply::Done { zxid, base, write, ok, mine, ahead });
+    }
+}
+
+impl ZooKeeper {
+    /// Returns the time from which validity counts for a write sent now, once it commits.
+    fn base(&self, world: &World, client: u8) -> Option<u8> {
+        let me = &world.clients[usize::from(client)];
+        if self.is(Mutant::CountsOwnSending) {
+            return Some(world.time);
+        }
+        if self.is(Mutant::CountsUnripe) { me.ripe.max(me.fresh) } else { me.ripe }
+    }
+
+    /// Sends a quorum write on the client's current connection.
+    pub(super) fn send(&self, world: &mut World, client: u8, write: Write) {
+        let base = self.base(world, client);
+        let me = &world.clients[usize::from(client)];
+        if let (Some(server), Some(session), Some(base)) = (me.link, me.session, base) {
+            let request = Forward::Request { session, conn: (client, me.connection), base, write };
+            let server = &mut world.servers[usize::from(server)];
+            server.touched.insert(session);
+            server.queue.push_back(request);
+        }
+    }
+
+    /// Opens a new session. The leader's timeout starts no earlier than now.
+    pub(super) fn open(&self, world: &mut World, client: u8, server: u8) {
+        let number = u8::try_from(world.sessions.len()).unwrap_or(u8::MAX);
+        world.sessions.push(Session { owner: server, ends: world.time + self.timeout, open: true });
+        world.clients[usize::from(client)].session = Some(number);
+        self.linked(world, client, server);
+    }
+
+    /// Reconnects the existing session. A server whose leader was deposed accepts it without the quorum
+    /// knowing.
+    pub(super) fn connect(&self, world: &mut World, client: u8, server: u8) {
+        let Some(session) = world.clients[usize::from(client)].session else { return };
+        let deposed = world.servers[usize::from(server)].health == Health::Deposed;
+        let open = if deposed {
+            world.knows_open(server, session)
+        } else {
+            world.sessions[usize::from(session)].open
+        };
+        let time = world.time;
+        let me = &mut world.clients[usize::from(client)];
+        if !open {
+            world.seen.expired |= matches!(me.phase, Phase::Holding { .. });
+            (me.session, me.phase) = (None, Phase::Idle);
+            return;
+        }
+        if !deposed {
+            let of = &mut world.sessions[usize::from(session)];
+            (of.owner, of.ends) = (server, of.ends.max(time + self.timeout));
+        }
+        if self.is(Mutant::ReconnectCounts)
+            && let Phase::Holding { until, .. } = &mut me.phase
+            && at(time) < *until
+        {
+            *until = holds_until(time, self.timeout);
+        }
+        self.linked(world, client, server);
+    }
+
+    fn linked(&self, world: &mut World, client: u8, server: u8) {
+        let time = world.time;
+        let me = &mut world.clients[usize::from(client)];
+        (me.link, me.ripe, me.fresh) = (Some(server), Some(time), None);
+        me.connection += 1;
+        if let Phase::Searching { id, .. } = me.phase {
+            if self.is(Mutant::NeverSearches) {
+                me.phase = Phase::Idle;
+            } else if self.is(Mutant::SearchesByRead) {
+                let (mine, ahead) = place(&world.seen_by(server), id);
+                let zxid = world.servers[usize::from(server)].applied;
+                self.found(world, client, zxid, time, mine, ahead);
+            }
+        }
+    }
+
+    /// Abandons the session, as the client library does when it is unrecoverable.
+    pub(super) fn forsake(&self, world: &mut World, client: u8) {
+        let me = &mut world.clients[usize::from(client)];
+        me.session = None;
+        if matches!(me.phase, Phase::Taking { .. }) {
+            me.phase = Phase::Idle;
+        }
+        if let Some(id) = me.id()
+            && !matches!(me.phase, Phase::Searching { .. })
+        {
+            me.phase = Phase::Leaving { id, made: me.made(), asked: false };
+        }
+    }
+
+    pub(super) fn ask(&self, world: &mut World, client: u8) {
+        let me = &mut world.clients[usize::from(client)];
+        me.claims += 1;
+        let id = (client, me.claims);
+        me.phase = Phase::Asking(id);
+        self.send(world, client, Write::Create(id));
+    }
+
+    /// Reads the queue from the client's server.
+    pub(super) fn look(&self, world: &mut World, client: u8) {
+        let me = &world.clients[usize::from(client)];
+        let (Some(server), Some(id)) = (me.link, me.id()) else { return };
+        let (mine, ahead) = place(&world.seen_by(server), id);
+        let me = &mut world.clients[usize::from(client)];
+        match (mine, &mut me.phase) {
+            (Some(_), Phase::Waiting { stage, .. }) => *stage = ahead.map_or(Stage::First, Stage::Arm),
+            (None, _) => me.phase = Phase::Idle,
+            _ => {}
+        }
+    }
+
+    /// Watches the predecessor's node, unless it is already deleted.
+    pub(super) fn arm(&self, world: &mut World, client: u8) {
+        let Some(server) = world.clients[usize::from(client)].link else { return };
+        let line = world.seen_by(server);
+        if let Phase::Waiting { stage, .. } = &mut world.clients[usize::from(client)].phase
+            && let Stage::Arm(ahead) = *stage
+        {
+            let stands = line.iter().any(|node| node.id == ahead) || self.is(Mutant::WatchesFromNow);
+            *stage = if stands { Stage::Armed(ahead) } else { Stage::Look };
+        }
+    }
+
+    /// Asks a quorum whether the client's node exists, once it is first in the queue.
+    pub(super) fn confirm(&self, world: &mut World, client: u8) {
+        let me = &mut world.clients[usize::from(client)];
+        let (Some(server), ripe) = (me.link, me.ripe) else { return };
+        let Phase::Waiting { id, node, stage } = &mut me.phase else { return };
+        let (id, node) = (*id, *node);
+        if self.is(Mutant::ConfirmsByRead) {
+            let zxid = world.servers[usize::from(server)].applied;
+            self.grant(world, client, zxid, ripe.unwrap_or(0), node);
+            return;
+        }
+        *stage = Stage::Confirming;
+        self.send(world, client, Write::Check(id, node.made));
+    }
+
+    pub(super) fn touch(&self, world: &mut World, client: u8) {
+        let time = world.time;
+        let me = &mut world.clients[usize::from(client)];
+        let (Some(server), Some(session)) = (me.link, me.session) else { return };
+        me.touched = Some(time);
+        me.replies.push_back(Reply::Touched { sent: time });
+        let touched: &mut BTreeSet<SessionId> = &mut world.servers[usize::from(server)].touched;
+        touched.insert(session);
+    }
+
+    /// Releases or cancels the client's claim.
+    pub(super) fn leave(&self, world: &mut World, client: u8) {
+        let me = &mut world.clients[usize::from(client)];
+        let Some(id) = me.id() else { return };
+        me.phase = Phase::Leaving { id, made: me.made(), asked: false };
+        if me.link.is_some() {
+            self.delete(world, client);
+        }
+    }
+
+    pub(super) fn delete(&self, world: &mut World, client: u8) {
+        if let Phase::Leaving { id, made, asked } = &mut world.clients[usize::from(client)].phase {
+            *asked = true;
+            let delete = Write::Delete(*id, *made);
+            self.send(world, client, delete);
+        }
+    }
+
+    pub(super) fn search(&self, world: &mut World, client: u8) {
+        if let Phase::Searching { asked, .. } = &mut world.clients[usize::from(client)].phase {
+            *asked = true;
+            self.send(world, client, Write::Nothing);
+        }
+    }
+
+    pub(super) fn renew(&self, world: &mut World, client: u8) {
+        let me = &mut world.clients[usize::from(client)];
+        if let Phase::Holding { id, renewing, made, .. } = &mut me.phase {
+            *renewing = true;
+            me.renewals += 1;
+            let (id, made) = (*id, *made);
+            self.send(world, client, Write::Check(id, made));
+        }
+    }
+
+    /// Returns whether a renewal would extend the lease.
+    pub(super) fn may_renew(&self, world: &World, client: u8) -> bool {
+        let me = &world.clients[usize::from(client)];
+        let Phase::Holding { base, renewing: false, .. } = me.phase else { return false };
+        me.renewals < self.renewals && self.base(world, client).is_some_and(|now| now > base)
+    }
+
+    /// Handles the next response.
+    pub(super) fn read(&self, world: &mut World, client: u8) {
+        let time = world.time;
+        let me = &mut world.clients[usize::from(client)];
+        match me.replies.pop_front() {
+            None => {}
+            Some(Reply::Touched { sent }) => {
+                me.fresh = me.fresh.max(Some(sent));
+                if self.is(Mutant::RenewsByRead)
+                    && let Phase::Holding { until, .. } = &mut me.phase
+                    && at(time) < *until
+                {
+                    *until = (*until).max(holds_until(sent, self.timeout));
+                }
+            }
+            Some(Reply::Gone) => {
+                if let Phase::Waiting { stage, .. } = &mut me.phase {
+                    *stage = Stage::Look;
+                }
+            }
+            Some(Reply::Done { zxid, base, write, ok, mine, ahead }) => {
+                me.zxid = me.zxid.max(zxid);
+                let base = if self.is(Mutant::CountsFromReply) { time } else { base };
+                self.hear(world, client, (zxid, base, write, ok), mine, ahead);
+            }
+        }
+    }
+
+    fn hear(
+        &self,
+        world: &mut World,
+        client: u8,
+        (zxid, base, write, ok): (u8, u8, Write, bool),
+        mine: Option<Node>,
+        ahead: Option<Id>,
+    ) {
+        let time = world.time;
+        let me = &mut world.clients[usize::from(client)];
+        match (&mut me.phase, write) {
+            (Phase::Asking(id), Write::Create(of)) if *id == of => {
+                self.place(world, client, zxid, base, mine, ahead);
+            }
+            (Phase::Searching { .. }, Write::Nothing) => self.found(world, client, zxid, base, mine, ahead),
+            (Phase::Waiting { id, node, stage: Stage::Confirming }, Write::Check(of, _)) if *id == of => {
+                let node = *node;
+                if ok {
+                    world.seen.waited = true;
+                    self.grant(world, client, zxid, base, node);
+                } else {
+                    me.phase = Phase::Idle;
+                }
+            }
+            (Phase::Holding { id, base: counts, until, renewing, .. }, Write::Check(of, _)) if *id == of => {
+                *renewing = false;
+                if !ok {
+                    // The lease may continue under another session.
+                    let until = Some(*until);
+                    me.phase =
+                        mine.map_or(Phase::Idle, |node| Phase::Taking { id: of, node, until, asked: false });
+                } else if at(time) >= *until {
+                    self.leave(world, client);
+                } else {
+                    *counts = (*counts).max(base);
+                    *until = (*until).max(holds_until(base, self.timeout));
+                    world.seen.renewed = true;
+                }
+            }
+            (Phase::Taking { id, .. }, Write::TakeOver(of, _)) if *id == of => {
+                self.taken(world, client, base, ok.then_some(zxid), mine);
+            }
+            (Phase::Taking { node, .. }, Write::Resettle(of)) if *node == of => {
+                self.taken(world, client, base, Some(zxid), mine);
+            }
+            (Phase::Leaving { id, .. }, Write::Delete(of, _)) if *id == of => me.phase = Phase::Idle,
+            _ => {}
+        }
+    }
+
+    /// Handles a node that is now in the queue, with or without a predecessor.
+    fn place(
+        &self,
+        world: &mut World,
+        client: u8,
+        zxid: u8,
+        base: u8,
+        mine: Option<Node>,
+        ahead: Option<Id>,
+    ) {
+        let me = &mut world.clients[usize::from(client)];
+        let Some(node) = mine else {
+            me.phase = Phase::Idle;
+            return;
+        };
+        match ahead {
+            None => self.grant(world, client, zxid, base, node),
+            Some(ahead) => me.phase = Phase::Waiting { id: node.id, node, stage: Stage::Arm(ahead) },
+        }
+    }
+
+    /// Handles the result of a search for the client's own node.
+    fn found(
+        &self,
+        world: &mut World,
+        client: u8,
+        zxid: u8,
+        base: u8,
+        mine: Option<Node>,
+        ahead: Option<Id>,
+    ) {
+        let me = &mut world.clients[usize::from(client)];
+        match mine {
+            // The node belongs to an abandoned session, and would expire without notice to its holder.
+            Some(node) if me.session != Some(node.session) && !self.is(Mutant::AdoptsAnothers) => {
+                self.leave(world, client);
+            }
+            Some(_) => {
+                world.seen.adopted = true;
+                self.place(world, client, zxid, base, mine, ahead);
+            }
+            None => me.phase = Phase::Idle,
+        }
+    }
+
+    fn grant(&self, world: &mut World, client: u8, zxid: u8, base: u8, node: Node) {
+        let until = holds_until(base, self.timeout);
+        if at(world.time) >= until {
+            self.leave(world, client);
+            return;
+        }
+        let token = if self.is(Mutant::TokenIsSequence) { node.sequence + 1 } else { node.czxid };
+        world.won(zxid, token);
+        let id = node.id;
+        world.clients[usize::from(client)].phase =
+            Phase::Holding { id, token, base, until, renewing: false, made: node.made };
+    }
+}

@@ -1,0 +1,211 @@
+//! Bounds and mutants of the ZooKeeper model.
+
+use super::Event;
+
+/// A deliberate protocol bug that the model checker must detect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Mutant {
+    /// A read response renews a lease.
+    RenewsByRead,
+    /// Validity is counted from the send time of the quorum write.
+    CountsOwnSending,
+    /// Validity is counted from a touch that may not have reached the leader.
+    CountsUnripe,
+    /// Validity is counted from the reply.
+    CountsFromReply,
+    /// A successful reconnect renews a lease.
+    ReconnectCounts,
+    /// A client adopts a node that another session created.
+    AdoptsAnothers,
+    /// A client does not search for its node after a lost create response.
+    NeverSearches,
+    /// A client searches for its node on a server that may be stale.
+    SearchesByRead,
+    /// The token is the node's sequence number.
+    TokenIsSequence,
+    /// A waiter is granted the lock without a quorum check that its node exists.
+    ConfirmsByRead,
+    /// A node is watched without checking that it still exists.
+    WatchesFromNow,
+    /// A takeover deletes and recreates the node in separate steps.
+    TakesOverApart,
+    /// A takeover succeeds although the node is gone.
+    TakesOverWhatIsGone,
+    /// A takeover assigns a new token.
+    TokenOfNewNode,
+}
+
+impl Mutant {
+    /// All mutants.
+    pub const ALL: [Self; 14] = [
+        Self::RenewsByRead,
+        Self::CountsOwnSending,
+        Self::CountsUnripe,
+        Self::CountsFromReply,
+        Self::ReconnectCounts,
+        Self::AdoptsAnothers,
+        Self::NeverSearches,
+        Self::SearchesByRead,
+        Self::TokenIsSequence,
+        Self::ConfirmsByRead,
+        Self::WatchesFromNow,
+        Self::TakesOverApart,
+        Self::TakesOverWhatIsGone,
+        Self::TokenOfNewNode,
+    ];
+}
+
+/// The model's configuration and bounds.
+#[derive(Debug, Clone)]
+pub struct ZooKeeper {
+    /// Number of servers that clients can connect to, excluding the leader.
+    pub servers: u8,
+    /// Number of clients.
+    pub clients: u8,
+    /// Maximum claims per client.
+    pub claims: u8,
+    /// Maximum sessions in total.
+    pub sessions: u8,
+    /// Whether each client starts with a session.
+    pub begun: bool,
+    /// Events applied to the initial state.
+    pub before: Vec<Event>,
+    /// Maximum renewals per client.
+    pub renewals: u8,
+    /// The session timeout, in halves of a tick.
+    pub timeout: u8,
+    /// The time bound.
+    pub horizon: u8,
+    /// Maximum broken connections.
+    pub breaks: u8,
+    /// Maximum server partitions.
+    pub cuts: u8,
+    /// Whether partitions may heal.
+    pub heals: bool,
+    /// Maximum server crashes.
+    pub deaths: u8,
+    /// Maximum leader elections.
+    pub elections: u8,
+    /// Maximum cancelled claims.
+    pub cancels: u8,
+    /// Maximum ping rounds that the leader misses.
+    pub stalls: u8,
+    /// Maximum lease takeovers.
+    pub takes: u8,
+    /// The active mutant, if any.
+    pub mutant: Option<Mutant>,
+}
+
+impl ZooKeeper {
+    /// Returns a configuration for breadth-first search: two servers and two clients.
+    #[must_use]
+    pub fn small(mutant: Option<Mutant>) -> Self {
+        Self {
+            servers: 2,
+            clients: 2,
+            claims: 1,
+            sessions: 3,
+            begun: true,
+            before: Vec::new(),
+            renewals: 1,
+            timeout: 4,
+            horizon: 8,
+            breaks: 1,
+            cuts: 1,
+            heals: true,
+            deaths: 1,
+            elections: 1,
+            cancels: 1,
+            stalls: 0,
+            takes: 0,
+            mutant,
+        }
+    }
+
+    /// Returns a configuration for random walks: three servers and three clients.
+    #[must_use]
+    pub fn large(mutant: Option<Mutant>) -> Self {
+        Self {
+            servers: 3,
+            clients: 3,
+            claims: 2,
+            sessions: 6,
+            begun: false,
+            renewals: 3,
+            horizon: 14,
+            breaks: 3,
+            cuts: 2,
+            elections: 2,
+            cancels: 1,
+            stalls: 1,
+            ..Self::small(mutant)
+        }
+    }
+
+    /// Returns a three-client configuration with lease takeovers, for random walks.
+    #[must_use]
+    pub fn takes_over(mutant: Option<Mutant>) -> Self {
+        let large = Self::large(mutant);
+        Self { begun: true, before: first_holds(), takes: 2, claims: 1, breaks: 2, stalls: 0, ..large }
+    }
+
+    /// Returns the smallest configuration that exposes a mutant, so that it is detected quickly.
+    #[must_use]
+    pub fn for_mutant(mutant: Mutant) -> Self {
+        let still = Self {
+            sessions: 2,
+            renewals: 0,
+            breaks: 0,
+            cuts: 0,
+            heals: false,
+            deaths: 0,
+            elections: 0,
+            cancels: 0,
+            ..Self::small(Some(mutant))
+        };
+        match mutant {
+            Mutant::RenewsByRead => {
+                let before = [first_holds(), vec![Event::Cut(0), Event::Tick]].concat();
+                Self { cuts: 1, horizon: 6, before, ..still }
+            }
+            Mutant::CountsOwnSending | Mutant::CountsUnripe => Self { deaths: 1, horizon: 6, ..still },
+            Mutant::CountsFromReply => Self { horizon: 6, ..still },
+            Mutant::ReconnectCounts => {
+                let before = [first_holds(), vec![Event::Cut(0), Event::Elect]].concat();
+                Self { breaks: 1, cuts: 1, elections: 1, horizon: 7, before, ..still }
+            }
+            // The first client's create response was lost, and the second client is queued behind it.
+            Mutant::AdoptsAnothers => {
+                let made = vec![Event::Ask(0), Event::Lead(0)];
+                let before = [made, second_watches(), vec![Event::Break(0)]].concat();
+                Self { breaks: 1, sessions: 3, horizon: 6, before, ..still }
+            }
+            Mutant::NeverSearches | Mutant::SearchesByRead => {
+                Self { clients: 1, sessions: 1, breaks: 1, horizon: 2, ..still }
+            }
+            Mutant::TokenIsSequence => Self { horizon: 3, ..still },
+            Mutant::ConfirmsByRead => {
+                let before = [first_holds(), second_watches()].concat();
+                Self { claims: 2, cuts: 1, horizon: 6, before, ..still }
+            }
+            Mutant::WatchesFromNow => Self { horizon: 3, ..still },
+            // The third client is ready to take over the first one's lease, and the second to acquire the
+            // lock.
+            Mutant::TakesOverApart | Mutant::TakesOverWhatIsGone | Mutant::TokenOfNewNode => {
+                let before = first_holds();
+                Self { clients: 3, sessions: 3, takes: 1, horizon: 6, before, ..still }
+            }
+        }
+    }
+}
+
+/// Returns the events that grant the lock to the first client.
+fn first_holds() -> Vec<Event> {
+    vec![Event::Ask(0), Event::Lead(0), Event::Apply(0), Event::Read(0)]
+}
+
+/// Returns the events that queue the second client behind the first.
+fn second_watches() -> Vec<Event> {
+    let stands = vec![Event::Ask(1), Event::Lead(1), Event::Apply(1), Event::Apply(1), Event::Read(1)];
+    [stands, vec![Event::Arm(1)]].concat()
+}

@@ -1,0 +1,8 @@
+//! Integration tests of the models: fixed scenarios and short random searches.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod etcd;
+mod quorum;
+mod shipped;
+mod table;
+mod zookeeper;

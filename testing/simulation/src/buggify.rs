@@ -1,0 +1,254 @@
+//! Buggify points: behaviours that the store contract allows but real stores rarely show, made frequent.
+//!
+//! As in FoundationDB (<https://apple.github.io/foundationdb/client-testing.html>), each scenario enables
+//! points at random, and an enabled point fires at random. They wrap the store, so neither it nor the engine
+//! needs hooks. They are not faults, and excuse no violation.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::os::fd::OwnedFd;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use fastrand::Rng;
+use futures_util::future::{Either, join_all, select};
+use leasehold_core::{
+    Capabilities, Claim, ClaimId, Cursor, Doctor, Doubt, Error, Leave, Ledger, LockName, Op, Release, Renew,
+    Renewal, Result, Snapshot, Standing, State, Store, StoreError, StoreErrorKind, Together,
+};
+use leasehold_redis::RedisStore;
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+/// One in this many points is enabled, and it fires on one in this many calls.
+const ODDS: u8 = 4;
+
+/// A rare but legal store behaviour.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Point {
+    /// A request is delayed, so that later ones overtake it.
+    LeavesLate,
+    /// A response is delayed.
+    HeardLate,
+    /// A claim is sent twice, and the second response is used.
+    StatedTwice,
+    /// A claim is executed, but its outcome is reported as unknown.
+    ClaimUnknown,
+    /// A release is executed, but its outcome is reported as unknown.
+    ReleaseUnknown,
+    /// One renewal of a batch is executed, but its outcome is reported as unknown.
+    RenewalUnknown,
+    /// A grant reserves only two tokens although more were requested.
+    ShortRun,
+    /// A spurious wake-up.
+    WokenInVain,
+    /// The store falsely reports suspected data loss.
+    DoubtInVain,
+    /// Concurrent requests cause a claim or release to be batched.
+    Crowded,
+}
+
+impl Point {
+    /// All points.
+    pub const ALL: [Self; 10] = [
+        Self::LeavesLate,
+        Self::HeardLate,
+        Self::StatedTwice,
+        Self::ClaimUnknown,
+        Self::ReleaseUnknown,
+        Self::RenewalUnknown,
+        Self::ShortRun,
+        Self::WokenInVain,
+        Self::DoubtInVain,
+        Self::Crowded,
+    ];
+}
+
+/// The buggify points of one scenario.
+#[derive(Debug, Clone)]
+pub struct Points(Arc<Mutex<Switchboard>>);
+
+#[derive(Debug)]
+struct Switchboard {
+    dice: Rng,
+    /// The enabled points, and how often each has fired.
+    fired: BTreeMap<Point, u64>,
+}
+
+impl Points {
+    /// Chooses the points for a seed. Odd seeds have none.
+    #[must_use]
+    pub fn of(seed: u64) -> Self {
+        let mut dice = Rng::with_seed(!seed);
+        let on = Point::ALL.into_iter().filter(|_| seed.is_multiple_of(2) && dice.u8(..ODDS) == 0);
+        let fired = on.map(|point| (point, 0)).collect();
+        Self(Arc::new(Mutex::new(Switchboard { dice, fired })))
+    }
+
+    /// Disables all points and returns how often each fired.
+    #[must_use]
+    pub fn end(&self) -> BTreeMap<Point, u64> {
+        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner).fired)
+    }
+
+    fn is_on(&self, point: Point) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).fired.contains_key(&point)
+    }
+
+    fn fires(&self, point: Point) -> bool {
+        let Switchboard { dice, fired } = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        fired.get_mut(&point).filter(|_| dice.u8(..ODDS) == 0).map(|times| *times += 1).is_some()
+    }
+}
+
+/// A store wrapped with buggify points.
+#[derive(Debug)]
+pub(crate) struct Buggified {
+    store: RedisStore,
+    points: Points,
+    ttl: Duration,
+    /// Renewals already reported as unknown. Their retries are spared, since a lease whose renewals all fail
+    /// is legitimately lost.
+    spoilt: Mutex<Vec<(ClaimId, u32)>>,
+}
+
+impl Buggified {
+    pub(crate) fn new(store: RedisStore, points: Points, ttl: Duration) -> Self {
+        Self { store, points, ttl, spoilt: Mutex::default() }
+    }
+
+    async fn lingering<T>(&self, call: impl Future<Output = T>) -> T {
+        let pause = (self.ttl / 100).min(Duration::from_millis(20));
+        if self.points.fires(Point::LeavesLate) {
+            sleep(pause).await;
+        }
+        let answer = call.await;
+        if self.points.fires(Point::HeardLate) {
+            sleep(pause).await;
+        }
+        answer
+    }
+
+    async fn crowded<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
+        if !self.points.fires(Point::Crowded) {
+            return call.await;
+        }
+        let name = LockName::parse("crowd")?;
+        let others = (0..3).map(|id| self.store.release(&name, ClaimId::from_bytes([id; 16]), Leave::Open));
+        match select(join_all(others), pin!(call)).await {
+            Either::Left((_, call)) => call.await,
+            Either::Right((answer, _)) => answer,
+        }
+    }
+
+    fn unknown(&self, op: Op) -> Error {
+        let error = StoreError::new(StoreErrorKind::Unavailable, op, self.to_string());
+        error.saying("its answer was not looked at").unknown().into()
+    }
+}
+
+#[async_trait]
+#[deny(clippy::missing_trait_methods)]
+impl Store for Buggified {
+    fn capabilities(&self) -> Capabilities {
+        self.store.capabilities()
+    }
+
+    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+        let mut standing = self.lingering(self.crowded(self.store.claim(claim))).await?;
+        if self.points.fires(Point::StatedTwice) {
+            standing = self.store.claim(claim).await.map_err(|_| self.unknown(Op::Claim))?;
+        }
+        if let State::Granted(grant) = &mut standing.state
+            && grant.tokens > 2
+            && self.points.fires(Point::ShortRun)
+        {
+            grant.tokens = 2;
+        }
+        if self.points.fires(Point::ClaimUnknown) { Err(self.unknown(Op::Claim)) } else { Ok(standing) }
+    }
+
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+        self.lingering(self.crowded(self.store.claim_with_allowance(claim, allowance))).await
+    }
+
+    async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
+        self.lingering(self.store.claim_all(claims)).await
+    }
+
+    async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
+        if self.points.fires(Point::WokenInVain) {
+            return Ok(());
+        }
+        self.lingering(self.store.changed(name, since)).await
+    }
+
+    async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
+        let mut answers = self.lingering(self.store.renew(batch)).await;
+        let mut spoilt = self.spoilt.lock().unwrap_or_else(PoisonError::into_inner);
+        for (renew, answer) in batch.iter().zip(&mut answers) {
+            let which = (renew.claim.id, renew.renewals);
+            if !spoilt.contains(&which) && self.points.fires(Point::RenewalUnknown) {
+                spoilt.push(which);
+                *answer = Err(self.unknown(Op::Renew));
+            }
+        }
+        answers
+    }
+
+    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+        let release = self.lingering(self.crowded(self.store.release(name, id, leave))).await?;
+        if self.points.fires(Point::ReleaseUnknown) { Err(self.unknown(Op::Release)) } else { Ok(release) }
+    }
+
+    async fn end_cooldown(&self, name: &LockName, by: &leasehold_core::Owner) -> Result<bool> {
+        self.store.end_cooldown(name, by).await
+    }
+
+    fn extra_time(&self) -> Duration {
+        self.store.extra_time()
+    }
+
+    async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
+        self.lingering(self.store.inspect(name)).await
+    }
+
+    async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
+        self.store.list(prefix, after).await
+    }
+
+    async fn anchor(&self) -> Result<Option<OwnedFd>> {
+        self.store.anchor().await
+    }
+
+    fn ledger(&self) -> Option<&dyn Ledger> {
+        self.store.ledger()
+    }
+
+    async fn doubt(&self) -> Doubt {
+        while self.points.is_on(Point::DoubtInVain) {
+            match tokio::time::timeout(self.ttl / 7, self.store.doubt()).await {
+                Ok(doubt) => return doubt,
+                Err(_) if self.points.fires(Point::DoubtInVain) => return Doubt::Cut,
+                Err(_) => {}
+            }
+        }
+        self.store.doubt().await
+    }
+
+    fn doctor(&self) -> Option<&dyn Doctor> {
+        self.store.doctor()
+    }
+
+    async fn close(&self) -> Result<()> {
+        self.store.close().await
+    }
+}
+
+impl fmt::Display for Buggified {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.store.fmt(f)
+    }
+}

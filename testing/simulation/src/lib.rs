@@ -1,0 +1,19 @@
+//! Deterministic simulation of the production client and its Redis store. One seed determines everything, and
+//! virtual time advances only when all tasks are idle.
+//!
+//! The simulated parts are the [server](redis::Server), which speaks the protocol and runs the scripts, the
+//! [network links](network::Road), the [hosts](host::Life) and the [faults](faults::Misfortune). A failing
+//! [scenario](scenario::Story) can be replayed exactly from its seed.
+#![forbid(unsafe_code)]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "here the time is tokio's, which passes only when nobody has anything to do"
+)]
+
+pub mod buggify;
+pub mod faults;
+pub mod host;
+pub mod network;
+pub mod redis;
+pub mod scenario;
+pub mod verdict;

@@ -1,0 +1,197 @@
+//! The simulated network between a host and a server: latency, partitions and message loss.
+
+use std::io;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use leasehold_redis::{Dial, Wire};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf, duplex, split};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep_until};
+
+use crate::redis::Server;
+
+/// A connection's buffer size, in bytes.
+const BUFFER: usize = 1 << 16;
+
+/// A direction of traffic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Way {
+    /// From the host to the server.
+    There,
+    /// From the server to the host.
+    Back,
+}
+
+/// The current conditions of a link.
+#[derive(Debug, Clone, Copy)]
+pub struct Weather {
+    /// The minimum one-way latency.
+    pub latency: Duration,
+    /// The maximum additional latency.
+    pub jitter: Duration,
+    /// Whether traffic to the server is blocked. As with TCP, it arrives once unblocked.
+    pub blocked_there: bool,
+    /// Whether traffic from the server is blocked.
+    pub blocked_back: bool,
+    /// How often all connections were reset.
+    cuts: u64,
+    /// How often all existing connections were permanently silenced.
+    silences: u64,
+}
+
+impl Weather {
+    fn blocked(&self, way: Way) -> bool {
+        match way {
+            Way::There => self.blocked_there,
+            Way::Back => self.blocked_back,
+        }
+    }
+}
+
+/// The network link between one host and one server.
+#[derive(Debug, Clone)]
+pub struct Road {
+    weather: watch::Sender<Weather>,
+    /// Per direction, whether to drop the next message and close its connection.
+    eats: Arc<[AtomicBool; 2]>,
+    harbour: mpsc::UnboundedSender<Arrival>,
+}
+
+/// An incoming connection.
+struct Arrival {
+    wire: DuplexStream,
+    answer: oneshot::Sender<bool>,
+}
+
+impl Road {
+    /// Creates a link to `server`, and spawns its accept loop on the current `LocalSet`.
+    #[must_use]
+    pub fn to(server: &Rc<Server>, latency: Duration) -> Self {
+        let (harbour, mut arrivals) = mpsc::unbounded_channel::<Arrival>();
+        let server = server.clone();
+        tokio::task::spawn_local(async move {
+            while let Some(Arrival { wire, answer }) = arrivals.recv().await {
+                let is_up = server.is_up();
+                // The client may have stopped waiting.
+                if answer.send(is_up).is_ok() && is_up {
+                    tokio::task::spawn_local(server.clone().serve(wire));
+                }
+            }
+        });
+        let weather = Weather {
+            latency,
+            jitter: latency,
+            blocked_there: false,
+            blocked_back: false,
+            cuts: 0,
+            silences: 0,
+        };
+        Self { weather: watch::Sender::new(weather), eats: Arc::default(), harbour }
+    }
+
+    /// Changes the link's conditions.
+    pub fn change(&self, change: impl FnOnce(&mut Weather)) {
+        self.weather.send_modify(change);
+    }
+
+    /// Resets all connections. Data in flight is lost.
+    pub fn cut(&self) {
+        self.change(|weather| weather.cuts += 1);
+    }
+
+    /// Silently drops all traffic on existing connections, like a firewall that lost its state.
+    pub fn silence(&self) {
+        self.change(|weather| weather.silences += 1);
+    }
+
+    /// Drops the next message in this direction and closes its connection.
+    pub fn eat(&self, way: Way) {
+        self.eats[way as usize].store(true, Ordering::SeqCst);
+    }
+
+    fn arrival(&self) -> Instant {
+        let Weather { latency, jitter, .. } = *self.weather.borrow();
+        Instant::now() + latency + jitter.mul_f64(fastrand::f64())
+    }
+
+    /// Waits until a message sent in this direction arrives.
+    async fn travel(&self, way: Way, arrives: Instant, silences: u64) {
+        sleep_until(arrives).await;
+        let gets_through = |weather: &Weather| !weather.blocked(way) && weather.silences == silences;
+        // Cannot fail, because `self` owns the sender.
+        drop(self.weather.subscribe().wait_for(gets_through).await);
+    }
+
+    /// Forwards both directions until one side closes, a message is dropped, or the link is reset.
+    async fn carry(self, near: DuplexStream, far: DuplexStream, made: Weather) {
+        let (from_host, to_host) = split(near);
+        let (from_server, to_server) = split(far);
+        let mut weather = self.weather.subscribe();
+        tokio::select! {
+            biased;
+            _ = weather.wait_for(|weather| weather.cuts != made.cuts) => {}
+            () = self.carry_one_way(Way::There, from_host, to_server, made.silences) => {}
+            () = self.carry_one_way(Way::Back, from_server, to_host, made.silences) => {}
+        }
+    }
+
+    async fn carry_one_way(
+        &self,
+        way: Way,
+        mut from: ReadHalf<DuplexStream>,
+        mut to: WriteHalf<DuplexStream>,
+        silences: u64,
+    ) {
+        let (sent, mut coming) = mpsc::unbounded_channel();
+        let reading = async move {
+            loop {
+                let mut bytes = Vec::new();
+                match from.read_buf(&mut bytes).await {
+                    Ok(1..) => drop(sent.send((self.arrival(), bytes))),
+                    _ => break,
+                }
+            }
+        };
+        let writing = async {
+            while let Some((arrives, bytes)) = coming.recv().await {
+                self.travel(way, arrives, silences).await;
+                let eaten = self.eats[way as usize].swap(false, Ordering::SeqCst);
+                if eaten || to.write_all(&bytes).await.is_err() {
+                    break;
+                }
+            }
+        };
+        // Deliver pending data before closing: `writing` finishes once `sent` is dropped and drained.
+        let (mut reading, mut writing) = (pin!(reading), pin!(writing));
+        tokio::select! {
+            biased;
+            () = &mut writing => return,
+            () = &mut reading => {}
+        }
+        writing.await;
+    }
+}
+
+#[async_trait]
+impl Dial for Road {
+    async fn dial(&self, _host: &str, _port: u16) -> io::Result<Box<dyn Wire>> {
+        let made = *self.weather.borrow();
+        self.travel(Way::There, self.arrival(), made.silences).await;
+        let ((ours, near), (far, wire)) = (duplex(BUFFER), duplex(BUFFER));
+        let (answer, let_in) = oneshot::channel();
+        let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
+        self.harbour.send(Arrival { wire, answer }).map_err(|_| refused())?;
+        let let_in = let_in.await.unwrap_or(false);
+        self.travel(Way::Back, self.arrival(), made.silences).await;
+        if !let_in {
+            return Err(refused());
+        }
+        tokio::spawn(self.clone().carry(near, far, made));
+        Ok(Box::new(ours))
+    }
+}

@@ -1,0 +1,5 @@
+//! Integration tests of the simulation.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod real_redis;
+mod stories;

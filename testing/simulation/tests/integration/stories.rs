@@ -1,0 +1,34 @@
+//! Checks that the guarantees hold under simulated host, network and server faults.
+
+use std::process::{Command, Output};
+
+fn tell(words: &[&str]) -> (Output, String) {
+    let output = Command::new(env!("CARGO_BIN_EXE_leasehold-simulation")).args(words).output().unwrap();
+    let said =
+        String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    (output, said)
+}
+
+/// Runs a few of the scenarios of `cargo xtask test`.
+#[test]
+fn whatever_befalls_them_what_is_promised_holds() {
+    let (output, said) = tell(&["--stories", "30"]);
+    assert!(output.status.success(), "{said}");
+    println!("{said}");
+}
+
+/// After losing a lease, the store grants the lock to another host while the old host keeps handing it off
+/// locally with its lower, reserved tokens.
+#[test]
+fn a_lease_that_is_handed_on_after_it_was_forgotten_is_no_new_one() {
+    let (output, said) = tell(&["--story", "20875"]);
+    assert!(output.status.success(), "{said}");
+}
+
+#[test]
+fn one_seed_tells_one_story() {
+    let (first, second) = (tell(&["--json", "--story", "7"]), tell(&["--json", "--story", "7"]));
+    assert!(first.0.status.success(), "{}", first.1);
+    assert_eq!(first.1, second.1);
+    assert_ne!(first.1, tell(&["--json", "--story", "8"]).1);
+}

@@ -1,0 +1,77 @@
+//! Test executables: building them and listing their tests.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use cargo_metadata::{Message, Target};
+
+use crate::Result;
+use crate::command::{Ended, Line};
+use crate::context::{Session, alone};
+
+/// Listing a conformance suite may start a server.
+const LIST_TIME_LIMIT: Duration = Duration::from_secs(120);
+
+/// A test or example executable.
+#[derive(Debug)]
+pub(crate) struct TestBinary {
+    pub(crate) manifest_path: PathBuf,
+    pub(crate) target: Target,
+    executable: PathBuf,
+}
+
+impl TestBinary {
+    /// Runs a `cargo test --no-run` command and returns what it built. `None` if the build failed.
+    pub(crate) fn build(session: &mut Session<'_>, cargo: &Line) -> Result<Option<Vec<Self>>> {
+        let cargo = cargo.clone().args(["--message-format", "json-render-diagnostics"]);
+        let Some(path) = session.keep(&cargo, "artifacts.json")? else { return Ok(None) };
+        let mut binaries = Vec::new();
+        for message in Message::parse_stream(std::fs::read(path)?.as_slice()) {
+            if let Message::CompilerArtifact(built) = message?
+                && let Some(executable) = built.executable
+                && (built.profile.test || built.target.is_example())
+            {
+                let (manifest_path, executable) = (built.manifest_path.into(), executable.into());
+                binaries.push(Self { manifest_path, target: built.target, executable });
+            }
+        }
+        binaries.sort_by(|a, b| (&a.manifest_path, &a.target.name).cmp(&(&b.manifest_path, &b.target.name)));
+        Ok(Some(binaries))
+    }
+
+    fn package(&self) -> &Path {
+        self.manifest_path.parent().unwrap_or(Path::new("."))
+    }
+
+    /// The executable, with the working directory and variables that cargo would give it.
+    pub(crate) fn command(&self) -> Line {
+        let line = Line::new(&self.executable.to_string_lossy()).folder(self.package());
+        line.unshown_env("CARGO_MANIFEST_DIR", &self.package().to_string_lossy())
+    }
+
+    /// The id and command of each test that is not ignored. An example counts as one test.
+    pub(super) fn tests(&self, session: &mut Session<'_>) -> Result<Vec<(String, Line)>> {
+        let package = self.package().file_name().unwrap_or_default().to_string_lossy();
+        if self.target.is_example() {
+            return Ok(vec![(format!("{package}/example::{}", self.target.name), self.command())]);
+        }
+        // The variable tells the conformance suite that each test has its own process.
+        let base = self.command().env("NEXTEST", "1").path(session.context.tools().folder());
+        let mut names = |more: &[&str]| -> Result<BTreeSet<String>> {
+            let list = base.clone().args(["--list", "--format", "terse"]).args(more.iter().copied());
+            let listed = alone(&list.clone().deadline(LIST_TIME_LIMIT), session.context.root())?;
+            if listed.ended != Ended::Well {
+                session.fail(&list, "cannot list the tests\n", &listed.output);
+            }
+            let names = listed.output.lines().filter_map(|line| line.strip_suffix(": test"));
+            Ok(names.map(str::to_owned).collect())
+        };
+        let (all, ignored) = (names(&[])?, names(&["--ignored"])?);
+        let target = if self.target.is_test() { self.target.name.as_str() } else { "lib" };
+        let test = |name: &String| {
+            (format!("{package}/{target}::{name}"), base.clone().args([name, "--exact", "--show-output"]))
+        };
+        Ok(all.difference(&ignored).map(test).collect())
+    }
+}

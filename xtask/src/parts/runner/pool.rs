@@ -1,0 +1,109 @@
+//! Runs tests in parallel. Most of them wait for timers, so more start while the processors are idle.
+
+use std::fmt::Write as _;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use super::plan::{Plan, Test};
+use crate::Result;
+use crate::command::{Ended, interrupted};
+use crate::context::{Outcome, Session, Tier, alone};
+use crate::stopwatch::Stopwatch;
+use crate::tally::{self, Tally};
+
+const TIME_LIMIT: Duration = Duration::from_secs(300);
+const FULL_TIME_LIMIT: Duration = Duration::from_secs(900);
+const MAX_TESTS_PER_CPU: usize = 5;
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
+/// The weight of a sample in the moving average, which then covers about half a second.
+const SAMPLE_WEIGHT: f64 = 0.02;
+
+/// Runs the tests, counts them, and writes their times beside the log.
+pub(super) fn run(session: &mut Session<'_>, plan: &Plan, mut tests: Vec<Test>) -> Result<()> {
+    tests.sort_by_key(|test| !plan.first.contains(&test.id));
+    let (exclusive, shared) = tests.into_iter().partition(|test| plan.exclusive.contains(&test.id));
+    let cpus = std::thread::available_parallelism()?.get();
+    let most = session.context.threads.unwrap_or(cpus * MAX_TESTS_PER_CPU).max(1);
+    let mut times = String::new();
+    for (tests, most) in [(shared, most), (exclusive, 1)] {
+        run_batch(session, plan, tests, (cpus, most), &mut times)?;
+    }
+    Ok(std::fs::write(session.beside_log("times.tsv"), times)?)
+}
+
+fn run_batch(
+    session: &mut Session<'_>,
+    plan: &Plan,
+    tests: Vec<Test>,
+    (cpus, most): (usize, usize),
+    times: &mut String,
+) -> Result<()> {
+    let root = session.context.root();
+    let limit = if session.context.tier == Tier::Full { FULL_TIME_LIMIT } else { TIME_LIMIT };
+    let group_of = |test: &Test| plan.serial.iter().position(|group| group.contains(&test.id));
+    let mut queue: Vec<_> = tests.into_iter().map(|test| (group_of(&test), test)).collect();
+    // The serial group of each running test.
+    let mut running: Vec<Option<usize>> = Vec::new();
+    let (sender, finished) = mpsc::channel();
+    let (mut load, capacity) = (0.0, f64::from(u32::try_from(cpus)?));
+    std::thread::scope(|scope| {
+        while !(running.is_empty() && (queue.is_empty() || interrupted())) {
+            load += SAMPLE_WEIGHT * (runnable_threads() - load);
+            let has_room = running.len() < most && (running.len() <= cpus || load < capacity);
+            let next = queue.iter().position(|(group, _)| group.is_none() || !running.contains(group));
+            if let Some(next) = next.filter(|_| has_room && !interrupted()) {
+                let ((group, test), sender) = (queue.remove(next), sender.clone());
+                running.push(group);
+                scope.spawn(move || {
+                    let watch = Stopwatch::start();
+                    let outcome = alone(&test.line.clone().deadline(limit), root);
+                    drop(sender.send((
+                        group,
+                        test,
+                        watch.elapsed(),
+                        outcome.map_err(|error| error.to_string()),
+                    )));
+                });
+            }
+            let first = finished.recv_timeout(SAMPLE_INTERVAL);
+            for (group, test, took, outcome) in first.into_iter().chain(finished.try_iter()) {
+                if let Some(at) = running.iter().position(|other| *other == group) {
+                    running.swap_remove(at);
+                }
+                let verdict = record(session, &test, &outcome?)?;
+                let version = test.version.unwrap_or_default();
+                writeln!(times, "{}\t{:.2}\t{verdict}\t{version}", test.id, took.as_secs_f64())?;
+            }
+        }
+        Ok(())
+    })
+}
+
+/// Threads that are running or waiting for a processor, except the caller.
+fn runnable_threads() -> f64 {
+    let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let count = text.split([' ', '/']).nth(3).and_then(|count| count.parse::<f64>().ok());
+    count.map_or(0.0, |count| count - 1.0)
+}
+
+fn record(session: &mut Session<'_>, test: &Test, outcome: &Outcome) -> Result<&'static str> {
+    session.log(&test.line, &outcome.output)?;
+    let reasons = tally::skipped(&outcome.output);
+    let why = match outcome.ended {
+        Ended::Late => "exceeded its time limit",
+        Ended::Badly => "failed",
+        Ended::Well if !reasons.is_empty() => {
+            session.tally.skipped += 1;
+            session.not_run.extend(reasons);
+            return Ok("skipped");
+        }
+        Ended::Well if Tally::of(&outcome.output).passed > 0 || test.id.contains("/example::") => {
+            session.tally.passed += 1;
+            return Ok("passed");
+        }
+        Ended::Well => "exited without a result",
+    };
+    session.tally.failed += 1;
+    session.fail(&test.line, &format!("{} {why}\n", test.id), &outcome.output);
+    Ok("failed")
+}

@@ -1,0 +1,47 @@
+//! Repository rules that the compiler and Clippy cannot check. Each module returns one message per violation.
+
+mod contract;
+mod files;
+mod imports;
+mod links;
+mod store_calls;
+mod surface;
+
+use cargo_metadata::{DependencyKind, Package};
+
+use crate::Result;
+use crate::sources::{self, Files};
+use crate::workspace::Workspace;
+
+pub(crate) fn check(workspace: &Workspace) -> Result<Vec<String>> {
+    let files = sources::read(&workspace.workspace_root)?;
+    let libraries = libraries(workspace)?;
+    let names = libraries.iter().map(|package| package.name.replace('-', "_"));
+    let stores: Vec<String> = names.filter(|name| name != "leasehold" && name != "leasehold_core").collect();
+    let problems = [
+        imports::check(workspace, &files)?,
+        surface::check(workspace, &libraries, &files)?,
+        store_calls::check(&files, &stores)?,
+        files::check(&files),
+        contract::check(&files)?,
+        links::check(&workspace.workspace_root, &files)?,
+    ];
+    Ok(problems.concat())
+}
+
+/// Returns the text of a file that a rule depends on.
+fn required<'a>(files: &'a Files, path: &str) -> Result<&'a str> {
+    Ok(files.get(path).ok_or(format!("{path} is missing"))?)
+}
+
+/// Returns the names of a package's normal dependencies.
+fn dependencies(package: &Package) -> impl Iterator<Item = &str> {
+    let normal = package.dependencies.iter().filter(|dependency| dependency.kind == DependencyKind::Normal);
+    normal.map(|dependency| dependency.name.as_str())
+}
+
+/// Returns `leasehold` and the workspace crates that it depends on: the core and the stores.
+fn libraries(workspace: &Workspace) -> Result<Vec<&Package>> {
+    let leasehold = workspace.member("leasehold").ok_or("the package leasehold is missing")?;
+    Ok(dependencies(leasehold).filter_map(|name| workspace.member(name)).chain([leasehold]).collect())
+}
