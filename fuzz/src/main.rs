@@ -1,5 +1,5 @@
 //! Coverage-guided fuzzing of the parsers of untrusted input. Each crate defines its invariants in a
-//! `properties` module, which its unit tests also run briefly.
+//! `fuzz` module, which its unit tests also run briefly.
 //!
 //! `cargo xtask prove fuzz` builds and runs it.
 
@@ -14,27 +14,27 @@ type Property = fn(&[u8]);
 
 /// The properties to check for each directory in `corpus`.
 const TARGETS: &[(&str, &[Property])] = &[
-    ("arguments", &[leasehold_cli::properties::arguments]),
-    ("config", &[leasehold::config::properties::file]),
-    ("frames", &[leasehold_cli::properties::frames]),
+    ("arguments", &[leasehold_cli::fuzz::arguments]),
+    ("config", &[leasehold::config::fuzz::file]),
+    ("frames", &[leasehold_cli::fuzz::frames]),
     (
         "names",
         &[
-            leasehold_core::properties::names,
-            leasehold_etcd::properties::names,
-            leasehold_redis::properties::names,
-            leasehold_zookeeper::properties::names,
+            leasehold_core::fuzz::names,
+            leasehold_etcd::fuzz::names,
+            leasehold_redis::fuzz::names,
+            leasehold_zookeeper::fuzz::names,
         ],
     ),
-    ("nodes", &[leasehold_zookeeper::properties::nodes]),
-    ("questions", &[leasehold_cli::properties::questions]),
-    ("records", &[leasehold_cli::properties::records]),
-    ("redis", &[leasehold_redis::properties::answers]),
-    ("shell", &[leasehold_cli::properties::shell_lines]),
-    ("sql", &[leasehold_sql::properties::rows]),
-    ("times", &[leasehold::config::properties::times]),
-    ("urls", &[leasehold_core::properties::url]),
-    ("values", &[leasehold_core::properties::line_of_words, leasehold_etcd::properties::values]),
+    ("nodes", &[leasehold_zookeeper::fuzz::nodes]),
+    ("questions", &[leasehold_cli::fuzz::questions]),
+    ("records", &[leasehold_cli::fuzz::records]),
+    ("redis", &[leasehold_redis::fuzz::answers]),
+    ("shell", &[leasehold_cli::fuzz::shell_lines]),
+    ("sql", &[leasehold_sql::fuzz::rows]),
+    ("times", &[leasehold::config::fuzz::times]),
+    ("urls", &[leasehold_core::fuzz::url]),
+    ("values", &[leasehold_core::fuzz::line_of_words, leasehold_etcd::fuzz::values]),
 ];
 
 /// The properties of the target that `LEASEHOLD_FUZZ` selects.

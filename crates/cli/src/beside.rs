@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::config::{OnBusy, OnFail, OnPaused, OnceAfter, exact};
-use leasehold::marks::{Marker, PeriodSlot, eviction_warning};
+use leasehold::marks::{PeriodSlot, SlotMarker, eviction_warning};
 use leasehold::{
-    BootTime, Busy, Clock, Code, Error, Leasehold, LockName, LostReason, Mark, Op, RecordKind, Result,
+    BootTime, Busy, Clock, Code, Error, Leasehold, LockName, LostReason, Marker, Op, RecordKind, Result,
     StoreError, StoreErrorKind,
 };
 use serde_json::json;
@@ -37,7 +37,7 @@ pub(crate) struct Beside<'a> {
     /// The `--once` slot. Computed once, so that a long wait cannot move the run into the next slot.
     slot: Option<PeriodSlot>,
     /// This run's marker, from when the store may have it until it is withdrawn.
-    marker: RefCell<Option<Marker>>,
+    marker: RefCell<Option<SlotMarker>>,
     /// Whether a write of the marker has begun and not returned. It goes on if its future is dropped.
     writing_marker: Cell<bool>,
     /// Whether the lease held until the command ended, and was then kept to write or withdraw a marker.
@@ -122,7 +122,7 @@ impl<'a> Beside<'a> {
     }
 
     /// Reports a skip because of a pause. If the slot is done anyway, the pause cost nothing and is no failure.
-    fn tell_paused(&self, name: &LockName, mark: &Mark, done: bool) {
+    fn tell_paused(&self, name: &LockName, mark: &Marker, done: bool) {
         let plan = self.plan;
         self.skip(Skipped::Paused);
         let paused = format!("{name} is {}", pause::said(mark, &self.clock));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use leasehold::config::Pattern;
 use leasehold::marks::{PeriodSlot, is_alias};
 use leasehold::{
-    AsyncLedger, Error, Leasehold, Ledger, LockName, Mark, MarkKind, MarkOutcome, NameError, Record,
+    AsyncLedger, Error, Leasehold, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, NameError, Record,
     RecordId, RecordKind, Result,
 };
 use serde_json::Value;
@@ -36,11 +36,11 @@ pub(crate) fn pauses(client: &Leasehold) -> Result<LockName, NameError> {
 #[derive(Debug, Default)]
 pub(crate) struct Look {
     /// The matching pause that ends last.
-    pub(crate) paused: Option<Mark>,
+    pub(crate) paused: Option<Marker>,
     /// The marker of the requested slot.
-    pub(crate) done: Option<Mark>,
+    pub(crate) done: Option<Marker>,
     /// All `--once` markers of the lock, newest first. Empty unless requested.
-    pub(crate) marks: Vec<Mark>,
+    pub(crate) marks: Vec<Marker>,
     /// Empty unless requested.
     pub(crate) history: History,
 }
@@ -59,10 +59,10 @@ impl AsyncLedger<Look> for Ask {
     fn run(self, ledger: &dyn Ledger) -> Answer<'_, Look> {
         Box::pin(async move {
             let Self { name, typed, pauses, marks, history } = self;
-            let paused = ledger.marks(MarkKind::Pause, &pauses).await?;
+            let paused = ledger.marks(MarkerKind::Pause, &pauses).await?;
             let matching = paused.into_iter().filter(|mark| matches(&mark.key, &typed));
             let paused = matching.max_by_key(|mark| mark.lasting);
-            let mut marks = if marks { ledger.marks(MarkKind::Once, &name).await? } else { Vec::new() };
+            let mut marks = if marks { ledger.marks(MarkerKind::Once, &name).await? } else { Vec::new() };
             marks.retain(|mark| !is_alias(mark));
             let history = if history {
                 History::of(&ledger.records(Some(&name), RecordId(0), WINDOW).await?)
@@ -150,17 +150,17 @@ impl AsyncLedger<()> for Write {
 }
 
 /// Query that writes a marker, or returns the existing one.
-pub(crate) struct Make(pub(crate) Mark);
+pub(crate) struct Make(pub(crate) Marker);
 
-impl AsyncLedger<MarkOutcome> for Make {
-    fn run(self, ledger: &dyn Ledger) -> Answer<'_, MarkOutcome> {
+impl AsyncLedger<MarkerOutcome> for Make {
+    fn run(self, ledger: &dyn Ledger) -> Answer<'_, MarkerOutcome> {
         Box::pin(async move { ledger.mark(&self.0).await })
     }
 }
 
 /// Query that deletes a marker and returns whether it existed.
 pub(crate) struct Take {
-    pub(crate) kind: MarkKind,
+    pub(crate) kind: MarkerKind,
     pub(crate) name: LockName,
     pub(crate) key: String,
 }
@@ -174,12 +174,12 @@ impl AsyncLedger<bool> for Take {
 /// Query for the current markers of a lock.
 #[derive(Clone)]
 pub(crate) struct Standing {
-    pub(crate) kind: MarkKind,
+    pub(crate) kind: MarkerKind,
     pub(crate) name: LockName,
 }
 
-impl AsyncLedger<Vec<Mark>> for Standing {
-    fn run(self, ledger: &dyn Ledger) -> Answer<'_, Vec<Mark>> {
+impl AsyncLedger<Vec<Marker>> for Standing {
+    fn run(self, ledger: &dyn Ledger) -> Answer<'_, Vec<Marker>> {
         Box::pin(async move { ledger.marks(self.kind, &self.name).await })
     }
 }
@@ -223,8 +223,8 @@ impl AsyncLedger<Option<Overdue>> for Conclude {
             if history.without_good_run().is_none_or(|since| since <= limit) {
                 return Ok(None);
             }
-            let stamp = Mark {
-                kind: MarkKind::Overdue,
+            let stamp = Marker {
+                kind: MarkerKind::Overdue,
                 name,
                 key: host,
                 by,
@@ -236,7 +236,7 @@ impl AsyncLedger<Option<Overdue>> for Conclude {
                 // Read first, to avoid a write if the stamp exists.
                 let told =
                     ledger.marks(stamp.kind, &stamp.name).await?.iter().any(|mark| mark.key == stamp.key);
-                Ok::<_, Error>(!told && ledger.mark(&stamp).await? == MarkOutcome::Made)
+                Ok::<_, Error>(!told && ledger.mark(&stamp).await? == MarkerOutcome::Made)
             };
             // The stamp only limits repeats. Without it the alarm is still raised.
             let first = is_first.await.unwrap_or(true);

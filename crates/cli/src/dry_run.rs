@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::config::{OnBusy, OnPaused, exact};
-use leasehold::{BootTime, Busy, Clock, Leasehold, Result, Share, Unsupported};
+use leasehold::{BootTime, Busy, Clock, Leasehold, LockMode, Result, Unsupported};
 use serde_json::json;
 
 use crate::advice::{self, Advice};
@@ -15,7 +15,7 @@ use crate::pause;
 use crate::plan::Plan;
 use crate::share;
 use crate::talk::{Talk, print};
-use crate::timetable::Timetable;
+use crate::timetable::StopDeadlines;
 use crate::view::{self, State};
 
 /// The library's margin for clock drift.
@@ -60,7 +60,7 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: T
     if !plan.also.is_empty() {
         rows.push(("with", plan.also.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")));
     }
-    if plan.share != Share::EXCLUSIVE {
+    if plan.share != LockMode::EXCLUSIVE {
         rows.push(("share", plan.share.to_string()));
     }
     let busy = Busy::from_snapshot(&snapshot, None, client.owner());
@@ -115,7 +115,7 @@ fn time_line(plan: &Plan) -> String {
     let Plan { ttl, grace, .. } = *plan;
     let zero = BootTime::from_nanos(0);
     let holds = (ttl - ttl * MARGIN_PERCENT / 100).saturating_sub(MARGIN);
-    let table = Timetable::new(zero, holds, grace);
+    let table = StopDeadlines::new(zero, holds, grace);
     let after = |at: BootTime| format!("+{:.1}s", at.since(zero).as_secs_f64());
     let third = ttl / 3;
     let mut text = format!("--ttl {} --grace {}", exact(ttl), exact(grace));

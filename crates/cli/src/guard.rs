@@ -8,12 +8,12 @@ mod carry;
 mod cgroup;
 mod clockwork;
 mod frame;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 mod kill_switch;
 mod link;
 mod main;
 pub(crate) mod orphans;
-#[cfg(any(test, fuzzing))]
-pub(crate) mod properties;
 mod tree;
 
 use std::ffi::OsString;

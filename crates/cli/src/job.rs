@@ -10,7 +10,7 @@ use crate::guard::{Carry, Order};
 use crate::human::rough;
 use crate::leases::Leases;
 use crate::supervise::{State, Watch, deadline};
-use crate::timetable::Timetable;
+use crate::timetable::StopDeadlines;
 
 /// The run's current leases. They are replaced by new objects after Ctrl-Z and `fg`.
 #[derive(Debug)]
@@ -109,7 +109,7 @@ impl Watch<'_> {
         let Some(Elsewhere { client, .. }) = &self.elsewhere else { return false };
         child.carry(&Order::Back).await;
         let Ok(lease) = Leases::resume(client, &ticket).await else { return false };
-        let table = Timetable::new(self.clock.now(), lease.remaining(), self.grace);
+        let table = StopDeadlines::new(self.clock.now(), lease.remaining(), self.grace);
         if let Some(deadline) = deadline(table, self.on_lost) {
             child.beat(deadline);
         }

@@ -57,6 +57,9 @@ mod events;
 mod exit;
 mod explain;
 mod failure;
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub mod fuzz;
 mod guard;
 mod history;
 mod hold;
@@ -84,9 +87,6 @@ mod pass;
 mod past_runs;
 mod pause;
 mod plan;
-#[cfg(any(test, fuzzing))]
-#[doc(hidden)]
-pub mod properties;
 #[cfg(test)]
 mod recipes;
 mod replace;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use leasehold::config::{Config, Pattern};
-use leasehold::{Code, Error, Leasehold, LockName, MarkKind, Owner, RecordId, Snapshot};
+use leasehold::{Code, Error, Leasehold, LockName, MarkerKind, Owner, RecordId, Snapshot};
 
 use crate::args::Global;
 use crate::books::{self, Look, Records, Standing};
@@ -135,7 +135,7 @@ pub(crate) async fn names(
 
 /// Returns the matching locks that are paused by exact name. They may never have been used.
 async fn paused(client: &Leasehold, patterns: &[Pattern]) -> leasehold::Result<Vec<LockName>> {
-    let standing = Standing { kind: MarkKind::Pause, name: books::pauses(client)? };
+    let standing = Standing { kind: MarkerKind::Pause, name: books::pauses(client)? };
     let marks = match client.read_ledger(standing).await {
         Err(Error::Unsupported(_)) => return Ok(Vec::new()),
         marks => marks?,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::config::exact;
-use leasehold::{Clock, Mark, Snapshot};
+use leasehold::{Clock, Marker, Snapshot};
 
 use crate::beside::host_of;
 use crate::books::Look;
@@ -54,7 +54,7 @@ pub(crate) fn rows(
 }
 
 /// Formats when and where a slot was done. Omits the date if the slot's key already shows it.
-fn done(mark: &Mark, clock: &Clock) -> String {
+fn done(mark: &Marker, clock: &Clock) -> String {
     let at = clock.wall_micros().saturating_sub(millis(mark.age).saturating_mul(1000));
     let at = utc_seconds(at).unwrap_or_default();
     let time = at.split_once(' ').filter(|(day, _)| mark.key.starts_with(day)).map(|(_, time)| time);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold::config::Pattern;
 use leasehold::marks::{self, eviction_warning};
-use leasehold::{Clock, Error, Leasehold, LockName, Mark, MarkKind, MarkOutcome, Note};
+use leasehold::{Clock, Error, Leasehold, LockName, Marker, MarkerKind, MarkerOutcome, Note};
 use serde_json::{Value, json};
 
 use crate::args::Global;
@@ -21,19 +21,19 @@ use crate::{exit, hold, list, settings, view};
 const NOTHING_DONE: &str = "nothing was changed";
 
 /// Describes a pause: `paused until .. by alice@web-1 ("..")`.
-pub(crate) fn said(mark: &Mark, clock: &Clock) -> String {
+pub(crate) fn said(mark: &Marker, clock: &Clock) -> String {
     let note = note(mark).map_or_else(String::new, |note| format!(" ({note:?})"));
     harmless(&format!("paused until {} by {}{note}", until(mark.lasting, clock), by(mark)))
 }
 
 /// Returns who created the pause: `alice@web-1`.
-pub(crate) fn by(mark: &Mark) -> String {
+pub(crate) fn by(mark: &Marker) -> String {
     let text: Value = serde_json::from_str(&mark.text).unwrap_or(Value::Null);
     text["by"].as_str().unwrap_or(&mark.by).to_owned()
 }
 
 /// Returns the pause's note, if any.
-pub(crate) fn note(mark: &Mark) -> Option<String> {
+pub(crate) fn note(mark: &Marker) -> Option<String> {
     let text: Value = serde_json::from_str(&mark.text).ok()?;
     text["note"].as_str().map(str::to_owned)
 }
@@ -114,12 +114,13 @@ async fn write_pause(
 ) -> Result<(), Failure> {
     let owner = client.owner();
     let text = json!({"v": 1, "by": format!("{}@{}", owner.user, owner.host), "note": note.text()});
-    let (kind, name, key) = (MarkKind::Pause, books::pauses(client)?, pattern.as_str().to_owned());
+    let (kind, name, key) = (MarkerKind::Pause, books::pauses(client)?, pattern.as_str().to_owned());
     let take = Take { kind, name: name.clone(), key: key.clone() };
-    let mark = Mark { kind, name, key, by: owner.id(), text: text.to_string(), lasting, age: Duration::ZERO };
+    let mark =
+        Marker { kind, name, key, by: owner.id(), text: text.to_string(), lasting, age: Duration::ZERO };
     let made = client.with_ledger(Make(mark.clone())).await;
     if made.map_err(|error| failed(&error, "it may or may not be paused; run this again"))?
-        == MarkOutcome::Made
+        == MarkerOutcome::Made
     {
         return Ok(());
     }
@@ -169,8 +170,8 @@ async fn held(client: &Leasehold, pattern: &Pattern) -> leasehold::Result<Vec<(S
 pub(crate) async fn resume(args: ResumeArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let pattern = Pattern::parse(&args.pattern)?;
     let shown = pattern.as_str();
-    let resume_in = async |client: &Leasehold| -> Result<(bool, Vec<Mark>), Failure> {
-        let (kind, name) = (MarkKind::Pause, books::pauses(client)?);
+    let resume_in = async |client: &Leasehold| -> Result<(bool, Vec<Marker>), Failure> {
+        let (kind, name) = (MarkerKind::Pause, books::pauses(client)?);
         let stood = client.with_ledger(Take { kind, name: name.clone(), key: shown.to_owned() }).await;
         let stood =
             stood.map_err(|error| failed(&error, "the pause may or may not have ended; run this again"))?;
@@ -215,7 +216,7 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, talk: Talk) -> Res
     let stood = stood
         .map_err(|error| failed(&error, "the marker may or may not have been removed; run this again"))?;
     let slot = slot.key();
-    let marker = Standing { kind: MarkKind::Once, name: books::full(&client, &name)? };
+    let marker = Standing { kind: MarkerKind::Once, name: books::full(&client, &name)? };
     // Only for a hint: the period or zone may differ from the run's.
     let others =
         if stood || talk.json { Vec::new() } else { client.read_ledger(marker).await.unwrap_or_default() };

@@ -7,7 +7,7 @@ use leasehold::config::{
     Config, DEFAULT_TTL, Descendants, LockSettings, OnBusy, OnLost, Origin, Setting, StoreChoice, StoreDown,
     Wait, exact,
 };
-use leasehold::{Busy, Code, LockName, Note, Share};
+use leasehold::{Busy, Code, LockMode, LockName, Note};
 
 use crate::args::{Global, RunArgs};
 use crate::failure::Failure;
@@ -33,7 +33,7 @@ pub(crate) struct Plan {
     pub(crate) also: Vec<LockName>,
     pub(crate) command: Vec<OsString>,
     /// The lock mode: exclusive, shared or one semaphore slot.
-    pub(crate) share: Share,
+    pub(crate) share: LockMode,
     pub(crate) ttl: Duration,
     pub(crate) grace: Duration,
     pub(crate) wait: Option<Wait>,
@@ -144,7 +144,7 @@ impl Plan {
                 .or(file_wait.map(|wait| wait.value))
                 .or((busy == OnBusy::Replace).then_some(Wait::Forever)),
             // Shared locks are always fair. Otherwise a stream of readers would starve a waiting writer.
-            fair: fair || file_fair.is_some_and(|fair| fair.value) || share.value == Share::SHARED,
+            fair: fair || file_fair.is_some_and(|fair| fair.value) || share.value == LockMode::SHARED,
             share: share.value,
             busy,
             leads: false,
@@ -226,7 +226,7 @@ fn flag<T>(value: Option<T>, name: &'static str) -> Option<Setting<T>> {
 /// Checks that the grace period fits in the TTL. An oversized flag is an error. An oversized config value is
 /// clamped, because the TTL may be set elsewhere and every run would fail.
 fn checked_grace(grace: &Setting<Duration>, ttl: &Setting<Duration>) -> Result<Duration, Failure> {
-    let most = timetable::Timetable::most_grace(ttl.value);
+    let most = timetable::StopDeadlines::most_grace(ttl.value);
     if grace.value <= most || !matches!(grace.origin, Origin::Flag(_)) {
         return Ok(grace.value.min(most));
     }

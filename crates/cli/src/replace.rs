@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold::{
-    AsyncLedger, BootTime, Closure, Entry, Leasehold, Ledger, LockName, RecordId, RecordKind, Result, Share,
-    Snapshot, Token,
+    AsyncLedger, BootTime, Cooldown, Entry, Leasehold, Ledger, LockMode, LockName, RecordId, RecordKind,
+    Result, Snapshot, Token,
 };
 use serde_json::Value;
 
@@ -87,7 +87,7 @@ async fn settled(client: &Leasehold, plan: &Plan) -> Result<Vec<Snapshot>> {
 }
 
 /// Whether a cooldown was started by `--busy replace`.
-pub(crate) fn is_replacement(cooldown: &Closure) -> bool {
+pub(crate) fn is_replacement(cooldown: &Cooldown) -> bool {
     cooldown.note.text() == Some(WHY)
 }
 
@@ -182,7 +182,7 @@ impl Stopping {
 /// no history records, and works even if the replacing run has died. It skips non-exclusive locks, because
 /// only the replacing run knows when all their holders have stopped.
 pub(crate) async fn report_stopped(client: &Leasehold, plan: &Plan) -> Result<()> {
-    for name in plan.names().filter(|_| plan.share == Share::EXCLUSIVE) {
+    for name in plan.names().filter(|_| plan.share == LockMode::EXCLUSIVE) {
         if is_being_replaced(&client.inspect(name).await?) {
             client.end_cooldown(name, client.owner()).await?;
         }

@@ -31,7 +31,7 @@ use crate::plan::Plan;
 use crate::signals::Signals;
 use crate::supervise::Ended;
 use crate::talk::Talk;
-use crate::timetable::Timetable;
+use crate::timetable::StopDeadlines;
 use crate::view::reserved;
 use crate::{dry_run, exit, hold, settings, traces, waiting};
 
@@ -125,7 +125,7 @@ pub(crate) struct Run<'a> {
 }
 
 /// A running command, its stop deadlines and its output capture, if any.
-type Started = (Child, Option<Timetable>, Option<Kept>);
+type Started = (Child, Option<StopDeadlines>, Option<Kept>);
 
 fn start_guard(plan: &Plan) -> Result<Guard, Failure> {
     Guard::start(&plan.command)

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use leasehold::config::{Config, LockSettings, Origin, Setting};
-use leasehold::{Code, ConfigError, Entry, LockName, Share, Snapshot};
+use leasehold::{Code, ConfigError, Entry, LockMode, LockName, Snapshot};
 
 use crate::exit;
 use crate::failure::Failure;
@@ -28,9 +28,9 @@ pub(crate) struct ShareArgs {
 }
 
 /// Returns the lock mode. Flags override the configuration.
-pub(crate) fn share(args: &ShareArgs, file: &LockSettings) -> Result<Setting<Share>, Failure> {
+pub(crate) fn share(args: &ShareArgs, file: &LockSettings) -> Result<Setting<LockMode>, Failure> {
     let many = |slots: NonZeroU32, origin: Origin| {
-        let share = Share::permits(1, slots.get());
+        let share = LockMode::permits(1, slots.get());
         let value = share.map_err(|error| {
             let message = format!("{origin} {slots}: {error}");
             Failure::new(Code::VALUE, exit_of(&origin), message).hint("write a number such as 5")
@@ -44,7 +44,7 @@ pub(crate) fn share(args: &ShareArgs, file: &LockSettings) -> Result<Setting<Sha
             return Err(failure.hint("--shared admits any number of holders, --slots N at most N"));
         }
         (true, None) => {
-            return Ok(Setting { value: Share::SHARED, origin: Origin::Flag("--shared") });
+            return Ok(Setting { value: LockMode::SHARED, origin: Origin::Flag("--shared") });
         }
         (false, Some(slots)) => return many(slots, Origin::Flag("--slots")),
         (false, None) => {}
@@ -56,16 +56,16 @@ pub(crate) fn share(args: &ShareArgs, file: &LockSettings) -> Result<Setting<Sha
             Err(Failure::new(Code::CONFIG, exit::CONFIG, message)
                 .hint("set shared = false for a lock that has slots"))
         }
-        (Some(shared), None) => Ok(Setting { value: Share::SHARED, origin: shared.origin.clone() }),
+        (Some(shared), None) => Ok(Setting { value: LockMode::SHARED, origin: shared.origin.clone() }),
         (None, Some(slots)) => many(slots.value, slots.origin.clone()),
-        (None, None) => Ok(Setting { value: Share::EXCLUSIVE, origin: Origin::Default }),
+        (None, None) => Ok(Setting { value: LockMode::EXCLUSIVE, origin: Origin::Default }),
     }
 }
 
 /// Returns the locks to hold in addition to `name`, sorted by name.
 pub(crate) fn also(
     args: &ShareArgs,
-    share: &Setting<Share>,
+    share: &Setting<LockMode>,
     name: &LockName,
     config: &Config,
     raw: bool,
@@ -85,7 +85,7 @@ pub(crate) fn also(
         return Ok(also);
     }
     let refused = |message: String| Failure::new(Code::FLAG, exit_of(&origin), message);
-    if share.value != Share::EXCLUSIVE {
+    if share.value != LockMode::EXCLUSIVE {
         let failure = refused(format!("{origin} cannot be used with {}", share.origin));
         return Err(failure.hint("multiple locks can only be held exclusively"));
     }
@@ -104,11 +104,11 @@ pub(crate) fn also(
 /// Rejects `--once` and `--at-least` for non-exclusive locks, which cannot guarantee them. If the mode comes
 /// from a flag, the config's settings for them are ignored, because they are meant for exclusive runs.
 pub(crate) fn check(
-    share: &Setting<Share>,
+    share: &Setting<LockMode>,
     typed: &OptionArgs,
     mut file: LockSettings,
 ) -> Result<LockSettings, Failure> {
-    if share.value == Share::EXCLUSIVE {
+    if share.value == LockMode::EXCLUSIVE {
         return Ok(file);
     }
     let of_flags = [
@@ -128,12 +128,12 @@ pub(crate) fn check(
 }
 
 /// Returns whether a request in this mode would be granted now, judging by the snapshot.
-pub(crate) fn fits(share: Share, snapshot: &Snapshot) -> bool {
+pub(crate) fn fits(share: LockMode, snapshot: &Snapshot) -> bool {
     has_room(share, snapshot) && snapshot.closed.is_none() && snapshot.waiters.is_empty()
 }
 
 /// Returns the leases that must end to make room for this mode.
-pub(crate) fn in_the_way(share: Share, snapshot: &Snapshot) -> Vec<&Entry> {
+pub(crate) fn in_the_way(share: LockMode, snapshot: &Snapshot) -> Vec<&Entry> {
     if has_room(share, snapshot) {
         return Vec::new();
     }
@@ -145,10 +145,10 @@ pub(crate) fn in_the_way(share: Share, snapshot: &Snapshot) -> Vec<&Entry> {
     if all.is_empty() { first() } else { all }
 }
 
-fn has_room(share: Share, snapshot: &Snapshot) -> bool {
+fn has_room(share: LockMode, snapshot: &Snapshot) -> bool {
     let held = snapshot.holders.iter().filter(|holder| !holder.left.is_zero()).map(|holder| holder.share);
     let taken: u64 = held.clone().map(|held| u64::from(held.take())).sum();
-    let most = held.map(Share::of).fold(share.of(), u32::min);
+    let most = held.map(LockMode::of).fold(share.of(), u32::min);
     taken + u64::from(share.take()) <= u64::from(most)
 }
 

@@ -19,7 +19,7 @@ use crate::job::{Elsewhere, Held};
 use crate::listener::Listener;
 use crate::signals::{Arrived, Signals};
 use crate::talk::Talk;
-use crate::timetable::{Timetable, grace_when_gone};
+use crate::timetable::{StopDeadlines, grace_when_gone};
 
 /// After a lost lease, stop waiting for processes that survive SIGKILL this long. They belong to another user
 /// or are stuck in the kernel.
@@ -78,7 +78,7 @@ pub(crate) struct Watch<'a> {
     pub(crate) lease: &'a Held,
     /// What is needed to hand the lease to the guard while this process is stopped.
     pub(crate) elsewhere: Option<Elsewhere<'a>>,
-    pub(crate) table: Option<Timetable>,
+    pub(crate) table: Option<StopDeadlines>,
     pub(crate) grace: Duration,
     pub(crate) on_lost: OnLost,
     pub(crate) descendants: Descendants,
@@ -102,8 +102,8 @@ enum Next {
 }
 
 /// Returns the guard's deadline for this timetable and `--on-lost` policy.
-pub(crate) fn deadline(table: Timetable, on_lost: OnLost) -> Option<Deadline> {
-    let Timetable { term, kill, .. } = table;
+pub(crate) fn deadline(table: StopDeadlines, on_lost: OnLost) -> Option<Deadline> {
+    let StopDeadlines { term, kill, .. } = table;
     match on_lost {
         OnLost::Kill => Some(Deadline { term: None, kill }),
         OnLost::Ignore => None,
@@ -306,7 +306,7 @@ impl Watch<'_> {
         }
     }
 
-    fn look_at_lease(&self, table: Timetable, now: BootTime, state: &mut State, child: &mut Child) {
+    fn look_at_lease(&self, table: StopDeadlines, now: BootTime, state: &mut State, child: &mut Child) {
         if now >= table.warn && !state.warned && state.stopped.is_none() {
             state.warned = true;
             self.warn_of_silence();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub(crate) use leasehold::Timetable;
+pub(crate) use leasehold::StopDeadlines;
 
 /// Upper limit of the default grace period.
 const GRACE: Duration = Duration::from_secs(10);
@@ -11,7 +11,7 @@ pub(crate) const WHEN_GONE: Duration = Duration::from_secs(2);
 
 /// Returns the default grace period for a TTL.
 pub(crate) fn default_grace(ttl: Duration) -> Duration {
-    GRACE.min(Timetable::most_grace(ttl))
+    GRACE.min(StopDeadlines::most_grace(ttl))
 }
 
 /// Returns the time between SIGTERM and SIGKILL when another client may already hold the lock.

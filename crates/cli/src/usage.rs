@@ -271,7 +271,7 @@ pub(crate) fn json_variable() -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::properties::in_full;
+    use crate::fuzz::in_full;
 
     fn words(line: &str) -> Vec<OsString> {
         std::iter::once("leasehold").chain(line.split(' ')).map(OsString::from).collect()

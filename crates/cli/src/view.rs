@@ -3,7 +3,7 @@
 pub(crate) mod reserved;
 
 use leasehold::marks::PeriodSlot;
-use leasehold::{Clock, Entry, Holder, Leasehold, Mark, Reach, Share, Snapshot};
+use leasehold::{Clock, Entry, Holder, Leasehold, LockMode, Marker, Reach, Snapshot};
 use serde_json::{Value, json};
 
 use crate::books::Look;
@@ -35,7 +35,7 @@ impl State {
             Some(_) if holders.iter().all(|holder| holder.left.is_zero()) => Self::Expired,
             // A lease is renewed after a third of its TTL.
             Some(_) if holders.iter().any(|holder| holder.renewed > holder.ttl / 2) => Self::Suspect,
-            Some(holder) if holder.share == Share::EXCLUSIVE => Self::Held,
+            Some(holder) if holder.share == LockMode::EXCLUSIVE => Self::Held,
             Some(_) => Self::Shared,
         }
     }
@@ -74,8 +74,8 @@ impl State {
 fn kind(snapshot: &Snapshot) -> Option<&'static str> {
     let share = snapshot.holders.first().or(snapshot.waiters.first())?.share;
     Some(match share {
-        Share::EXCLUSIVE => "mutex",
-        Share::SHARED | Share::UPGRADEABLE => "rwlock",
+        LockMode::EXCLUSIVE => "mutex",
+        LockMode::SHARED | LockMode::UPGRADEABLE => "rwlock",
         _ => "semaphore",
     })
 }
@@ -150,7 +150,7 @@ pub(crate) fn object(
 pub(crate) struct Slot {
     pub(crate) period: String,
     pub(crate) slot: String,
-    pub(crate) done: Option<Mark>,
+    pub(crate) done: Option<Marker>,
 }
 
 /// Returns the current slot, using the configured period or else that of the newest marker.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use leasehold::config::{Config, Pattern, exact};
-use leasehold::{BootTime, Clock, Code, Error, Leasehold, LockName, MarkKind, Record, RecordId, Snapshot};
+use leasehold::{BootTime, Clock, Code, Error, Leasehold, LockName, MarkerKind, Record, RecordId, Snapshot};
 use serde_json::json;
 
 use crate::args::Global;
@@ -271,7 +271,7 @@ impl Told {
 
     /// Queues events for pauses that began or ended.
     async fn pauses(&mut self, watch: &Watch<'_>) -> leasehold::Result<()> {
-        let standing = Standing { kind: MarkKind::Pause, name: books::pauses(watch.client)? };
+        let standing = Standing { kind: MarkerKind::Pause, name: books::pauses(watch.client)? };
         let marks = match watch.client.read_ledger(standing).await {
             Err(Error::Unsupported(_)) => return Ok(()),
             marks => marks?,

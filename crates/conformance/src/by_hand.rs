@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_core::{
-    Aftermath, Claim, ClaimId, Cursor, Leave, LockName, Note, PLACE_LIFE, Release, Renew, Renewal, Result,
-    Share, State, Store, Token, Turn,
+    Claim, ClaimId, Cursor, LockDelay, LockMode, LockName, Note, QueuePolicy, Release, ReleaseMode, Renew,
+    Renewal, Result, State, Store, Token, WAITER_TTL,
 };
 
 /// A timeout that is long enough even on a busy machine.
@@ -27,13 +27,13 @@ pub fn claim(name: &str) -> Claim {
         name: LockName::parse(name).unwrap(),
         id: ClaimId::random().unwrap(),
         owner: Arc::default(),
-        share: Share::EXCLUSIVE,
+        share: LockMode::EXCLUSIVE,
         reshape: 0,
-        turn: Turn::Any,
+        turn: QueuePolicy::Any,
         ttl: Duration::from_secs(30),
         note: Note::NONE,
         anchored: false,
-        aftermath: Aftermath::NONE,
+        aftermath: LockDelay::NONE,
         succeeds: None,
         tokens: 1,
         seen: None,
@@ -84,7 +84,7 @@ pub async fn renewed(store: &dyn Store, claim: &Claim, token: Token) -> Result<R
 ///
 /// Panics on a store error.
 pub async fn end(store: &dyn Store, claim: &Claim) -> Release {
-    store.release(&claim.name, claim.id, Leave::Open).await.unwrap()
+    store.release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap()
 }
 
 /// Awaits a future with a timeout.
@@ -114,7 +114,7 @@ pub struct Asked {
 pub async fn asked_by_a_line(
     stores: [&dyn Store; 2],
     waiters: usize,
-    share: Share,
+    share: LockMode,
     begins: impl FnOnce(),
 ) -> Asked {
     let held = claim("counted");
@@ -132,7 +132,7 @@ pub async fn asked_by_a_line(
     asked
 }
 
-async fn has_its_turn(store: &dyn Store, share: Share, asked: &Asked) {
+async fn has_its_turn(store: &dyn Store, share: LockMode, asked: &Asked) {
     let claim = Claim { share, ..claim("counted") };
     let mut refreshes = false;
     loop {
@@ -144,7 +144,7 @@ async fn has_its_turn(store: &dyn Store, share: Share, asked: &Asked) {
             State::Waiting { .. } => {
                 let waits = store.changed(&claim.name, &standing.cursor);
                 // Refresh as the engine does, because on a busy machine the wait outlasts the waiter TTL.
-                let heard = tokio::time::timeout(PLACE_LIFE / 3, waits).await;
+                let heard = tokio::time::timeout(WAITER_TTL / 3, waits).await;
                 refreshes = heard.map(Result::unwrap).is_err();
             }
             other => panic!("{other:?}"),

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Leave, Ledger, LockName, Mark, MarkKind,
-    MarkOutcome, Op, Owner, Record, RecordId, Release, Renew, Renewal, Result, Snapshot, Standing, Store,
-    StoreError, StoreErrorKind, Together, Unsupported,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Ledger, LockName, Marker,
+    MarkerKind, MarkerOutcome, Op, Owner, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result,
+    Snapshot, Store, StoreError, StoreErrorKind, SuspectedLoss, Unsupported,
 };
 
 /// A fault injected into one call.
@@ -166,15 +166,15 @@ impl Store for Chaos {
         self.inner.capabilities()
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.call(Op::Claim, self.inner.claim(claim)).await
     }
 
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
         self.call(Op::Claim, self.inner.claim_with_allowance(claim, allowance)).await
     }
 
-    async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         self.call(Op::Claim, self.inner.claim_all(claims)).await
     }
 
@@ -187,7 +187,7 @@ impl Store for Chaos {
         answers.unwrap_or_else(|error| batch.iter().map(|_| Err(error.clone())).collect())
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         self.call(Op::Release, self.inner.release(name, id, leave)).await
     }
 
@@ -215,7 +215,7 @@ impl Store for Chaos {
         self.inner.ledger().map(|_| self as &dyn Ledger)
     }
 
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         self.inner.doubt().await
     }
 
@@ -231,15 +231,15 @@ impl Store for Chaos {
 #[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl Ledger for Chaos {
-    async fn mark(&self, mark: &Mark) -> Result<MarkOutcome> {
+    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
         self.call(Op::Ledger, async { self.kept()?.mark(mark).await }).await
     }
 
-    async fn marks(&self, kind: MarkKind, name: &LockName) -> Result<Vec<Mark>> {
+    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         self.call(Op::Ledger, async { self.kept()?.marks(kind, name).await }).await
     }
 
-    async fn unmark(&self, kind: MarkKind, name: &LockName, key: &str) -> Result<bool> {
+    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         self.call(Op::Ledger, async { self.kept()?.unmark(kind, name, key).await }).await
     }
 

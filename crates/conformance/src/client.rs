@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    Claim, Closure, Cursor, Error, Grant, Leave, LockName, Note, Release, Renew, Renewal, Snapshot, Standing,
-    State, Store, Together, Token,
+    BatchResult, Claim, ClaimStatus, Cooldown, Cursor, Error, Grant, LockName, Note, Release, ReleaseMode,
+    Renew, Renewal, Snapshot, State, Store, Token,
 };
 
 use crate::{Check, Failure, ensure};
@@ -55,13 +55,13 @@ impl Client {
     /// Sends a batch of claims that must all be granted.
     pub(crate) async fn all(&self, claims: &[Claim]) -> Check<Vec<Grant>> {
         let standings = match self.claim_all(claims).await? {
-            Together::All(standings) => standings,
-            Together::None { index, standing } => {
+            BatchResult::All(standings) => standings,
+            BatchResult::None { index, standing } => {
                 return Err(Failure::new(format!("all should be granted, but number {index}: {standing:?}")));
             }
         };
         ensure!(standings.len() == claims.len(), "an answer for each of {}: {standings:?}", claims.len());
-        let grant = |standing: Standing| match standing.state {
+        let grant = |standing: ClaimStatus| match standing.state {
             State::Granted(grant) => Ok(grant),
             other => Err(Failure::new(format!("all hold, but this one: {other:?}"))),
         };
@@ -69,10 +69,12 @@ impl Client {
     }
 
     /// Sends a batch that must not be granted. Returns the index and status of the blocked claim.
-    pub(crate) async fn none(&self, claims: &[Claim]) -> Check<(usize, Standing)> {
+    pub(crate) async fn none(&self, claims: &[Claim]) -> Check<(usize, ClaimStatus)> {
         match self.claim_all(claims).await? {
-            Together::None { index, standing } => Ok((index, standing)),
-            Together::All(standings) => Err(Failure::new(format!("none should be granted: {standings:?}"))),
+            BatchResult::None { index, standing } => Ok((index, standing)),
+            BatchResult::All(standings) => {
+                Err(Failure::new(format!("none should be granted: {standings:?}")))
+            }
         }
     }
 
@@ -93,7 +95,7 @@ impl Client {
         Ok(())
     }
 
-    pub(crate) async fn shut(&self, claim: &Claim) -> Check<Closure> {
+    pub(crate) async fn shut(&self, claim: &Claim) -> Check<Cooldown> {
         match self.claim(claim).await?.state {
             State::Closed(closure) => Ok(closure),
             other => Err(Failure::new(format!("{} should find the name shut: {other:?}", who(claim)))),
@@ -101,7 +103,7 @@ impl Client {
     }
 
     pub(crate) async fn end(&self, claim: &Claim) -> Check<Release> {
-        Ok(self.release(&claim.name, claim.id, Leave::Open).await?)
+        Ok(self.release(&claim.name, claim.id, ReleaseMode::Open).await?)
     }
 
     /// Releases a claim that must be held.
@@ -117,7 +119,7 @@ impl Client {
 
     /// Releases a claim that must be held, with a cooldown.
     pub(crate) async fn give_back_shut(&self, claim: &Claim, lasting: Duration, note: &str) -> Check {
-        let leave = Leave::Closed { lasting, note: Note::parse(note)? };
+        let leave = ReleaseMode::Closed { lasting, note: Note::parse(note)? };
         let ended = self.release(&claim.name, claim.id, leave).await?;
         ensure!(
             ended == Release::Released,

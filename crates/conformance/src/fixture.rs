@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, Capabilities, Claim, ClaimId, Clock, Expiry, LockName, Note, Owner, PLACE_LIFE, Share, Store,
-    Turn,
+    BootTime, Capabilities, Claim, ClaimId, Clock, Expiry, LockMode, LockName, Note, Owner, QueuePolicy,
+    Store, WAITER_TTL,
 };
 
 use crate::client::Client;
@@ -140,10 +140,10 @@ impl Bench {
 
     /// Returns how long an operation may take in real time before it counts as hung.
     pub(crate) fn patience(&self) -> Duration {
-        if self.movable() { Duration::from_secs(10) } else { 5 * self.short().max(PLACE_LIFE) + SLACK }
+        if self.movable() { Duration::from_secs(10) } else { 5 * self.short().max(WAITER_TTL) + SLACK }
     }
 
-    /// Returns an exclusive claim with a new id and the `Turn::Any` queue policy.
+    /// Returns an exclusive claim with a new id and the `QueuePolicy::Any` queue policy.
     pub(crate) fn claim(&self, name: &LockName) -> Claim {
         let number = self.ids.fetch_add(1, Ordering::Relaxed);
         let id = (u128::from(self.salt) << 64) | u128::from(number);
@@ -157,13 +157,13 @@ impl Bench {
                 program: "conformance".to_owned(),
                 tag: format!("c{number}"),
             }),
-            share: Share::EXCLUSIVE,
+            share: LockMode::EXCLUSIVE,
             reshape: 0,
-            turn: Turn::Any,
+            turn: QueuePolicy::Any,
             ttl: self.long(),
             note: Note::NONE,
             anchored: false,
-            aftermath: leasehold_core::Aftermath::NONE,
+            aftermath: leasehold_core::LockDelay::NONE,
             succeeds: None,
             tokens: 1,
             seen: None,
@@ -174,12 +174,12 @@ impl Bench {
 
     /// Like `claim`, in strict FIFO order.
     pub(crate) fn fifo(&self, name: &LockName) -> Claim {
-        Claim { turn: Turn::Fifo, ..self.claim(name) }
+        Claim { turn: QueuePolicy::Fifo, ..self.claim(name) }
     }
 
     /// Like `claim`, but does not wait.
     pub(crate) fn attempt(&self, name: &LockName) -> Claim {
-        Claim { turn: Turn::Now, ..self.claim(name) }
+        Claim { turn: QueuePolicy::Now, ..self.claim(name) }
     }
 
     /// Advances the clock, or sleeps if it is not movable.
@@ -202,7 +202,7 @@ impl Bench {
             if left.is_zero() {
                 return Ok(());
             }
-            self.pass(left.min(PLACE_LIFE / 4)).await;
+            self.pass(left.min(WAITER_TTL / 4)).await;
         }
     }
 

@@ -1,6 +1,6 @@
 //! The requirements of test cases, and the reasons printed when a case is skipped.
 
-use leasehold_core::{Capabilities, Clock, Expiry, Minting, Queueing, Shares, Wake};
+use leasehold_core::{Capabilities, Clock, Expiry, LockModeSupport, Queueing, TokenSource, Wake};
 
 /// A feature that a case requires of the store or its fixture.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,13 +73,13 @@ impl Need {
         } = &offer.capabilities;
         let (met, why) = match self {
             Self::Line => (*queueing != Queueing::Never, "it keeps no line of waiters"),
-            Self::Shares => (*shares == Shares::Any, "it knows exclusive claims only"),
+            Self::Shares => (*shares == LockModeSupport::Any, "it knows exclusive claims only"),
             Self::Closing => (*closing, "it cannot keep a name shut"),
             Self::Together => (*together, "it cannot claim several names in one step"),
             Self::Reshaping => (*reshaping, "its leases cannot change their share"),
             Self::Succession => (*succession, "its leases cannot go to another owner"),
             Self::Aftermath => (*aftermath, "it cannot keep a name shut after an unclean end"),
-            Self::Counter => (*minting == Minting::Counter, "its tokens are revisions of its own"),
+            Self::Counter => (*minting == TokenSource::Counter, "its tokens are revisions of its own"),
             Self::Expiry => (
                 *expiry == Expiry::PerClaim || offer.client_expiry,
                 "its leases end with a session, not one by one",

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use leasehold_core::{
-    Aftermath, Claim, ClaimId, Cursor, Leave, LockName, MemoryStore, Note, Release, Renew, ServerTime, Share,
-    Snapshot, Standing, State, Store, Tenure, Together, Token, Turn,
+    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, LockDelay, LockMode, LockName, MemoryStore, Note,
+    QueuePolicy, Release, ReleaseMode, Renew, ServerTime, Snapshot, State, Store, Tenure, Token,
 };
 
 use crate::agree::{Agreed, renewals, snapshots, standings};
@@ -194,7 +194,7 @@ impl<'a> Pair<'a> {
         self.claim(slot).await
     }
 
-    async fn reshape(&mut self, slot: usize, share: Share, turn: Turn, newer: bool) -> Check {
+    async fn reshape(&mut self, slot: usize, share: LockMode, turn: QueuePolicy, newer: bool) -> Check {
         let Some(stated) = self.slots.get_mut(&slot) else { return Ok(()) };
         let was = stated.claim.clone();
         let reshape = if newer { was.reshape + 1 } else { was.reshape.saturating_sub(1) };
@@ -215,7 +215,7 @@ impl<'a> Pair<'a> {
             slots.iter().filter_map(|slot| Some(self.slots.get(slot)?.claim.clone())).collect();
         let answers = (self.store().claim_all(&claims).await, self.model.claim_all(&claims).await);
         match answers {
-            (Ok(Together::All(one)), Ok(Together::All(model))) => {
+            (Ok(BatchResult::All(one)), Ok(BatchResult::All(model))) => {
                 ensure!(one.len() == model.len(), "{one:?}, by the model {model:?}");
                 for (slot, (one, model)) in slots.iter().zip(one.into_iter().zip(model)) {
                     self.stands(*slot, one, model)?;
@@ -223,8 +223,8 @@ impl<'a> Pair<'a> {
                 self.meet("all");
             }
             (
-                Ok(Together::None { index, standing: one }),
-                Ok(Together::None { index: other, standing: model }),
+                Ok(BatchResult::None { index, standing: one }),
+                Ok(BatchResult::None { index: other, standing: model }),
             ) => {
                 ensure!(index == other, "number {index} is in the way, by the model {other}");
                 self.stands(slots[index], one, model)?;
@@ -250,7 +250,7 @@ impl<'a> Pair<'a> {
         let claim = claim.clone();
         let waited = self.model.inspect(&claim.name).await?.waiters.iter().any(|entry| entry.id == claim.id);
         let answers = (store.claim(&claim).await, self.model.claim(&claim).await);
-        let (one, model): (Standing, Standing) = match answers {
+        let (one, model): (ClaimStatus, ClaimStatus) = match answers {
             (Ok(one), Ok(model)) => (one, model),
             (Err(one), Err(model)) => {
                 ensure!(one.code() == model.code(), "refused for {one}, by the model for {model}");
@@ -260,7 +260,7 @@ impl<'a> Pair<'a> {
             (one, model) => return Err(Failure::new(format!("{one:?}, by the model {model:?}"))),
         };
         if matches!(one.state, State::Waiting { .. } | State::Closed(_)) {
-            let listens = claim.turn != Turn::Now;
+            let listens = claim.turn != QueuePolicy::Now;
             if waited && let Some((_, listened)) = self.places.get_mut(&claim.id) {
                 *listened = listens;
             } else {
@@ -276,9 +276,9 @@ impl<'a> Pair<'a> {
         let Snapshot { holders, waiters, closed, .. } = self.model.inspect(name).await?;
         let first = waiters.first().filter(|_| holders.is_empty() && closed.is_none());
         if let Some((claim, true)) = first.and_then(|first| self.places.get(&first.id))
-            && claim.turn == Turn::Fifo
-            && claim.share == Share::EXCLUSIVE
-            && claim.aftermath == Aftermath::NONE
+            && claim.turn == QueuePolicy::Fifo
+            && claim.share == LockMode::EXCLUSIVE
+            && claim.aftermath == LockDelay::NONE
             && claim.succeeds.is_none()
         {
             let standing = self.model.claim(claim).await?;
@@ -289,7 +289,7 @@ impl<'a> Pair<'a> {
     }
 
     /// Compares the status of a slot's claim, and records its tokens and cursors.
-    fn stands(&mut self, slot: usize, one: Standing, model: Standing) -> Check {
+    fn stands(&mut self, slot: usize, one: ClaimStatus, model: ClaimStatus) -> Check {
         let Some(stated) = self.slots.get_mut(&slot) else { return Ok(()) };
         let what = standings(&one.state, &model.state)?;
         if let (State::Granted(one), State::Granted(model)) = (&one.state, &model.state) {
@@ -338,8 +338,8 @@ impl<'a> Pair<'a> {
         let Some(Stated { claim, .. }) = self.slots.get(&slot) else { return Ok(()) };
         let (name, id) = (claim.name.clone(), claim.id);
         let leave = || match shut {
-            Some(lasting) => Leave::Closed { lasting, note: Note::NONE },
-            None => Leave::Open,
+            Some(lasting) => ReleaseMode::Closed { lasting, note: Note::NONE },
+            None => ReleaseMode::Open,
         };
         let one = self.store().release(&name, id, leave()).await?;
         let model = self.model.release(&name, id, leave()).await?;
@@ -397,8 +397,8 @@ impl<'a> Pair<'a> {
 }
 
 /// Returns the lock modes that random claims choose from.
-pub(crate) fn some_shares() -> Check<Vec<Share>> {
-    let permits = [Share::permits(1, 3)?, Share::permits(2, 3)?, Share::permits(1, 2)?];
-    let kinds = [Share::EXCLUSIVE, Share::EXCLUSIVE, Share::SHARED, Share::UPGRADEABLE];
+pub(crate) fn some_shares() -> Check<Vec<LockMode>> {
+    let permits = [LockMode::permits(1, 3)?, LockMode::permits(2, 3)?, LockMode::permits(1, 2)?];
+    let kinds = [LockMode::EXCLUSIVE, LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::UPGRADEABLE];
     Ok(kinds.into_iter().chain(permits).collect())
 }

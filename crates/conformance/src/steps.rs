@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Aftermath, Capabilities, Queueing, Share, Shares, Turn};
+use leasehold_core::{Capabilities, LockDelay, LockMode, LockModeSupport, QueuePolicy, Queueing};
 
 /// The number of claims that a run tracks at a time.
 pub(crate) const SLOTS: usize = 7;
@@ -21,12 +21,12 @@ const AFTERMATHS: [[u64; 3]; 2] = [[0, 800, 4000], [0, 1200, 10_000]];
 #[derive(Debug, Clone)]
 pub(crate) struct Asked {
     pub(crate) name: &'static str,
-    pub(crate) turn: Turn,
-    pub(crate) share: Share,
+    pub(crate) turn: QueuePolicy,
+    pub(crate) share: LockMode,
     pub(crate) ttl: Duration,
     pub(crate) tokens: u32,
     pub(crate) late: bool,
-    pub(crate) aftermath: Aftermath,
+    pub(crate) aftermath: LockDelay,
 }
 
 /// One operation in a random run.
@@ -40,7 +40,7 @@ pub(crate) enum Step {
     Again(usize),
     /// Sends the slot's claim in another mode. Unless `newer` is set, this simulates a delayed old request,
     /// and does not affect the claim's later requests.
-    Reshape { slot: usize, share: Share, turn: Turn, newer: bool },
+    Reshape { slot: usize, share: LockMode, turn: QueuePolicy, newer: bool },
     /// Sends a batch of new claims, which take consecutive slots from this one.
     Together { slot: usize, asked: Vec<Asked> },
     /// Repeats the claims of these slots as one batch.
@@ -87,7 +87,7 @@ fn step(dice: &mut fastrand::Rng, may: &Capabilities, hurry: u32) -> Step {
             Step::AgainTogether((0..dice.usize(1..4)).map(|_| dice.usize(..SLOTS)).collect())
         }
         26..36 if may.reshaping => {
-            let turn = if dice.u8(..4) == 0 { Turn::Now } else { Turn::Any };
+            let turn = if dice.u8(..4) == 0 { QueuePolicy::Now } else { QueuePolicy::Any };
             Step::Reshape { slot, share: some_share(dice, may), turn, newer: dice.u8(..5) > 0 }
         }
         // Also replaces the operations that the store does not support.
@@ -104,23 +104,30 @@ fn step(dice: &mut fastrand::Rng, may: &Capabilities, hurry: u32) -> Step {
     }
 }
 
-fn some_share(dice: &mut fastrand::Rng, may: &Capabilities) -> Share {
-    let shares =
-        if may.shares == Shares::Any { crate::random::some_shares().unwrap_or_default() } else { vec![] };
-    dice.choice(shares).unwrap_or(Share::EXCLUSIVE)
+fn some_share(dice: &mut fastrand::Rng, may: &Capabilities) -> LockMode {
+    let shares = if may.shares == LockModeSupport::Any {
+        crate::random::some_shares().unwrap_or_default()
+    } else {
+        vec![]
+    };
+    dice.choice(shares).unwrap_or(LockMode::EXCLUSIVE)
 }
 
-fn some_aftermath(dice: &mut fastrand::Rng, may: &Capabilities) -> Aftermath {
+fn some_aftermath(dice: &mut fastrand::Rng, may: &Capabilities) -> LockDelay {
     if !may.aftermath || dice.u8(..3) > 0 {
-        return Aftermath::NONE;
+        return LockDelay::NONE;
     }
     let [delay, at_least] = AFTERMATHS.map(|times| Duration::from_millis(times[dice.usize(..times.len())]));
-    Aftermath { delay, at_least }
+    LockDelay { delay, at_least }
 }
 
 fn asked(dice: &mut fastrand::Rng, may: &Capabilities) -> Asked {
     let queues = may.queueing != Queueing::Never;
-    let turns = if queues { &[Turn::Now, Turn::Any, Turn::Any, Turn::Fifo][..] } else { &[Turn::Now][..] };
+    let turns = if queues {
+        &[QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Any, QueuePolicy::Fifo][..]
+    } else {
+        &[QueuePolicy::Now][..]
+    };
     let ttl = Duration::from_millis([500, 1000, 5000, 30_000][dice.usize(..4)]);
     Asked {
         name: NAMES[dice.usize(..NAMES.len())],
@@ -136,16 +143,16 @@ fn asked(dice: &mut fastrand::Rng, may: &Capabilities) -> Asked {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use leasehold_core::{LONG_WAIT, PLACE_LIFE, SHORT_GRANT, TOMBSTONE_LIFE};
+    use leasehold_core::{LONG_WAIT, SHORT_GRANT, TOMBSTONE_TTL, WAITER_TTL};
 
     #[test]
     fn no_step_of_time_comes_near_an_end() {
         let ttls = [500, 1000, 5000, 30_000].map(Duration::from_millis);
         // A tombstone lasts this long after its lease, which has either the full TTL or a short one.
-        let tombs = ttls.map(|ttl| ttl + TOMBSTONE_LIFE);
+        let tombs = ttls.map(|ttl| ttl + TOMBSTONE_TTL);
         let of_grants = ttls.iter().flat_map(|ttl| [2 * *ttl, *ttl + SHORT_GRANT.min(*ttl)]);
-        let of_grants = of_grants.map(|life| life + TOMBSTONE_LIFE);
-        let lives = [LONG_WAIT, PLACE_LIFE, SHORT_GRANT, TOMBSTONE_LIFE, Duration::from_secs(3)];
+        let of_grants = of_grants.map(|life| life + TOMBSTONE_TTL);
+        let lives = [LONG_WAIT, WAITER_TTL, SHORT_GRANT, TOMBSTONE_TTL, Duration::from_secs(3)];
         let [delays, least] = AFTERMATHS.map(|times| times.map(Duration::from_millis));
         // A lock delay starts at an expiry. No step comes near the expiry, but one could come near the sum.
         let ends = ttls.into_iter().chain([SHORT_GRANT]);

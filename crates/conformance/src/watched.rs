@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Capabilities, Claim, ClaimId, Cursor, Doctor, Doubt, Leave, Ledger, LockName, Owner, Release, Renew,
-    Renewal, Result, Snapshot, Standing, Store, Together,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Doctor, Ledger, LockName, Owner, Release,
+    ReleaseMode, Renew, Renewal, Result, Snapshot, Store, SuspectedLoss,
 };
 
 /// The calls in flight, oldest first.
@@ -61,17 +61,17 @@ impl Store for Watched {
         self.inner.capabilities()
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         let _open = self.calls.enter(format!("claim({:?}, {:?})", claim.name, claim.turn));
         self.inner.claim(claim).await
     }
 
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
         let _open = self.calls.enter(format!("claim_with_allowance({:?})", claim.name));
         self.inner.claim_with_allowance(claim, allowance).await
     }
 
-    async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         let _open = self.calls.enter(format!("claim_all({} claims)", claims.len()));
         self.inner.claim_all(claims).await
     }
@@ -86,7 +86,7 @@ impl Store for Watched {
         self.inner.renew(batch).await
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         let _open = self.calls.enter(format!("release({name:?}, {leave:?})"));
         self.inner.release(name, id, leave).await
     }
@@ -118,7 +118,7 @@ impl Store for Watched {
         self.inner.ledger()
     }
 
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         self.inner.doubt().await
     }
 

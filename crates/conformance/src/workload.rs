@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, Claim, Clock, Cursor, Leave, PLACE_LIFE, Queueing, Renew, Renewal, Share, Shares, State, Store,
-    Together, Token, Turn,
+    BatchResult, BootTime, Claim, Clock, Cursor, LockMode, LockModeSupport, QueuePolicy, Queueing,
+    ReleaseMode, Renew, Renewal, State, Store, Token, WAITER_TTL,
 };
 use leasehold_history::{Happened, Least, Recorder, check_history};
 
@@ -114,7 +114,7 @@ async fn nothing_is_left(bench: &Bench, ttl: Duration) -> Check {
         }
         Ok(bench.two.list("", None).await?.is_empty().then_some(()))
     };
-    bench.in_time("the end of all that was left behind", ttl.max(PLACE_LIFE), empty).await
+    bench.in_time("the end of all that was left behind", ttl.max(WAITER_TTL), empty).await
 }
 
 /// A task that acts as an independent process.
@@ -167,8 +167,9 @@ impl Task<'_> {
     async fn several(&mut self, numbers: &[u64]) -> Check {
         let mut claims = Vec::new();
         for (_, (text, permits)) in numbers.iter().zip(NAMES) {
-            let share = if permits == 0 { Share::EXCLUSIVE } else { Share::permits(1, permits)? };
-            let claim = Claim { share, turn: Turn::Now, ttl: self.ttl, ..self.bench.claim(&name(text)?) };
+            let share = if permits == 0 { LockMode::EXCLUSIVE } else { LockMode::permits(1, permits)? };
+            let claim =
+                Claim { share, turn: QueuePolicy::Now, ttl: self.ttl, ..self.bench.claim(&name(text)?) };
             claims.push(claim);
         }
         // Use either order, as two unrelated programs might.
@@ -183,11 +184,11 @@ impl Task<'_> {
             let sent = self.clock.now();
             let polls = self.drops();
             match perhaps_dropped(polls, self.store.claim_all(&claims)).await {
-                Some(Ok(Together::All(standings))) => {
+                Some(Ok(BatchResult::All(standings))) => {
                     held = Some((sent, standings));
                     break;
                 }
-                Some(Ok(Together::None { index, standing })) => {
+                Some(Ok(BatchResult::None { index, standing })) => {
                     self.wait(&claims[index], &standing.cursor).await
                 }
                 Some(Err(_)) | None => self.recorder.fault(self.number, "mishap to several claims"),
@@ -221,14 +222,14 @@ impl Task<'_> {
 
     fn some_claim(&mut self) -> Check<Claim> {
         let may = &self.bench.offer.capabilities;
-        let names = if may.shares == Shares::Any { NAMES.len() } else { 1 };
+        let names = if may.shares == LockModeSupport::Any { NAMES.len() } else { 1 };
         let (text, permits) = NAMES[self.dice.usize(..names)];
         let share = match permits {
-            0 if names > 1 && text != NAMES[0].0 && self.dice.bool() => Share::SHARED,
-            0 => Share::EXCLUSIVE,
-            of => Share::permits(self.dice.u32(1..=2), of)?,
+            0 if names > 1 && text != NAMES[0].0 && self.dice.bool() => LockMode::SHARED,
+            0 => LockMode::EXCLUSIVE,
+            of => LockMode::permits(self.dice.u32(1..=2), of)?,
         };
-        let turns = [Turn::Now, Turn::Any, Turn::Fifo, Turn::Fifo];
+        let turns = [QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo, QueuePolicy::Fifo];
         let turns = if may.queueing == Queueing::Never { &turns[..2] } else { &turns };
         let turn = turns[self.dice.usize(..turns.len())];
         Ok(Claim { share, turn, ttl: self.ttl, ..self.bench.claim(&name(text)?) })
@@ -269,7 +270,7 @@ impl Task<'_> {
                     self.tell(number, Happened::Granted { token: grant.token, valid_until });
                     return Ok(Outcome::Granted(grant.token, valid_until));
                 }
-                State::Waiting { .. } if claim.turn == Turn::Now => return Ok(Outcome::GaveUp),
+                State::Waiting { .. } if claim.turn == QueuePolicy::Now => return Ok(Outcome::GaveUp),
                 State::Waiting { .. } => {
                     self.tell(number, Happened::Queued);
                     self.wait(claim, &standing.cursor).await;
@@ -284,7 +285,7 @@ impl Task<'_> {
 
     /// Waits for a change, but returns in time to refresh the queue position.
     async fn wait(&mut self, claim: &Claim, cursor: &Cursor) {
-        let refresh = self.clock.now().after(PLACE_LIFE / 4);
+        let refresh = self.clock.now().after(WAITER_TTL / 4);
         // A failed wait just causes a retry.
         tokio::select! {
             heard = self.store.changed(&claim.name, cursor) => drop(heard),
@@ -332,7 +333,7 @@ impl Task<'_> {
         self.tell(number, Happened::ReleaseCalled);
         loop {
             let polls = self.drops();
-            let release = self.store.release(&claim.name, claim.id, Leave::Open);
+            let release = self.store.release(&claim.name, claim.id, ReleaseMode::Open);
             match perhaps_dropped(polls, release).await {
                 Some(Ok(_)) => break,
                 Some(Err(_)) => self.recorder.fault(self.number, "mishap to a release"),

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::{Closure, Entry, LockName, Note, Owner, Snapshot, Token};
+use crate::{Cooldown, Entry, LockName, Note, Owner, Snapshot, Token};
 
 /// A current holder of a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,7 +73,7 @@ pub struct Busy {
     /// The number of claims ahead of the caller's, including holders, or `None` if the store cannot tell.
     pub ahead: Option<u32>,
     /// The cooldown, if one is in effect.
-    pub closed: Option<Closure>,
+    pub closed: Option<Cooldown>,
 }
 
 impl Busy {

@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
-use crate::{ClaimId, Line, Member};
+use crate::{ClaimId, Queue, QueueEntry};
 
 /// A notification for a waiter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Word {
+pub enum Notification {
     /// It is the waiter's turn, or its claim is gone: repeat the claim.
     Go,
     /// The claims ahead of the waiter have changed: check the queue again.
@@ -18,9 +18,9 @@ pub enum Word {
 
 /// A waiter tag: identifies a claim in a notification without revealing the id that could release it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Called(pub u64);
+pub struct WaiterTag(pub u64);
 
-impl Called {
+impl WaiterTag {
     /// Hashes the id with FNV-1a, which unlike std's hasher is stable across versions.
     #[must_use]
     pub fn of(id: ClaimId) -> Self {
@@ -29,45 +29,45 @@ impl Called {
     }
 }
 
-impl Line {
+impl Queue {
     /// Returns whom to notify of the change from `before` to this queue: claims that are gone, claims whose
     /// turn has come, and the first waiter. Returns nothing if the version is unchanged.
-    pub fn concerns<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a Member, Word)> {
+    pub fn concerns<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a QueueEntry, Notification)> {
         let moved = self.version != before.version;
-        let stays = |old: &Member| self.members.iter().any(|new| new.id == old.id);
+        let stays = |old: &QueueEntry| self.members.iter().any(|new| new.id == old.id);
         let gone = before.members.iter().filter(move |old| moved && !stays(old));
         let ready = moved.then(|| self.ready()).into_iter().flatten();
         let first = self.members.iter().find(|member| moved && member.held.is_none());
-        let go = gone.chain(ready).map(|member| (member, Word::Go));
-        go.chain(first.map(|member| (member, Word::Look)))
+        let go = gone.chain(ready).map(|member| (member, Notification::Go));
+        go.chain(first.map(|member| (member, Notification::Look)))
     }
 }
 
 /// The number of notifications of each kind that a waiter has received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Told {
+pub struct NotificationCounts {
     go: u64,
     look: u64,
 }
 
 /// One client's waiters, by tag. The store's listener delivers notifications through this registry.
 #[derive(Debug, Default)]
-pub struct Waits(Mutex<HashMap<Called, watch::Sender<Told>>>);
+pub struct WaiterRegistry(Mutex<HashMap<WaiterTag, watch::Sender<NotificationCounts>>>);
 
-impl Waits {
+impl WaiterRegistry {
     /// Subscribes to a claim's notifications. None that is sent after this call is missed.
     #[must_use]
-    pub fn begin(self: &Arc<Self>, called: Called) -> Listening {
+    pub fn begin(self: &Arc<Self>, called: WaiterTag) -> Subscription {
         let told = self.lock().entry(called).or_default().subscribe();
-        Listening { waits: self.clone(), called, told }
+        Subscription { waits: self.clone(), called, told }
     }
 
     /// Notifies one waiter.
-    pub fn tell(&self, called: Called, word: Word) {
+    pub fn tell(&self, called: WaiterTag, word: Notification) {
         if let Some(wait) = self.lock().get(&called) {
             wait.send_modify(|told| match word {
-                Word::Go => told.go += 1,
-                Word::Look => told.look += 1,
+                Notification::Go => told.go += 1,
+                Notification::Look => told.look += 1,
             });
         }
     }
@@ -85,30 +85,30 @@ impl Waits {
         self.lock().is_empty()
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Called, watch::Sender<Told>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<WaiterTag, watch::Sender<NotificationCounts>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// One waiter's subscription to its notifications.
 #[derive(Debug)]
-pub struct Listening {
-    waits: Arc<Waits>,
-    called: Called,
-    told: watch::Receiver<Told>,
+pub struct Subscription {
+    waits: Arc<WaiterRegistry>,
+    called: WaiterTag,
+    told: watch::Receiver<NotificationCounts>,
 }
 
-impl Listening {
+impl Subscription {
     /// Returns the current notification counts. Call this before reading the queue, so that a notification
     /// that arrives during the read is not missed.
     #[must_use]
-    pub fn mark(&self) -> Told {
+    pub fn mark(&self) -> NotificationCounts {
         *self.told.borrow()
     }
 
-    /// Waits for a notification that is newer than `before`. Returns `true` for [`Word::Go`] and `false` for
-    /// [`Word::Look`].
-    pub async fn heard(&mut self, before: Told) -> bool {
+    /// Waits for a notification that is newer than `before`. Returns `true` for [`Notification::Go`] and `false` for
+    /// [`Notification::Look`].
+    pub async fn heard(&mut self, before: NotificationCounts) -> bool {
         loop {
             let now = *self.told.borrow_and_update();
             if now != before {
@@ -121,7 +121,7 @@ impl Listening {
     }
 }
 
-impl Drop for Listening {
+impl Drop for Subscription {
     fn drop(&mut self) {
         let mut waits = self.waits.lock();
         if waits.get(&self.called).is_some_and(|wait| wait.receiver_count() == 1) {
@@ -136,11 +136,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_word_between_the_look_and_the_wait_is_heard() {
-        let waits = Arc::new(Waits::default());
-        let called = Called::of(ClaimId::from_bytes([7; 16]));
+        let waits = Arc::new(WaiterRegistry::default());
+        let called = WaiterTag::of(ClaimId::from_bytes([7; 16]));
         let mut listening = waits.begin(called);
         let mark = listening.mark();
-        waits.tell(called, Word::Go);
+        waits.tell(called, Notification::Go);
         assert!(listening.heard(mark).await);
         let mark = listening.mark();
         waits.tell_all();

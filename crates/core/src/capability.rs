@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::line::{first_named_twice, named_twice};
-use crate::{Aftermath, Claim, Result, Share, Turn, Unsupported};
+use crate::{Claim, LockDelay, LockMode, QueuePolicy, Result, Unsupported};
 
 /// The strength of a store's fencing tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -19,7 +19,7 @@ pub enum Fencing {
 /// The source of a store's tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum Minting {
+pub enum TokenSource {
     /// The store's own revision number, one per grant.
     Revision,
     /// A [`Counter`](crate::Counter), which supports reserved ranges and proposed tokens.
@@ -29,7 +29,7 @@ pub enum Minting {
 /// The lock modes that a store supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum Shares {
+pub enum LockModeSupport {
     /// Only exclusive locks.
     Exclusive,
     /// All lock modes.
@@ -86,9 +86,9 @@ pub struct Capabilities {
     /// The strength of the fencing tokens.
     pub fencing: Fencing,
     /// The source of the tokens.
-    pub minting: Minting,
+    pub minting: TokenSource,
     /// The supported lock modes.
-    pub shares: Shares,
+    pub shares: LockModeSupport,
     /// Whether waiters are queued.
     pub queueing: Queueing,
     /// What ends the lease of a dead holder.
@@ -103,7 +103,7 @@ pub struct Capabilities {
     pub reshaping: bool,
     /// Whether a lease can pass to another owner without the lock becoming free ([`Claim::succeeds`]).
     pub succession: bool,
-    /// Whether a lease that ends uncleanly can start a cooldown ([`Aftermath`]).
+    /// Whether a lease that ends uncleanly can start a cooldown ([`LockDelay`]).
     pub aftermath: bool,
     /// The scope of the locks.
     pub reach: Reach,
@@ -135,19 +135,19 @@ impl Capabilities {
     pub fn check(&self, claim: &Claim) -> Result<()> {
         let Self { minting, shares, queueing, ttl, succession, aftermath, .. } = self;
         let cannot = |what: &str| Err(Unsupported::here(what).into());
-        if *shares == Shares::Exclusive && claim.share != Share::EXCLUSIVE {
+        if *shares == LockModeSupport::Exclusive && claim.share != LockMode::EXCLUSIVE {
             return cannot("shared locks and permits");
         }
-        if *queueing == Queueing::Never && claim.turn == Turn::Fifo {
+        if *queueing == Queueing::Never && claim.turn == QueuePolicy::Fifo {
             return cannot("FIFO queueing");
         }
-        if *minting == Minting::Revision && claim.proposed.is_some() {
+        if *minting == TokenSource::Revision && claim.proposed.is_some() {
             return cannot("proposed tokens");
         }
         if !succession && claim.succeeds.is_some() {
             return cannot("handing a lease to another owner");
         }
-        if !aftermath && claim.aftermath != Aftermath::NONE {
+        if !aftermath && claim.aftermath != LockDelay::NONE {
             return cannot("a cooldown after an unclean exit");
         }
         if !ttl.contains(&claim.ttl) {

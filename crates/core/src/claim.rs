@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Error, LockName, Op, Result, ServerTime, Share, StoreError, StoreErrorKind, Token};
+use crate::{Error, LockMode, LockName, Op, Result, ServerTime, StoreError, StoreErrorKind, Token};
 
 /// A claim's id: 128 unguessable bits.
 ///
@@ -138,7 +138,7 @@ pub enum NoteError {
 
 /// A claim's queue policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Turn {
+pub enum QueuePolicy {
     /// Tries once: the claim is granted now or leaves nothing in the store.
     Now,
     /// May wait. A new claim may take a free lock, but not ahead of a waiter that has waited long.
@@ -153,14 +153,14 @@ pub enum Turn {
 /// A holder that was paused may still write when it resumes. For resources that cannot check tokens, the
 /// delay gives such writes time to arrive before the next holder starts, like Chubby's *lock-delay*.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub struct Aftermath {
+pub struct LockDelay {
     /// The cooldown, counted from the end of the lease.
     pub delay: Duration,
     /// The cooldown, counted from the grant. Keeps a job's minimum interval even if a run dies.
     pub at_least: Duration,
 }
 
-impl Aftermath {
+impl LockDelay {
     /// No delay: the lock is free immediately.
     pub const NONE: Self = Self { delay: Duration::ZERO, at_least: Duration::ZERO };
 }
@@ -177,7 +177,7 @@ pub struct Claim {
     /// The client that submits the claim.
     pub owner: Arc<Owner>,
     /// The lock mode: how much of the lock the claim takes.
-    pub share: Share,
+    pub share: LockMode,
     /// The sequence number of the share: 0 for the first request, incremented whenever the owner changes the
     /// share, including back to an earlier one.
     ///
@@ -185,7 +185,7 @@ pub struct Claim {
     /// delayed request therefore cannot downgrade a writer or revive a cancelled upgrade.
     pub reshape: u32,
     /// The queue policy.
-    pub turn: Turn,
+    pub turn: QueuePolicy,
     /// How long the store keeps the lease without a renewal.
     pub ttl: Duration,
     /// A message that other users of the lock can read.
@@ -195,7 +195,7 @@ pub struct Claim {
     /// it.
     pub anchored: bool,
     /// The lock delay that applies if the lease ends without being released.
-    pub aftermath: Aftermath,
+    pub aftermath: LockDelay,
     /// The claim whose lease this one takes over without the lock becoming free. Knowing its id proves that
     /// the holder agreed. This claim must have the same share as the held one.
     pub succeeds: Option<ClaimId>,

@@ -10,7 +10,7 @@ const MOST_TENURES: u32 = 100;
 /// notice.
 const UNNOTICED: Duration = Duration::from_millis(5);
 /// How long a claim may be handed off locally before other processes get a turn.
-pub const HAND_ON_FOR: Duration = Duration::from_millis(500);
+pub const MAX_HANDOFF_TIME: Duration = Duration::from_millis(500);
 
 /// A grant that the tasks of one process use in turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -36,7 +36,7 @@ impl Cohort {
         let half = crate::valid_until(now, granted).since(now) / 2;
         let fresh = valid_until.since(now) > half;
         let lasted = now.since(self.since);
-        let patient = lasted < UNNOTICED || self.tenures < MOST_TENURES && lasted < HAND_ON_FOR;
+        let patient = lasted < UNNOTICED || self.tenures < MOST_TENURES && lasted < MAX_HANDOFF_TIME;
         if !fresh || self.tenures >= self.run || !(patient || crate::fault!("hand_on_for_ever")) {
             return None;
         }
@@ -58,7 +58,7 @@ mod tests {
         let cohort = Cohort { first, run: 3, since: start, tenures: 1 };
         assert_eq!(cohort.next(start, until, TTL), Token::new(8));
         assert_eq!(Cohort { tenures: 3, ..cohort }.next(start, until, TTL), None, "no token is left");
-        assert_eq!(cohort.next(start.after(HAND_ON_FOR), until, TTL), None, "others have waited");
+        assert_eq!(cohort.next(start.after(MAX_HANDOFF_TIME), until, TTL), None, "others have waited");
         let busy = Cohort { run: 1000, tenures: 100, ..cohort };
         assert_eq!(
             busy.next(start.after(UNNOTICED / 2), until, TTL),

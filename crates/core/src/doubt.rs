@@ -4,7 +4,7 @@
 ///
 /// It is not proof of a loss. Holders respond by renewing immediately instead of on schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Doubt {
+pub enum SuspectedLoss {
     /// The connection was lost, because the network or the server failed.
     Cut,
     /// The server is a different process or is no longer the primary: it restarted, with or without its data,

@@ -8,12 +8,12 @@ use crate::{LockName, Result};
 
 /// The maximum lifetime of a marker or cooldown. "Forever" means fifty years, which keeps times in
 /// microseconds below 2^53.
-pub const MOST_LASTING: Duration = Duration::from_secs(50 * 365 * 24 * 3600);
+pub const MAX_DURATION: Duration = Duration::from_secs(50 * 365 * 24 * 3600);
 
 /// The purpose of a marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
-pub enum MarkKind {
+pub enum MarkerKind {
     /// A lock's work has been done for a slot or key.
     Once,
     /// A lock has been reported as overdue.
@@ -22,7 +22,7 @@ pub enum MarkKind {
     Pause,
 }
 
-impl MarkKind {
+impl MarkerKind {
     /// Returns the name that stores use for this kind.
     #[must_use]
     pub const fn word(self) -> &'static str {
@@ -36,9 +36,9 @@ impl MarkKind {
 
 /// A marker. At most one exists for each kind, name and key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Mark {
+pub struct Marker {
     /// The marker's purpose.
-    pub kind: MarkKind,
+    pub kind: MarkerKind,
     /// The lock that it refers to.
     pub name: LockName,
     /// Distinguishes the lock's markers: a slot such as `2025-06-03`, or any string.
@@ -55,11 +55,11 @@ pub struct Mark {
 
 /// The result of creating a marker.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum MarkOutcome {
+pub enum MarkerOutcome {
     /// The marker was created and will survive a power failure.
     Made,
     /// A marker already exists.
-    Already(Box<Mark>),
+    Already(Box<Marker>),
 }
 
 /// A record's id. Ids increase with each record.
@@ -126,21 +126,21 @@ pub trait Ledger: Send + Sync {
     /// # Errors
     ///
     /// Fails if the store cannot be queried. Retrying is safe.
-    async fn mark(&self, mark: &Mark) -> Result<MarkOutcome>;
+    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome>;
 
     /// Returns a lock's unexpired markers of one kind, newest first.
     ///
     /// # Errors
     ///
     /// Fails if the store cannot be queried.
-    async fn marks(&self, kind: MarkKind, name: &LockName) -> Result<Vec<Mark>>;
+    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>>;
 
     /// Removes a marker, and returns whether it existed.
     ///
     /// # Errors
     ///
     /// Fails if the store cannot be queried.
-    async fn unmark(&self, kind: MarkKind, name: &LockName, key: &str) -> Result<bool>;
+    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool>;
 
     /// Appends a history record. A store keeps the last [1,000](Record::MOST) records of a lock for at least
     /// a day.

@@ -1,6 +1,6 @@
 //! The queue state machine of one lock. It does no I/O and reads no clock.
 //!
-//! The memory store keeps a [`Line`] for each name. The SQLite store loads one from its tables, applies an
+//! The memory store keeps a [`Queue`] for each name. The SQLite store loads one from its tables, applies an
 //! operation and writes back the changes. Stores that decide on the server (in scripts or SQL functions)
 //! reimplement this logic, and are tested against the memory store with random operations.
 
@@ -19,18 +19,18 @@ mod waits;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Aftermath, BootTime, ClaimId, Note, Owner, ServerTime, Share, Token, Turn};
+use crate::{BootTime, ClaimId, LockDelay, LockMode, Note, Owner, QueuePolicy, ServerTime, Token};
 
-pub use overruled::Overruled;
+pub use overruled::Rejection;
 pub(crate) use overruled::named_twice;
-pub use together::Joint;
+pub use together::BatchState;
 pub(crate) use together::named_twice as first_named_twice;
 pub use tombstones::Tombstones;
-pub use waits::{Ruling, Watch};
+pub use waits::{Readiness, Watch};
 
 /// The waiter TTL: how long a queue entry lasts without a refresh, whatever the claim's TTL. A dead waiter
 /// delays the others by at most this long.
-pub const PLACE_LIFE: Duration = Duration::from_secs(2);
+pub const WAITER_TTL: Duration = Duration::from_secs(2);
 /// How long a grant to a claim that has waited lasts until its first renewal. The waiter may have died while
 /// the grant was in flight, and must not block the others for a whole TTL.
 pub const SHORT_GRANT: Duration = Duration::from_millis(1400);
@@ -38,7 +38,7 @@ pub const SHORT_GRANT: Duration = Duration::from_millis(1400);
 /// free lock, which avoids a process switch for each short tenure. The limit prevents starvation.
 pub const LONG_WAIT: Duration = Duration::from_millis(100);
 /// How long an ended id is remembered: twice the time that a claim may be in flight.
-pub const TOMBSTONE_LIFE: Duration = Duration::from_secs(10);
+pub const TOMBSTONE_TTL: Duration = Duration::from_secs(10);
 
 /// The current time on the store's two clocks.
 #[derive(Debug, Clone, Copy)]
@@ -51,23 +51,23 @@ pub struct Moment {
 
 /// A queue entry: one holder or waiter.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Member {
+pub struct QueueEntry {
     /// The claim's id.
     pub id: ClaimId,
     /// The claim's owner.
     pub owner: Owner,
     /// The claim's lock mode.
-    pub share: Share,
+    pub share: LockMode,
     /// The share that a holder is waiting to upgrade to.
-    pub wanted: Option<Share>,
+    pub wanted: Option<LockMode>,
     /// The sequence number of the last share change.
     pub reshape: u32,
     /// The queue policy.
-    pub turn: Turn,
+    pub turn: QueuePolicy,
     /// The requested TTL.
     pub ttl: Duration,
     /// The lock delay that applies if the lease ends uncleanly.
-    pub aftermath: Aftermath,
+    pub aftermath: LockDelay,
     /// The owner's note.
     pub note: Note,
     /// The position in the queue. Lower is earlier.
@@ -87,11 +87,11 @@ pub struct Member {
     pub life: Option<Arc<str>>,
 }
 
-impl Member {
+impl QueueEntry {
     /// Returns the share that other claims must leave room for. During a pending upgrade this is the wanted
     /// share, so that new claims cannot starve the upgrade.
     #[must_use]
-    pub fn claims(&self) -> Share {
+    pub fn claims(&self) -> LockMode {
         self.wanted.unwrap_or(self.share)
     }
 }
@@ -115,7 +115,7 @@ pub struct Held {
 
 /// A cooldown, as a store keeps it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Shut {
+pub struct StoredCooldown {
     /// When the cooldown ends.
     pub until: BootTime,
     /// The owner that started the cooldown.
@@ -124,7 +124,7 @@ pub struct Shut {
     pub note: Note,
 }
 
-impl Shut {
+impl StoredCooldown {
     /// Returns the cooldown that ends later, so that a second cooldown never shortens the first.
     #[must_use]
     pub fn longer(self, other: Self) -> Self {
@@ -134,18 +134,18 @@ impl Shut {
 
 /// The queue of holders and waiters of one lock, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub struct Line {
+pub struct Queue {
     /// The holders and waiters, ordered by position.
-    pub members: Vec<Member>,
+    pub members: Vec<QueueEntry>,
     /// The cooldown, if one is in effect.
-    pub shut: Option<Shut>,
+    pub shut: Option<StoredCooldown>,
     /// The ids of claims that have ended.
     pub tombstones: Tombstones,
     /// Increases with each change that a client may be waiting for.
     pub version: u64,
 }
 
-impl Line {
+impl Queue {
     /// Returns whether the store has nothing left to keep for this lock.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -11,10 +11,10 @@ use async_trait::async_trait;
 use tokio::sync::Notify;
 
 use crate::{
-    BootTime, Capabilities, Claim, ClaimId, Clock, Counters, Cursor, Expiry, Fencing, Joint, Leave, Ledger,
-    Line, LockName, Mark, MarkKind, MarkOutcome, Member, Minting, Moment, Queueing, Reach, Record, RecordId,
-    Release, Renew, Renewal, Result, Ruling, ServerTime, Shares, Snapshot, Standing, State, Store, Together,
-    Tombstones, Wake, Watch,
+    BatchResult, BatchState, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Counters, Cursor,
+    Expiry, Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Moment, Queue,
+    QueueEntry, Queueing, Reach, Readiness, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result,
+    ServerTime, Snapshot, State, Store, TokenSource, Tombstones, Wake, Watch,
     line::{first_named_twice, named_twice},
 };
 
@@ -41,18 +41,18 @@ struct Inner {
     /// The highest version of any removed queue. A recreated queue continues from it, so that an old cursor
     /// cannot mistake it for unchanged.
     forgotten: u64,
-    marks: HashMap<(MarkKind, LockName, String), (Mark, BootTime, BootTime)>,
+    marks: HashMap<(MarkerKind, LockName, String), (Marker, BootTime, BootTime)>,
     records: BTreeMap<RecordId, (Record, BootTime)>,
 }
 
 struct Slot {
-    line: Line,
+    line: Queue,
     moved: Arc<Notify>,
 }
 
 impl Slot {
     fn new(version: u64) -> Self {
-        Self { line: Line { version, ..Line::default() }, moved: Arc::default() }
+        Self { line: Queue { version, ..Queue::default() }, moved: Arc::default() }
     }
 
     /// Returns whether the queue is empty and no task is watching it.
@@ -89,7 +89,7 @@ impl MemoryStore {
         inner.records.retain(|_, (_, made)| !everything && *made < from);
         inner.lines.retain(|_, slot| {
             let line = &mut slot.line;
-            let granted = |member: &Member| member.held.as_ref().map_or(member.since, |held| held.since);
+            let granted = |member: &QueueEntry| member.held.as_ref().map_or(member.since, |held| held.since);
             line.members.retain(|member| !everything && granted(member) < from);
             if everything {
                 (line.shut, line.tombstones) = (None, Tombstones::default());
@@ -105,7 +105,7 @@ impl MemoryStore {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // A panic elsewhere cannot leave a queue half updated: each operation is one call into `Line`.
+        // A panic elsewhere cannot leave a queue half updated: each operation is one call into `Queue`.
         self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -115,7 +115,7 @@ impl MemoryStore {
     }
 
     /// Sweeps a lock's queue, runs one operation on it, and wakes its waiters if anything changed.
-    fn step<T>(&self, name: &LockName, step: impl FnOnce(Moment, &mut Line, &mut Counters) -> T) -> T {
+    fn step<T>(&self, name: &LockName, step: impl FnOnce(Moment, &mut Queue, &mut Counters) -> T) -> T {
         let at = self.moment();
         let mut inner = self.lock();
         let inner = &mut *inner;
@@ -174,8 +174,8 @@ impl Store for MemoryStore {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
             fencing: Fencing::Strong,
-            minting: Minting::Counter,
-            shares: Shares::Any,
+            minting: TokenSource::Counter,
+            shares: LockModeSupport::Any,
             queueing: Queueing::OnRequest,
             expiry: Expiry::PerClaim,
             wake: Wake::Push,
@@ -189,16 +189,16 @@ impl Store for MemoryStore {
         }
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.step(&claim.name, |at, line, counters| {
             let state = line.claim(at, claim, counters.of(claim), None);
             let state: State = state.map_err(|overruled| overruled.into_error("memory:", claim))?;
             let cursor = line.watch(claim.id, &state).cursor();
-            Ok(Standing { state, cursor, server_time: Some(at.wall) })
+            Ok(ClaimStatus { state, cursor, server_time: Some(at.wall) })
         })
     }
 
-    async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         if let Some(index) = first_named_twice(claims.iter().map(|claim| &claim.name)) {
             return Err(named_twice(&claims[index].name).into());
         }
@@ -206,25 +206,27 @@ impl Store for MemoryStore {
         let mut inner = self.lock();
         let inner = &mut *inner;
         inner.count_step(at);
-        let mut pairs: Vec<(Line, &Claim)> = Vec::with_capacity(claims.len());
+        let mut pairs: Vec<(Queue, &Claim)> = Vec::with_capacity(claims.len());
         for claim in claims {
             let slot = inner.lines.entry(claim.name.clone()).or_insert_with(|| Slot::new(inner.forgotten));
             // The placeholder keeps the old version, for detecting a change below.
-            let left = Line { version: slot.line.version, ..Line::default() };
+            let left = Queue { version: slot.line.version, ..Queue::default() };
             let mut line = std::mem::replace(&mut slot.line, left);
             line.sweep(at.boot, |_| false);
             pairs.push((line, claim));
         }
-        let joint = Line::claim_all(at, &mut pairs, inner.counters.own(), None);
+        let joint = Queue::claim_all(at, &mut pairs, inner.counters.own(), None);
         let watch = |index: usize, state: State| {
             let (line, claim) = &pairs[index];
-            Standing { cursor: line.watch(claim.id, &state).cursor(), state, server_time: Some(at.wall) }
+            ClaimStatus { cursor: line.watch(claim.id, &state).cursor(), state, server_time: Some(at.wall) }
         };
         let answer = match joint {
-            Ok(Joint::All(states)) => Ok(Together::All(
+            Ok(BatchState::All(states)) => Ok(BatchResult::All(
                 states.into_iter().enumerate().map(|(index, state)| watch(index, state)).collect(),
             )),
-            Ok(Joint::None { index, state }) => Ok(Together::None { index, standing: watch(index, state) }),
+            Ok(BatchState::None { index, state }) => {
+                Ok(BatchResult::None { index, standing: watch(index, state) })
+            }
             Err((index, overruled)) => Err(overruled.into_error("memory:", &claims[index])),
         };
         for (line, claim) in pairs {
@@ -252,12 +254,12 @@ impl Store for MemoryStore {
             notified.as_mut().enable();
             let ruling = match self.lock().lines.get(name) {
                 Some(slot) => slot.line.rule(self.0.clock.now(), watch),
-                None => Ruling::Ready,
+                None => Readiness::Ready,
             };
             match ruling {
-                Ruling::Ready => return Ok(()),
-                Ruling::NotYet => notified.await,
-                Ruling::NotBefore(until) => tokio::select! {
+                Readiness::Ready => return Ok(()),
+                Readiness::NotYet => notified.await,
+                Readiness::NotBefore(until) => tokio::select! {
                     () = notified => {}
                     () = self.0.clock.sleep_until(until) => {}
                 },
@@ -273,7 +275,7 @@ impl Store for MemoryStore {
         batch.iter().map(renew).collect()
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         Ok(self.step(name, |at, line, _| line.release(at.boot, id, leave)))
     }
 
@@ -284,7 +286,7 @@ impl Store for MemoryStore {
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
         let at = self.moment();
         let inner = self.lock();
-        let empty = Line { version: inner.forgotten, ..Line::default() };
+        let empty = Queue { version: inner.forgotten, ..Queue::default() };
         Ok(inner.lines.get(name).map_or(&empty, |slot| &slot.line).snapshot(at, name))
     }
 
@@ -317,20 +319,20 @@ impl Store for MemoryStore {
 
 #[async_trait]
 impl Ledger for MemoryStore {
-    async fn mark(&self, mark: &Mark) -> Result<MarkOutcome> {
+    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
         let now = self.0.clock.now();
         let mut inner = self.lock();
         let key = (mark.kind, mark.name.clone(), mark.key.clone());
         if let Some((standing, made, until)) = inner.marks.get(&key)
             && *until > now
         {
-            return Ok(MarkOutcome::Already(Box::new(seen(standing, *made, *until, now))));
+            return Ok(MarkerOutcome::Already(Box::new(seen(standing, *made, *until, now))));
         }
         inner.marks.insert(key, (mark.clone(), now, now.after(mark.lasting)));
-        Ok(MarkOutcome::Made)
+        Ok(MarkerOutcome::Made)
     }
 
-    async fn marks(&self, kind: MarkKind, name: &LockName) -> Result<Vec<Mark>> {
+    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let now = self.0.clock.now();
         let inner = self.lock();
         let standing = inner
@@ -342,7 +344,7 @@ impl Ledger for MemoryStore {
         Ok(marks)
     }
 
-    async fn unmark(&self, kind: MarkKind, name: &LockName, key: &str) -> Result<bool> {
+    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         let now = self.0.clock.now();
         let removed = self.lock().marks.remove(&(kind, name.clone(), key.to_owned()));
         Ok(removed.is_some_and(|(_, _, until)| until > now))
@@ -383,8 +385,8 @@ impl Ledger for MemoryStore {
 }
 
 /// Returns the marker with its remaining time and age as of `now`.
-fn seen(mark: &Mark, made: BootTime, until: BootTime, now: BootTime) -> Mark {
-    Mark { lasting: until.since(now), age: now.since(made), ..mark.clone() }
+fn seen(mark: &Marker, made: BootTime, until: BootTime, now: BootTime) -> Marker {
+    Marker { lasting: until.since(now), age: now.since(made), ..mark.clone() }
 }
 
 impl Default for MemoryStore {

@@ -138,7 +138,7 @@ impl Tally {
 
 /// One node's response to a renewal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Word {
+pub enum RenewalVote {
     /// The node holds the claim for this long.
     Kept(Duration),
     /// The node does not hold the claim.
@@ -146,6 +146,10 @@ pub enum Word {
     /// The node did not respond, or its response does not count.
     Silent,
 }
+
+// The released name.
+#[doc(hidden)]
+pub use self::RenewalVote as Word;
 
 /// The outcome of a renewal across the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -162,20 +166,20 @@ pub enum Upshot {
 
 /// Returns the outcome of a renewal on `nodes` nodes, given the responses so far.
 #[must_use]
-pub fn upshot(nodes: usize, words: &[Word]) -> Upshot {
+pub fn upshot(nodes: usize, words: &[RenewalVote]) -> Upshot {
     let needed = majority(nodes);
     let mut kept: Vec<Duration> = words
         .iter()
         .filter_map(|word| match word {
-            Word::Kept(left) => Some(*left),
-            Word::Lost | Word::Silent => None,
+            RenewalVote::Kept(left) => Some(*left),
+            RenewalVote::Lost | RenewalVote::Silent => None,
         })
         .collect();
     kept.sort_unstable_by(|one, other| other.cmp(one));
     if let Some(left) = kept.get(needed - 1) {
         return Upshot::Kept(*left);
     }
-    let lost = words.iter().filter(|word| **word == Word::Lost).count();
+    let lost = words.iter().filter(|word| **word == RenewalVote::Lost).count();
     if nodes - lost < needed {
         return Upshot::Lost;
     }
@@ -253,10 +257,10 @@ mod tests {
 
     #[test]
     fn a_renewal_is_kept_lost_or_unknown() {
-        let kept = |left| Word::Kept(ms(left));
+        let kept = |left| RenewalVote::Kept(ms(left));
         assert_eq!(upshot(3, &[kept(5), kept(4)]), Upshot::Kept(ms(4)));
-        assert_eq!(upshot(3, &[kept(5), Word::Lost]), Upshot::Open);
-        assert_eq!(upshot(3, &[Word::Lost, Word::Lost]), Upshot::Lost);
-        assert_eq!(upshot(3, &[kept(5), Word::Lost, Word::Silent]), Upshot::Unknown);
+        assert_eq!(upshot(3, &[kept(5), RenewalVote::Lost]), Upshot::Open);
+        assert_eq!(upshot(3, &[RenewalVote::Lost, RenewalVote::Lost]), Upshot::Lost);
+        assert_eq!(upshot(3, &[kept(5), RenewalVote::Lost, RenewalVote::Silent]), Upshot::Unknown);
     }
 }

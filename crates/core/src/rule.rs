@@ -1,6 +1,6 @@
 //! The admission rule: whether a claim is admitted and, if not, what it waits for.
 
-use crate::Share;
+use crate::LockMode;
 
 /// The result of applying the admission rule to a claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,15 +22,15 @@ pub enum Verdict {
 /// ahead for a writer. One function thus covers the three ZooKeeper lock recipes.
 ///
 /// ```
-/// use leasehold_core::{Share, Verdict, admit};
+/// use leasehold_core::{LockMode, Verdict, admit};
 ///
-/// let line = [Share::SHARED, Share::EXCLUSIVE, Share::SHARED];
+/// let line = [LockMode::SHARED, LockMode::EXCLUSIVE, LockMode::SHARED];
 /// assert_eq!(admit(&line[..0], line[0]), Verdict::Admit);
 /// assert_eq!(admit(&line[..1], line[1]), Verdict::Behind(0));
 /// assert_eq!(admit(&line[..2], line[2]), Verdict::Behind(1));
 /// ```
 #[must_use]
-pub fn admit(ahead: &[Share], mine: Share) -> Verdict {
+pub fn admit(ahead: &[LockMode], mine: LockMode) -> Verdict {
     // Each share ahead was admitted under its own limit, which may be smaller than this claim's, so the
     // tightest limit applies. For example, four readers and one of five permits leave no room for another
     // reader.
@@ -51,12 +51,12 @@ mod tests {
 
     const SOME: [(u32, u32); 6] = [(1, 1), (1, 2), (2, 2), (1, 3), (2, 3), (3, 3)];
 
-    fn shares() -> Vec<Share> {
-        let permits = SOME.iter().map(|(take, of)| Share::permits(*take, *of).unwrap());
-        permits.chain([Share::EXCLUSIVE, Share::SHARED]).collect()
+    fn shares() -> Vec<LockMode> {
+        let permits = SOME.iter().map(|(take, of)| LockMode::permits(*take, *of).unwrap());
+        permits.chain([LockMode::EXCLUSIVE, LockMode::SHARED]).collect()
     }
 
-    fn lines(of: usize) -> Vec<Vec<Share>> {
+    fn lines(of: usize) -> Vec<Vec<LockMode>> {
         (0..of).fold(vec![Vec::new()], |lines, _| {
             lines.iter().flat_map(|line| shares().into_iter().map(|s| [&line[..], &[s]].concat())).collect()
         })

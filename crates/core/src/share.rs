@@ -12,24 +12,24 @@ const FULL: u32 = u32::MAX >> 3;
 /// one rule to all of them.
 ///
 /// ```
-/// use leasehold_core::Share;
+/// use leasehold_core::LockMode;
 ///
-/// assert!(Share::EXCLUSIVE.excludes(Share::SHARED));
-/// assert!(!Share::SHARED.excludes(Share::SHARED));
-/// let two_of_five = Share::permits(2, 5)?;
+/// assert!(LockMode::EXCLUSIVE.excludes(LockMode::SHARED));
+/// assert!(!LockMode::SHARED.excludes(LockMode::SHARED));
+/// let two_of_five = LockMode::permits(2, 5)?;
 /// assert!(!two_of_five.excludes(two_of_five));
-/// # Ok::<(), leasehold_core::ShareError>(())
+/// # Ok::<(), leasehold_core::LockModeError>(())
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Share {
+pub struct LockMode {
     take: u32,
     of: u32,
 }
 
-impl Share {
+impl LockMode {
     /// The whole lock: a mutex, or the writer of a read-write lock.
     pub const EXCLUSIVE: Self = Self { take: FULL, of: FULL };
-    /// A reader. Readers can hold the lock together, but not alongside [`Share::EXCLUSIVE`].
+    /// A reader. Readers can hold the lock together, but not alongside [`LockMode::EXCLUSIVE`].
     pub const SHARED: Self = Self { take: 1, of: FULL };
     /// A reader that may upgrade to a writer. It is compatible with plain readers but not with another
     /// upgradeable reader, so two upgrades can never deadlock.
@@ -41,9 +41,9 @@ impl Share {
     ///
     /// Fails if `take` is zero or exceeds `of`, or if `of` exceeds 536,870,910 (one less than an exclusive
     /// claim takes, so that permits never look like a mutex).
-    pub fn permits(take: u32, of: u32) -> Result<Self, ShareError> {
+    pub fn permits(take: u32, of: u32) -> Result<Self, LockModeError> {
         if take == 0 || take > of || of >= FULL {
-            Err(ShareError { take, of })
+            Err(LockModeError { take, of })
         } else {
             Ok(Self { take, of })
         }
@@ -53,9 +53,13 @@ impl Share {
     ///
     /// # Errors
     ///
-    /// Fails if the numbers cannot have come from [`Share::take`] and [`Share::of`].
-    pub fn from_parts(take: u32, of: u32) -> Result<Self, ShareError> {
-        if take == 0 || take > of || of > FULL { Err(ShareError { take, of }) } else { Ok(Self { take, of }) }
+    /// Fails if the numbers cannot have come from [`LockMode::take`] and [`LockMode::of`].
+    pub fn from_parts(take: u32, of: u32) -> Result<Self, LockModeError> {
+        if take == 0 || take > of || of > FULL {
+            Err(LockModeError { take, of })
+        } else {
+            Ok(Self { take, of })
+        }
     }
 
     /// Returns how much the claim takes.
@@ -85,7 +89,7 @@ impl Share {
     }
 }
 
-impl fmt::Display for Share {
+impl fmt::Display for LockMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::EXCLUSIVE => f.write_str("exclusive"),
@@ -96,7 +100,7 @@ impl fmt::Display for Share {
     }
 }
 
-impl fmt::Debug for Share {
+impl fmt::Debug for LockMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Share({self})")
     }
@@ -108,7 +112,7 @@ impl fmt::Debug for Share {
     "cannot take {take} of {of} permits: expected a total of 1 to 536870910, and to take from 1 \
                to the total"
 )]
-pub struct ShareError {
+pub struct LockModeError {
     take: u32,
     of: u32,
 }
@@ -119,37 +123,37 @@ mod tests {
 
     #[test]
     fn anything_plus_an_exclusive_claim_is_too_much() {
-        let permits = Share::permits(1, 5).unwrap();
-        for other in [Share::EXCLUSIVE, Share::SHARED, permits] {
-            assert!(Share::EXCLUSIVE.excludes(other));
-            assert!(other.excludes(Share::EXCLUSIVE));
+        let permits = LockMode::permits(1, 5).unwrap();
+        for other in [LockMode::EXCLUSIVE, LockMode::SHARED, permits] {
+            assert!(LockMode::EXCLUSIVE.excludes(other));
+            assert!(other.excludes(LockMode::EXCLUSIVE));
         }
     }
 
     #[test]
     fn one_upgradeable_reader_fits_beside_many_plain_ones() {
-        let (upgradeable, reader) = (Share::UPGRADEABLE, Share::SHARED);
+        let (upgradeable, reader) = (LockMode::UPGRADEABLE, LockMode::SHARED);
         assert!(upgradeable.excludes(upgradeable));
-        assert!(upgradeable.excludes(Share::EXCLUSIVE) && !upgradeable.excludes(reader));
+        assert!(upgradeable.excludes(LockMode::EXCLUSIVE) && !upgradeable.excludes(reader));
         let readers = FULL - upgradeable.take();
         assert!(readers > 1_000_000, "{readers} readers fit beside it");
     }
 
     #[test]
     fn permits_are_bounded() {
-        assert!(Share::permits(0, 1).is_err());
-        assert!(Share::permits(2, 1).is_err());
-        assert!(Share::permits(1, FULL).is_err());
-        assert!(Share::permits(FULL - 1, FULL - 1).is_ok());
-        assert!(Share::from_parts(FULL, FULL).is_ok());
-        assert!(Share::from_parts(0, 0).is_err());
+        assert!(LockMode::permits(0, 1).is_err());
+        assert!(LockMode::permits(2, 1).is_err());
+        assert!(LockMode::permits(1, FULL).is_err());
+        assert!(LockMode::permits(FULL - 1, FULL - 1).is_ok());
+        assert!(LockMode::from_parts(FULL, FULL).is_ok());
+        assert!(LockMode::from_parts(0, 0).is_err());
     }
 
     #[test]
     fn different_numbers_of_slots_disagree_and_kinds_do_not() {
-        let (three, five) = (Share::permits(1, 3).unwrap(), Share::permits(1, 5).unwrap());
+        let (three, five) = (LockMode::permits(1, 3).unwrap(), LockMode::permits(1, 5).unwrap());
         assert!(three.disagrees(five));
-        assert!(!three.disagrees(Share::EXCLUSIVE));
-        assert!(!Share::SHARED.disagrees(five));
+        assert!(!three.disagrees(LockMode::EXCLUSIVE));
+        assert!(!LockMode::SHARED.disagrees(five));
     }
 }

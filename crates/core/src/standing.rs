@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Claim, ClaimId, Cursor, LockName, Note, Owner, ServerTime, Share, Token};
+use crate::{Claim, ClaimId, Cursor, LockMode, LockName, Note, Owner, ServerTime, Token};
 
 /// A claim's status, as returned by the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Standing {
+pub struct ClaimStatus {
     /// Whether the claim is granted, waiting, blocked by a cooldown and so on.
     pub state: State,
     /// The cursor to pass to [`Store::changed`](crate::Store::changed).
@@ -22,7 +22,7 @@ pub struct Standing {
 pub enum State {
     /// The claim holds the lock.
     Granted(Grant),
-    /// The claim does not hold the lock yet. With [`Turn::Now`](crate::Turn::Now) it has left nothing in the
+    /// The claim does not hold the lock yet. With [`QueuePolicy::Now`](crate::QueuePolicy::Now) it has left nothing in the
     /// store.
     Waiting {
         /// The number of claims ahead of it, including holders.
@@ -31,7 +31,7 @@ pub enum State {
         retry_after: Option<Duration>,
     },
     /// The lock is in cooldown.
-    Closed(Closure),
+    Closed(Cooldown),
     /// The id was released, or was granted and then lost. It is never granted again: retry with a new id.
     Spent,
     /// A quorum node refused the proposed token because it does not exceed the node's counter.
@@ -43,15 +43,15 @@ pub enum State {
 
 /// The result of a batch of claims that were submitted atomically.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Together {
+pub enum BatchResult {
     /// All claims are granted. The statuses are in the order of the claims.
-    All(Vec<Standing>),
+    All(Vec<ClaimStatus>),
     /// This request granted no claim and left nothing in the store.
     None {
         /// The index of the first claim that was blocked.
         index: usize,
         /// That claim's status.
-        standing: Standing,
+        standing: ClaimStatus,
     },
 }
 
@@ -128,7 +128,7 @@ pub enum Release {
 
 /// The release mode: whether a release starts a cooldown.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Leave {
+pub enum ReleaseMode {
     /// Frees the lock immediately.
     Open,
     /// Puts the lock in cooldown.
@@ -142,7 +142,7 @@ pub enum Leave {
 
 /// A cooldown: a period in which a lock cannot be acquired.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Closure {
+pub struct Cooldown {
     /// The time remaining.
     pub left: Duration,
     /// The owner that started the cooldown.
@@ -161,7 +161,7 @@ pub struct Snapshot {
     /// The waiters, in queue order.
     pub waiters: Vec<Entry>,
     /// The cooldown, if one is in effect.
-    pub closed: Option<Closure>,
+    pub closed: Option<Cooldown>,
     /// The cursor for waiting until the snapshot changes.
     pub cursor: Cursor,
     /// The store's clock at the time of the response.
@@ -176,9 +176,9 @@ pub struct Entry {
     /// The claim's owner.
     pub owner: Owner,
     /// The claim's lock mode.
-    pub share: Share,
+    pub share: LockMode,
     /// The share that a holder is waiting to upgrade to.
-    pub wanted: Option<Share>,
+    pub wanted: Option<LockMode>,
     /// The sequence number of the last share change.
     pub reshape: u32,
     /// The owner's note.

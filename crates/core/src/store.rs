@@ -7,8 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::{
-    Capabilities, Claim, ClaimId, Cursor, Doctor, Doubt, Leave, Ledger, LockName, Owner, Release, Renew,
-    Renewal, Result, Snapshot, Standing, Together, Unsupported,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Doctor, Ledger, LockName, Owner, Release,
+    ReleaseMode, Renew, Renewal, Result, Snapshot, SuspectedLoss, Unsupported,
 };
 
 /// A back end that keeps claims and decides which of them hold a lock.
@@ -24,13 +24,13 @@ use crate::{
 ///    returns its status and refreshes its queue entry. Repeating a held claim returns the same grant with
 ///    its remaining time, and does not extend it. A waiter whose entry is gone joins the end of the queue. An
 ///    id is granted at most once: a released or lost id gets [`State::Spent`](crate::State::Spent). (A store
-///    may forget an id after [`TOMBSTONE_LIFE`](crate::TOMBSTONE_LIFE), plus the TTL if the claim was held; a
+///    may forget an id after [`TOMBSTONE_TTL`](crate::TOMBSTONE_TTL), plus the TTL if the claim was held; a
 ///    later repeat still gets a new grant with a higher token. A store that is made of several nodes also
 ///    reports a claim as spent if some nodes granted it and were then told to release it; the caller retries
 ///    with a new id.)
-/// 2. **[`Turn::Now`](crate::Turn::Now) leaves nothing** in the store when it is not granted.
+/// 2. **[`QueuePolicy::Now`](crate::QueuePolicy::Now) leaves nothing** in the store when it is not granted.
 /// 3. **Exclusion.** Claims that the admission rule keeps apart are never both admitted, and a queued claim
-///    is never overtaken by a later queued claim. ([`Turn::Any`](crate::Turn::Any) lets a new claim take a
+///    is never overtaken by a later queued claim. ([`QueuePolicy::Any`](crate::QueuePolicy::Any) lets a new claim take a
 ///    *free* lock, but not ahead of a FIFO waiter or of one that has waited long.)
 /// 4. **A lock's tokens increase strictly** with each grant, across release, expiry and an emptied queue. In
 ///    a store with a counter they also exceed [`Claim::seen`].
@@ -54,7 +54,7 @@ use crate::{
 ///     granted. A claim is not executed after its [`not_after`](Claim::not_after).
 /// 12. **Only the owner renews or releases.** Both affect the claim with the given id and no other, whatever
 ///     has happened to that claim.
-/// 13. **Cooldowns** ([`Leave::Closed`]) keep all claims out for their duration, and end automatically.
+/// 13. **Cooldowns** ([`ReleaseMode::Closed`]) keep all claims out for their duration, and end automatically.
 /// 14. **Mismatched sizes are rejected.** If one claim on a name has a limit of 3 permits and another a limit
 ///     of 5, the later one gets an error.
 /// 15. **Reads have no side effects.** [`inspect`](Store::inspect) and [`list`](Store::list) leave no trace.
@@ -73,7 +73,7 @@ use crate::{
 ///     [succeeds](crate::Claim::succeeds) a held claim, and has the same share, replaces it with a new token
 ///     and the full TTL. The old id is then spent, and any queue entry of the successor is removed. If the
 ///     old claim holds nothing, the result is [`State::Spent`](crate::State::Spent), permanently.
-/// 19. **An unclean end may start a cooldown** ([`Aftermath`](crate::Aftermath)). This applies to a lease
+/// 19. **An unclean end may start a cooldown** ([`LockDelay`](crate::LockDelay)). This applies to a lease
 ///     that expired or whose holder died, never to one that was released or passed to another owner.
 ///     Inspection shows the cooldown, and waits notice its end, even before any new claim for the name
 ///     arrives.
@@ -97,7 +97,7 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// # Cancel safety
     ///
     /// The claim may be queued or held; [`release`](Self::release) it by its id.
-    async fn claim(&self, claim: &Claim) -> Result<Standing>;
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus>;
 
     /// Like [`claim`](Self::claim), for a waiter on a slow link: its queue entry, and a grant after waiting, should
     /// survive until its next request, which may take up to `allowance` to arrive. No grant exceeds the claim's TTL.
@@ -110,7 +110,7 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// # Cancel safety
     ///
     /// As [`claim`](Self::claim).
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
         let _ = allowance;
         self.claim(claim).await
     }
@@ -127,7 +127,7 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// # Cancel safety
     ///
     /// Each claim may be held; [`release`](Self::release) them by their ids.
-    async fn claim_all(&self, claims: &[Claim]) -> Result<Together>;
+    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult>;
 
     /// Waits until the status or snapshot that came with `since` may be out of date. May return early, but
     /// never late.
@@ -161,7 +161,7 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// # Cancel safety
     ///
     /// The claim may or may not have been released; call again.
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release>;
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release>;
 
     /// Ends the cooldown of a name early and wakes its waiters, if `by` started it (compared by
     /// [`Owner::id`]). Returns whether a cooldown ended. Holders and waiters are not touched.
@@ -214,14 +214,14 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     fn ledger(&self) -> Option<&dyn Ledger>;
 
     /// Waits until the store suspects that it has lost unexpired leases. The engine then renews them
-    /// immediately instead of on schedule, and after [`Doubt::Replaced`] also warns their holders.
+    /// immediately instead of on schedule, and after [`SuspectedLoss::Replaced`] also warns their holders.
     ///
     /// Never returns if the store cannot detect such a loss or cannot suffer one. The default never returns.
     ///
     /// # Cancel safety
     ///
     /// A suspicion that arises between calls is reported to the next call.
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         std::future::pending().await
     }
 

@@ -17,16 +17,16 @@ const MOST_OF_THE_LEASE: u32 = 3;
 ///
 /// ```
 /// use std::time::Duration;
-/// use leasehold_core::{BootTime, Timetable};
+/// use leasehold_core::{BootTime, StopDeadlines};
 ///
 /// let now = BootTime::from_nanos(1_000_000_000);
-/// let table = Timetable::new(now, Duration::from_secs(30), Duration::from_secs(5));
+/// let table = StopDeadlines::new(now, Duration::from_secs(30), Duration::from_secs(5));
 /// assert_eq!(table.warn, now.after(Duration::from_secs(15)));
 /// assert_eq!(table.kill.since(table.term), Duration::from_secs(5));
 /// assert!(table.kill < now.after(Duration::from_secs(30)));
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Timetable {
+pub struct StopDeadlines {
     grace: Duration,
     end: BootTime,
     /// When to warn: half of the lease has elapsed.
@@ -37,7 +37,7 @@ pub struct Timetable {
     pub kill: BootTime,
 }
 
-impl Timetable {
+impl StopDeadlines {
     /// Computes the deadlines for a lease that has `remaining` left at `now`. The work gets `grace` to stop,
     /// capped at a third of `remaining`.
     #[must_use]
@@ -77,7 +77,8 @@ mod tests {
     #[test]
     fn the_times_are_those_of_the_documentation() {
         // TTL 2m, grace 10s: the lease is valid for 120 s minus 1% and 2 ms.
-        let table = Timetable::new(second(0.0), Duration::from_secs_f64(118.798), Duration::from_secs(10));
+        let table =
+            StopDeadlines::new(second(0.0), Duration::from_secs_f64(118.798), Duration::from_secs(10));
         assert_eq!(table.kill, second(118.7));
         assert_eq!(table.term, second(108.7));
         assert_eq!(table.warn, second(59.399));
@@ -85,7 +86,7 @@ mod tests {
 
     #[test]
     fn a_renewal_moves_all_and_a_second_look_nothing() {
-        let mut table = Timetable::new(second(0.0), Duration::from_millis(1384), Duration::from_secs(10));
+        let mut table = StopDeadlines::new(second(0.0), Duration::from_millis(1384), Duration::from_secs(10));
         assert!(table.term > second(0.5), "a short grant must not be stopped immediately: {table:?}");
         assert!(!table.look(second(0.4), Duration::from_millis(984)));
         assert!(table.look(second(0.5), Duration::from_secs_f64(29.698)));

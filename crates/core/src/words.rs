@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
-use crate::{Closure, LockName, Mark, MarkKind, Note, Owner, Record, RecordKind};
+use crate::{Cooldown, LockName, Marker, MarkerKind, Note, Owner, Record, RecordKind};
 
 /// The format version, which is the first field of every line.
 const LAYOUT: &str = "lh1";
@@ -51,7 +51,7 @@ pub fn read(line: &[u8]) -> Option<Vec<String>> {
     words.map(plain).collect()
 }
 
-impl Mark {
+impl Marker {
     /// Encodes the key, owner, lifetime in milliseconds, and text. The store keeps the kind and name
     /// separately.
     #[must_use]
@@ -62,7 +62,7 @@ impl Mark {
 
     /// Decodes a marker as it was created. Only the store knows its age, and so its remaining time.
     #[must_use]
-    pub fn from_words(kind: MarkKind, name: &LockName, line: &[u8]) -> Option<Self> {
+    pub fn from_words(kind: MarkerKind, name: &LockName, line: &[u8]) -> Option<Self> {
         let [key, by, millis, text] = <[String; 4]>::try_from(read(line)?).ok()?;
         let lasting = Duration::from_millis(millis.parse().ok()?);
         Some(Self { kind, name: name.clone(), key, by, text, lasting, age: Duration::ZERO })
@@ -86,7 +86,7 @@ impl Record {
     }
 }
 
-impl Closure {
+impl Cooldown {
     /// Encodes the length in milliseconds, the owner and the note.
     #[must_use]
     pub fn to_words(&self) -> Vec<u8> {
@@ -137,15 +137,15 @@ mod tests {
 
     #[test]
     fn what_stores_write_alike_is_read_as_it_was_written() {
-        let (kind, by, text) = (MarkKind::Once, "h 1/7/ab".to_owned(), "{\"a\": 1}".to_owned());
+        let (kind, by, text) = (MarkerKind::Once, "h 1/7/ab".to_owned(), "{\"a\": 1}".to_owned());
         let (lasting, age) = (Duration::from_millis(1500), Duration::from_secs(3));
-        let mark = Mark { kind, name: name(), key: "2025 06".to_owned(), by, text, lasting, age };
+        let mark = Marker { kind, name: name(), key: "2025 06".to_owned(), by, text, lasting, age };
         let line = mark.to_words();
         assert_eq!(line, b"lh1 2025%2006 h%201/7/ab 1500 {\"a\":%201}");
-        let made = Mark { age: Duration::ZERO, ..mark.clone() };
-        assert_eq!(Mark::from_words(kind, &name(), &line), Some(made));
+        let made = Marker { age: Duration::ZERO, ..mark.clone() };
+        assert_eq!(Marker::from_words(kind, &name(), &line), Some(made));
 
-        let Mark { by, text, .. } = mark;
+        let Marker { by, text, .. } = mark;
         let record = Record { kind: RecordKind::Skip, name: name(), by, text, age };
         let line = record.to_words();
         assert_eq!(line, b"lh1 skip report:daily h%201/7/ab {\"a\":%201}");
@@ -153,14 +153,14 @@ mod tests {
         assert_eq!(Record::from_words(b"lh1 leap report:daily me ", age), None);
 
         let by = Owner { host: "h 1".to_owned(), user: String::new(), pid: 7, ..Owner::default() };
-        let shut = Closure { left: lasting, by, note: Note::parse("until noon").unwrap() };
+        let shut = Cooldown { left: lasting, by, note: Note::parse("until noon").unwrap() };
         let line = shut.to_words();
         assert_eq!(line, b"lh1 1500 h%201  7   until%20noon");
-        assert_eq!(Closure::from_words(&line), Some(shut));
+        assert_eq!(Cooldown::from_words(&line), Some(shut));
         for bad in
             [&b"lh1 1500"[..], b"lh1 x h u 7 p t n", b"lh2 1500 h u 7 p t n", b"lh1 1 h u 7 p t n more"]
         {
-            assert_eq!(Closure::from_words(bad), None);
+            assert_eq!(Cooldown::from_words(bad), None);
         }
     }
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Aftermath, Claim, Note, fault};
+use leasehold_core::{Claim, LockDelay, Note, fault};
 
 use crate::client::{Leased, none_since, puts};
 use crate::fail::Result;
@@ -33,10 +33,10 @@ impl EtcdStore {
         lease: i64,
         ttl: Duration,
     ) -> Result<After> {
-        let Aftermath { delay, at_least } = claim.aftermath;
+        let LockDelay { delay, at_least } = claim.aftermath;
         let Shared { link, holds, .. } = &*self.0;
         let mut after = After::default();
-        if claim.aftermath == Aftermath::NONE || fault!("etcd_leaves_nothing") {
+        if claim.aftermath == LockDelay::NONE || fault!("etcd_leaves_nothing") {
             return Ok(after);
         }
         holds.note(claim.id, |hold| hold.after = true);
@@ -63,7 +63,7 @@ impl EtcdStore {
         own: &Own,
         ttl: Duration,
     ) -> Result<After> {
-        let delayed = Aftermath { at_least: Duration::ZERO, ..claim.aftermath };
+        let delayed = LockDelay { at_least: Duration::ZERO, ..claim.aftermath };
         let claim = Claim { aftermath: delayed, ..claim.clone() };
         self.leaves(&claim, keys, own, own.lease, ttl).await
     }

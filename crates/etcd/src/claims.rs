@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, Claim, ClaimId, Closure, Grant, Overruled, PLACE_LIFE, SHORT_GRANT, Standing, State,
-    StoreErrorKind, TOMBSTONE_LIFE, Turn as Patience, Verdict, Watch, admit, fault,
+    BootTime, Claim, ClaimId, ClaimStatus, Cooldown, Grant, QueuePolicy as Patience, Rejection, SHORT_GRANT,
+    State, StoreErrorKind, TOMBSTONE_TTL, Verdict, WAITER_TTL, Watch, admit, fault,
 };
 
 use crate::after::still_open;
@@ -46,19 +46,19 @@ impl<'a> Stating<'a> {
         Self { claim, keys, own, asked: clock.now(), seen: link.highest(), allowance: Duration::ZERO }
     }
 
-    fn waits(&self) -> Standing {
+    fn waits(&self) -> ClaimStatus {
         stands(State::Waiting { ahead: None, retry_after: None }, Watch::Turn(self.claim.id))
     }
 }
 
-pub(crate) fn stands(state: State, watch: Watch) -> Standing {
-    Standing { state, cursor: watch.cursor(), server_time: None }
+pub(crate) fn stands(state: State, watch: Watch) -> ClaimStatus {
+    ClaimStatus { state, cursor: watch.cursor(), server_time: None }
 }
 
 /// Returns how long the tombstone of a lease with this TTL must last, which is well beyond the lease's
 /// expiry.
 pub(crate) fn remembered(ttl: Duration) -> Duration {
-    ttl.max(PLACE_LIFE) + TOMBSTONE_LIFE
+    ttl.max(WAITER_TTL) + TOMBSTONE_TTL
 }
 
 impl EtcdStore {
@@ -67,7 +67,7 @@ impl EtcdStore {
         &self,
         claim: &Claim,
         allowance: Duration,
-    ) -> Result<Result<Standing, Overruled>> {
+    ) -> Result<Result<ClaimStatus, Rejection>> {
         let on = Stating { allowance, ..Stating::new(self, claim) };
         let Shared { link, holds, .. } = &*self.0;
         let known = holds.get(claim.id);
@@ -94,7 +94,7 @@ impl EtcdStore {
                 }
                 Some((index, member, value)) => {
                     if value.share != claim.share {
-                        return Ok(Err(Overruled::OtherShare { stands: value.share }));
+                        return Ok(Err(Rejection::OtherShare { stands: value.share }));
                     }
                     if fresh.is_none() {
                         fresh = link.keep_alive(on.own.place).await?;
@@ -152,7 +152,7 @@ impl EtcdStore {
         view: &View,
         stands_there: bool,
         ahead: usize,
-    ) -> Result<Standing> {
+    ) -> Result<ClaimStatus> {
         let Stating { claim, keys, own, .. } = on;
         let key = stands_there.then(|| own.key.clone());
         self.0.wakes.expect(&keys.line, claim.id, Turn::new(view, key, ahead, claim.share));
@@ -160,7 +160,7 @@ impl EtcdStore {
             Some(closure) => State::Closed(closure),
             None => State::Waiting { ahead: u32::try_from(ahead).ok(), retry_after: None },
         };
-        Ok(Standing { state, ..on.waits() })
+        Ok(ClaimStatus { state, ..on.waits() })
     }
 
     /// Adds the claim to the queue and returns the resulting view.
@@ -169,7 +169,7 @@ impl EtcdStore {
         let Shared { link, holds, .. } = &*self.0;
         // Record the lease before creating it, so that it is revoked even if the caller is cancelled.
         holds.note(claim.id, |hold| hold.place = true);
-        let leased = link.grant(own.place, PLACE_LIFE.max(on.allowance)).await?;
+        let leased = link.grant(own.place, WAITER_TTL.max(on.allowance)).await?;
         let looks = looks(keys, &own.spent);
         let put = puts(&own.key, Value::waiting(claim).to_bytes(), leased.id);
         let txn = TxnRequest {
@@ -278,7 +278,7 @@ impl EtcdStore {
         let (spent, full) = tokio::join!(spent.lease(link, clock, remembered(claim.ttl)), full);
         let spent = spent?;
         let (lease, ttl, term) =
-            full?.map_or((own.place, PLACE_LIFE, term), |full| (full.id, full.ttl, full.term));
+            full?.map_or((own.place, WAITER_TTL, term), |full| (full.id, full.ttl, full.term));
         let after = self.leaves(claim, keys, own, lease, ttl).await?;
         let mut compare = vec![created_at(&own.key, created), absent(&own.spent)];
         compare.extend(still_open(keys, view).into_iter().chain(unseen));
@@ -351,7 +351,7 @@ impl EtcdStore {
     }
 
     /// Repeats an existing grant with its remaining TTL.
-    async fn repeat(&self, on: &Stating<'_>, lease: i64, created: i64) -> Result<Standing> {
+    async fn repeat(&self, on: &Stating<'_>, lease: i64, created: i64) -> Result<ClaimStatus> {
         let Stating { claim, own, asked, .. } = on;
         let Shared { holds, .. } = &*self.0;
         let known = holds.granted(claim.id).map(|granted| (granted.created, granted.until.since(*asked)));
@@ -397,7 +397,7 @@ impl EtcdStore {
     }
 
     /// Returns the longest active cooldown.
-    pub(crate) async fn closure(&self, view: &View) -> Result<Option<Closure>> {
+    pub(crate) async fn closure(&self, view: &View) -> Result<Option<Cooldown>> {
         let lefts = self.lefts(view.shut.iter().map(|shut| shut.lease).collect()).await?;
         Ok(view.closure(|lease| lefts.get(&lease).copied()))
     }
@@ -442,7 +442,7 @@ pub(crate) fn unproved() -> Fail {
 /// The result of one step of a claim.
 pub(crate) enum Next {
     /// The claim's status is known.
-    Stands(Standing),
+    Stands(ClaimStatus),
     /// Evaluate the claim again, with this view or a newly read one.
     Again(Option<View>),
 }

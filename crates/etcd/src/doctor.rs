@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::{Check, Code, Doctor, LockName, Op, PLACE_LIFE, Result, ServerTime, StoreErrorKind};
+use leasehold_core::{Check, Code, Doctor, LockName, Op, Result, ServerTime, StoreErrorKind, WAITER_TTL};
 
 use crate::client::{none_since, only, puts};
 use crate::fail::{self, Fail};
@@ -147,7 +147,7 @@ impl EtcdStore {
             Ok::<_, Fail>(leased.ttl)
         };
         match got.await {
-            Ok(got) if got > PLACE_LIFE => Check::warning(
+            Ok(got) if got > WAITER_TTL => Check::warning(
                 NAME,
                 Code::SHORT_TTL,
                 format!("requested {asked:?}, granted {got:?}: a dead waiter delays the queue for that long"),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_core::{
-    ClaimId, Leave, LockName, MOST_LASTING, Note, Owner, Release, StoreErrorKind, TOMBSTONE_LIFE, fault,
+    ClaimId, LockName, MAX_DURATION, Note, Owner, Release, ReleaseMode, StoreErrorKind, TOMBSTONE_TTL, fault,
 };
 
 use crate::client::{absent, changed_at, present, puts, takes, takes_all};
@@ -17,15 +17,15 @@ use crate::value::Value;
 const ROUNDS: usize = 8;
 
 impl EtcdStore {
-    pub(crate) async fn end(&self, name: &LockName, id: ClaimId, leave: &Leave) -> Result<Release> {
+    pub(crate) async fn end(&self, name: &LockName, id: ClaimId, leave: &ReleaseMode) -> Result<Release> {
         let keys = self.keys(name);
         let own = keys.own(id);
         self.0.wakes.forget(&keys.line, &own.key, id);
         let released = match leave {
-            Leave::Closed { lasting, note } if !lasting.is_zero() => {
-                self.end_shut(&keys, &own, id, (*lasting).min(MOST_LASTING), note).await?
+            ReleaseMode::Closed { lasting, note } if !lasting.is_zero() => {
+                self.end_shut(&keys, &own, id, (*lasting).min(MAX_DURATION), note).await?
             }
-            Leave::Open | Leave::Closed { .. } => None,
+            ReleaseMode::Open | ReleaseMode::Closed { .. } => None,
         };
         let released = match released {
             Some(released) => released,
@@ -60,7 +60,7 @@ impl EtcdStore {
         let Shared { link, spent, clock, .. } = &*self.0;
         let mut full = false;
         for _ in 0..ROUNDS {
-            let mark = match spent.lease(link, clock, TOMBSTONE_LIFE).await {
+            let mark = match spent.lease(link, clock, TOMBSTONE_TTL).await {
                 _ if full => None,
                 Ok(lease) => Some(puts(&own.spent, Vec::new(), lease)),
                 // A full cluster rejects new keys but accepts deletions, so release without a tombstone.
@@ -111,7 +111,7 @@ impl EtcdStore {
                 return Ok(None);
             }
             let mut compare = vec![changed_at(&own.key, *modified)];
-            let mark = spent.lease(link, clock, TOMBSTONE_LIFE).await?;
+            let mark = spent.lease(link, clock, TOMBSTONE_TTL).await?;
             let (first, end) = keys.afters(own);
             let mut success =
                 vec![takes_all(&first, &end), takes(&own.key), puts(&own.spent, Vec::new(), mark)];

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use leasehold_core::{BootTime, ClaimId, Share};
+use leasehold_core::{BootTime, ClaimId, LockMode};
 
 use crate::value::Value;
 
@@ -27,7 +27,7 @@ pub(crate) struct Hold {
 /// A waiter's queue entry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Placed {
-    pub(crate) share: Share,
+    pub(crate) share: LockMode,
     pub(crate) created: i64,
     /// A time just before its lease was last granted or refreshed. `term` is set if only the leader confirmed
     /// that.

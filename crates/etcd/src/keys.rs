@@ -1,6 +1,6 @@
 //! Key names. Each lock has its own key range as a queue, in the layout that `etcdctl lock` uses.
 
-use leasehold_core::{ClaimId, LockName, MarkKind, fault};
+use leasehold_core::{ClaimId, LockName, MarkerKind, fault};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 
 /// The characters to escape in a lock name. The most important is `/`, because other clients would treat the
@@ -144,7 +144,7 @@ pub(crate) fn shuts(line: &[u8], key: &[u8]) -> Option<Option<Vec<u8>>> {
 }
 
 /// Returns the key of a marker. Without `key`, returns the prefix of all markers of this kind and lock.
-pub(crate) fn mark(prefix: &str, kind: MarkKind, name: &LockName, key: Option<&str>) -> Vec<u8> {
+pub(crate) fn mark(prefix: &str, kind: MarkerKind, name: &LockName, key: Option<&str>) -> Vec<u8> {
     let key = key.map(escape).unwrap_or_default();
     format!("{prefix}{MARK}{}/{}/{key}", kind.word(), escape(name.as_str())).into_bytes()
 }

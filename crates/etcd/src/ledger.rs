@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Ledger, LockName, MOST_LASTING, Mark, MarkKind, MarkOutcome, Op, Record, RecordId, Result,
+    Ledger, LockName, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId, Result,
 };
 
 use crate::ages::Aged;
@@ -22,9 +22,9 @@ const KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
 const COUNTED: i64 = 100;
 
 impl EtcdStore {
-    async fn make(&self, mark: &Mark) -> fail::Result<MarkOutcome> {
-        let mark = Mark { lasting: mark.lasting.min(MOST_LASTING), ..mark.clone() };
-        let Mark { kind, name, key, lasting, .. } = &mark;
+    async fn make(&self, mark: &Marker) -> fail::Result<MarkerOutcome> {
+        let mark = Marker { lasting: mark.lasting.min(MAX_DURATION), ..mark.clone() };
+        let Marker { kind, name, key, lasting, .. } = &mark;
         let at = keys::mark(&self.0.settings.prefix, *kind, name, Some(key));
         loop {
             let found = self.read_aged(only(&at)).await?;
@@ -32,7 +32,7 @@ impl EtcdStore {
             let unchanged =
                 found.first().map_or_else(|| absent(&at), |old| changed_at(&at, old.kv.mod_revision));
             if let Some(stands) = marks_of(*kind, name, found)?.pop() {
-                return Ok(MarkOutcome::Already(Box::new(stands)));
+                return Ok(MarkerOutcome::Already(Box::new(stands)));
             }
             let lease = self.0.link.grant(0, *lasting).await?;
             let success = self.puts_dated(&at, mark.to_words(), lease);
@@ -40,7 +40,7 @@ impl EtcdStore {
             let mut done = self.0.link.txn(txn).await?;
             // A key under this lease comes from an attempt whose response was lost.
             if done.succeeded || done.read()?.iter().any(|kv| kv.lease == lease.id) {
-                return Ok(MarkOutcome::Made);
+                return Ok(MarkerOutcome::Made);
             }
             // Another client wrote the marker first.
             self.0.link.revoke(lease.id).await?;
@@ -94,17 +94,17 @@ impl EtcdStore {
 
 #[async_trait]
 impl Ledger for EtcdStore {
-    async fn mark(&self, mark: &Mark) -> Result<MarkOutcome> {
+    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
         self.make(mark).await.map_err(self.failed(Op::Ledger, Some(&mark.name)))
     }
 
-    async fn marks(&self, kind: MarkKind, name: &LockName) -> Result<Vec<Mark>> {
+    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let all = keys::mark(&self.0.settings.prefix, kind, name, None);
         let found = self.read_aged(between(&all, &end_of(&all))).await;
         found.and_then(|found| marks_of(kind, name, found)).map_err(self.failed(Op::Ledger, Some(name)))
     }
 
-    async fn unmark(&self, kind: MarkKind, name: &LockName, key: &str) -> Result<bool> {
+    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         let at = keys::mark(&self.0.settings.prefix, kind, name, Some(key));
         let taken = async {
             let success = vec![takes(&at)];
@@ -140,20 +140,20 @@ impl Ledger for EtcdStore {
 }
 
 /// Returns the unexpired markers, newest first.
-fn marks_of(kind: MarkKind, name: &LockName, mut found: Vec<Aged>) -> fail::Result<Vec<Mark>> {
+fn marks_of(kind: MarkerKind, name: &LockName, mut found: Vec<Aged>) -> fail::Result<Vec<Marker>> {
     found.sort_by_key(|aged| std::cmp::Reverse(aged.kv.mod_revision));
-    let mut marks: Vec<Mark> = Vec::new();
+    let mut marks: Vec<Marker> = Vec::new();
     for Aged { kv, left, age } in found {
-        let mark = Mark::from_words(kind, name, &kv.value).ok_or_else(Fail::unreadable_marker)?;
+        let mark = Marker::from_words(kind, name, &kv.value).ok_or_else(Fail::unreadable_marker)?;
         let Some(left) = left else { continue };
         // A wrong clock must not make a job run twice, so a `Once` marker ends only with its lease.
-        let passed = if kind == MarkKind::Once { left.shown() } else { age };
+        let passed = if kind == MarkerKind::Once { left.shown() } else { age };
         if passed > left.shown() && passed >= mark.lasting {
             continue;
         }
         // Lease ages are whole seconds, so break ties to keep newer markers younger.
         let age = age + Duration::from_nanos(u64::try_from(marks.len()).unwrap_or(0));
-        marks.push(Mark { lasting: mark.lasting.saturating_sub(passed), age, ..mark });
+        marks.push(Marker { lasting: mark.lasting.saturating_sub(passed), age, ..mark });
     }
     Ok(marks)
 }

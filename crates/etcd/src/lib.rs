@@ -42,6 +42,9 @@ mod config;
 mod doctor;
 mod ends;
 mod fail;
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub mod fuzz;
 mod holds;
 mod keys;
 mod ledger;
@@ -49,9 +52,6 @@ mod line;
 mod link;
 mod listen;
 mod names;
-#[cfg(any(test, fuzzing))]
-#[doc(hidden)]
-pub mod properties;
 mod renewals;
 mod shortcuts;
 mod spent;

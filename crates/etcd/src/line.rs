@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use leasehold_core::{
-    ClaimId, Closure, Entry, LockName, Note, Overruled, Owner, PLACE_LIFE, Share, Snapshot, Token, Watch,
+    ClaimId, Cooldown, Entry, LockMode, LockName, Note, Owner, Rejection, Snapshot, Token, WAITER_TTL, Watch,
     fault,
 };
 
@@ -22,7 +22,7 @@ pub(crate) struct Member {
     pub(crate) modified: i64,
     pub(crate) lease: i64,
     /// The lock mode. Third-party keys are exclusive.
-    pub(crate) share: Share,
+    pub(crate) share: LockMode,
     /// `None` for a third-party key.
     pub(crate) value: Option<Value>,
 }
@@ -108,13 +108,13 @@ impl View {
     }
 
     /// Returns the lock modes of the first `ahead` claims.
-    pub(crate) fn shares(&self, ahead: usize) -> Vec<Share> {
+    pub(crate) fn shares(&self, ahead: usize) -> Vec<LockMode> {
         self.members.iter().take(ahead).map(|member| member.share).collect()
     }
 
-    pub(crate) fn disagrees(&self, ahead: usize, mine: Share) -> Option<Overruled> {
+    pub(crate) fn disagrees(&self, ahead: usize, mine: LockMode) -> Option<Rejection> {
         let mut shares = self.members.iter().take(ahead).map(|member| member.share);
-        shares.find(|share| mine.disagrees(*share)).map(|theirs| Overruled::Disagrees { theirs })
+        shares.find(|share| mine.disagrees(*share)).map(|theirs| Rejection::Disagrees { theirs })
     }
 
     /// Returns each claim and whether it holds the lock. Leasehold's values state this. A third-party key
@@ -138,7 +138,7 @@ impl View {
     }
 
     /// Returns the longest active cooldown.
-    pub(crate) fn closure(&self, left: impl Fn(i64) -> Option<Left>) -> Option<Closure> {
+    pub(crate) fn closure(&self, left: impl Fn(i64) -> Option<Left>) -> Option<Cooldown> {
         self.shut.iter().map(|shut| shut.closure(left(shut.lease))).max_by_key(|closure| closure.left)
     }
 
@@ -164,7 +164,7 @@ impl Member {
     fn of(kv: KeyValue) -> Self {
         let KeyValue { key, create_revision: created, mod_revision: modified, version: _, value, lease } = kv;
         let value = Value::parse(&value);
-        let share = value.as_ref().map_or(Share::EXCLUSIVE, |value| value.share);
+        let share = value.as_ref().map_or(LockMode::EXCLUSIVE, |value| value.share);
         Self { key, created, modified, lease, share, value }
     }
 
@@ -175,7 +175,7 @@ impl Member {
         let token = holds.then(|| token(self.created)).flatten();
         let Some(value) = &self.value else { return self.stranger(left) };
         let Value { id, tenure, share, ttl, held, renewals, note, owner } = value.clone();
-        let most = if holds { ttl } else { PLACE_LIFE };
+        let most = if holds { ttl } else { WAITER_TTL };
         Entry {
             id,
             owner,
@@ -220,7 +220,7 @@ impl Member {
                 program: "foreign".to_owned(),
                 tag: format!("lease {:x}", self.lease),
             },
-            share: Share::EXCLUSIVE,
+            share: LockMode::EXCLUSIVE,
             wanted: None,
             reshape: 0,
             note: Note::parse(note).unwrap_or_default(),
@@ -237,23 +237,23 @@ impl Member {
 
 impl Shut {
     fn of(kv: &KeyValue, after: Option<Vec<u8>>) -> Self {
-        let made = Closure::from_words(&kv.value);
-        let Closure { left: lasting, by, note } =
-            made.unwrap_or_else(|| Closure { left: Duration::ZERO, by: Owner::default(), note: Note::NONE });
+        let made = Cooldown::from_words(&kv.value);
+        let Cooldown { left: lasting, by, note } =
+            made.unwrap_or_else(|| Cooldown { left: Duration::ZERO, by: Owner::default(), note: Note::NONE });
         Self { key: kv.key.clone(), after, lease: kv.lease, modified: kv.mod_revision, lasting, by, note }
     }
 
     pub(crate) fn value(lasting: Duration, by: &Owner, note: &Note) -> Vec<u8> {
-        Closure { left: lasting, by: by.clone(), note: note.clone() }.to_words()
+        Cooldown { left: lasting, by: by.clone(), note: note.clone() }.to_words()
     }
 
     /// Returns the remaining cooldown. It may last slightly longer than reported, because etcd leases are
     /// whole seconds and have a minimum TTL.
-    pub(crate) fn closure(&self, left: Option<Left>) -> Closure {
+    pub(crate) fn closure(&self, left: Option<Left>) -> Cooldown {
         let most = left.map_or(self.lasting, |left| Duration::from_secs(left.left + 1));
         // The lease of a deferred cooldown started before the cooldown did, so its age does not count.
         let passed = left.filter(|_| self.after.is_none()).map_or(Duration::ZERO, Left::shown);
-        Closure {
+        Cooldown {
             left: self.lasting.saturating_sub(passed).min(most),
             by: self.by.clone(),
             note: self.note.clone(),

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{Doubt, Op, Result as StoreResult};
+use leasehold_core::{Op, Result as StoreResult, SuspectedLoss};
 use tokio::sync::Notify;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
@@ -38,7 +38,7 @@ pub(crate) struct Link {
     settings: Settings,
     token: Mutex<Option<MetadataValue<Ascii>>>,
     seen: Mutex<Seen>,
-    doubt: Mutex<Option<Doubt>>,
+    doubt: Mutex<Option<SuspectedLoss>>,
     doubts: Notify,
 }
 
@@ -210,7 +210,7 @@ impl Link {
         }
         let next = (index + 1) % self.hosts.len().max(1);
         let _ = self.at.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
-        self.doubt(Doubt::Cut);
+        self.doubt(SuspectedLoss::Cut);
     }
 
     pub(crate) fn close(&self) {
@@ -270,21 +270,21 @@ impl Link {
         seen.highest = seen.highest.max(*revision);
         drop(seen);
         if other || back {
-            self.doubt(Doubt::Replaced);
+            self.doubt(SuspectedLoss::Replaced);
         }
         Ok(*revision)
     }
 
-    pub(crate) fn doubt(&self, doubt: Doubt) {
+    pub(crate) fn doubt(&self, doubt: SuspectedLoss) {
         let mut standing = lock(&self.doubt);
-        if *standing != Some(Doubt::Replaced) {
+        if *standing != Some(SuspectedLoss::Replaced) {
             *standing = Some(doubt);
         }
         drop(standing);
         self.doubts.notify_one();
     }
 
-    pub(crate) async fn doubted(&self) -> Doubt {
+    pub(crate) async fn doubted(&self) -> SuspectedLoss {
         loop {
             if let Some(doubt) = lock(&self.doubt).take() {
                 return doubt;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::Doubt;
+use leasehold_core::SuspectedLoss;
 use tokio::sync::mpsc;
 use tonic::metadata::MetadataValue;
 
@@ -150,7 +150,7 @@ fn take(link: &Link, wakes: &Wakes, next: &mut Option<i64>, message: WatchRespon
             // again.
             Some(from) if revision < from - 1 => {
                 *next = None;
-                link.doubt(Doubt::Replaced);
+                link.doubt(SuspectedLoss::Replaced);
                 return Err(Fail::garbled("the revision decreased"));
             }
             Some(_) => {}

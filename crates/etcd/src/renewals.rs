@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Aftermath, Op, PLACE_LIFE, Renew, Renewal, Result as StoreResult, Tenure, fault};
+use leasehold_core::{LockDelay, Op, Renew, Renewal, Result as StoreResult, Tenure, WAITER_TTL, fault};
 
 use crate::claims::{PROOFS, remembered, unproved, writes_nothing};
 use crate::client::{Done, counts, created_at, only, puts, reads};
@@ -62,7 +62,7 @@ impl EtcdStore {
         if known_short {
             // The key has moved to the full lease and kept its create revision, so the old lease has no keys.
             link.revoke(own.place).await?;
-            if claim.aftermath != Aftermath::NONE {
+            if claim.aftermath != LockDelay::NONE {
                 link.revoke(own.after_place).await?;
             }
             holds.note(claim.id, |hold| hold.place = false);
@@ -78,7 +78,7 @@ impl EtcdStore {
         let keys = self.keys(&claim.name);
         for _ in 0..PROOFS {
             // Extend the lock delay first, so that it outlives the lease even if a later step fails.
-            let most = claim.ttl.max(PLACE_LIFE);
+            let most = claim.ttl.max(WAITER_TTL);
             let after = self.leaves_later(claim, &keys, own, most).await?;
             let kept = if short {
                 // The first renewal replaces the short lease with one that has the full TTL.

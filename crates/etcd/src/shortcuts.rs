@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use leasehold_core::{Aftermath, PLACE_LIFE, SHORT_GRANT, fault};
+use leasehold_core::{LockDelay, SHORT_GRANT, WAITER_TTL, fault};
 
 use crate::claims::{Next, Stating};
 use crate::client::none_before;
@@ -18,12 +18,12 @@ use crate::wake::Stage;
 /// saves a read, and a wrong one costs two writes.
 const IN_A_ROW: usize = 8;
 /// A queue entry refreshed within this time outlives a short grant without another refresh.
-const FRESH: Duration = PLACE_LIFE.saturating_sub(SHORT_GRANT).checked_div(2).unwrap();
+const FRESH: Duration = WAITER_TTL.saturating_sub(SHORT_GRANT).checked_div(2).unwrap();
 
 impl EtcdStore {
     /// Tries a claim without reading first. Returns `None` if no shortcut applies.
     pub(crate) async fn shortcut(&self, on: &Stating<'_>, known: Option<&Hold>) -> Result<Option<Next>> {
-        if on.claim.aftermath != Aftermath::NONE {
+        if on.claim.aftermath != LockDelay::NONE {
             return Ok(None);
         }
         match known {

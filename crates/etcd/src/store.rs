@@ -10,9 +10,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use leasehold_core::{
-    Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Error, Expiry, Fencing, Leave, Ledger,
-    LockName, Minting, Op, Owner, PLACE_LIFE, Queueing, Reach, Release, Renew, Renewal, Result, Shares,
-    Snapshot, Standing, Store, StoreUrl, Together, Verdict, Wake, Watch, admit,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry, Fencing,
+    Ledger, LockModeSupport, LockName, Op, Owner, Queueing, Reach, Release, ReleaseMode, Renew, Renewal,
+    Result, Snapshot, Store, StoreUrl, SuspectedLoss, TokenSource, Verdict, WAITER_TTL, Wake, Watch, admit,
 };
 
 use crate::client::Left;
@@ -98,7 +98,7 @@ impl EtcdStore {
     async fn await_turn(&self, keys: &Keys, id: ClaimId) -> fail::Result<()> {
         let Shared { wakes, link, clock, .. } = &*self.0;
         // The queue entry expires unless the caller resubmits its claim by then.
-        let last = clock.now().after(PLACE_LIFE);
+        let last = clock.now().after(WAITER_TTL);
         wakes.open(link).await?;
         loop {
             match wakes.turn(&keys.line, id) {
@@ -168,8 +168,8 @@ impl Store for EtcdStore {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
             fencing: Fencing::Strong,
-            minting: Minting::Revision,
-            shares: Shares::Any,
+            minting: TokenSource::Revision,
+            shares: LockModeSupport::Any,
             queueing: Queueing::Always,
             expiry: Expiry::PerClaim,
             wake: Wake::Push,
@@ -183,16 +183,16 @@ impl Store for EtcdStore {
         }
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.claim_with_allowance(claim, Duration::ZERO).await
     }
 
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
         let stood = self.stand(claim, allowance).await.map_err(self.failed(Op::Claim, Some(&claim.name)))?;
         stood.map_err(|overruled| overruled.into_error(&self.0.settings.label, claim))
     }
 
-    async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         self.stand_all(claims).await
     }
 
@@ -212,7 +212,7 @@ impl Store for EtcdStore {
         futures_util::future::join_all(renewed).await
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         self.end(name, id, &leave).await.map_err(self.failed(Op::Release, Some(name)))
     }
 
@@ -242,7 +242,7 @@ impl Store for EtcdStore {
         Some(self)
     }
 
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         self.0.link.doubted().await
     }
 

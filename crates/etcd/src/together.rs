@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use leasehold_core::{
-    Claim, Error, Grant, Op, Overruled, Result as StoreResult, State, StoreErrorKind, Together, Verdict,
+    BatchResult, Claim, Error, Grant, Op, Rejection, Result as StoreResult, State, StoreErrorKind, Verdict,
     Watch, admit, fault,
 };
 
@@ -34,13 +34,13 @@ enum Stage {
 }
 
 impl EtcdStore {
-    pub(crate) async fn stand_all(&self, claims: &[Claim]) -> StoreResult<Together> {
+    pub(crate) async fn stand_all(&self, claims: &[Claim]) -> StoreResult<BatchResult> {
         let mut names = HashSet::new();
         if let Some(twice) = claims.iter().find(|claim| !names.insert(&claim.name)) {
-            return Err(Overruled::NamedTwice.into_error(&self.0.settings.label, twice));
+            return Err(Rejection::NamedTwice.into_error(&self.0.settings.label, twice));
         }
         if claims.is_empty() {
-            return Ok(Together::All(Vec::new()));
+            return Ok(BatchResult::All(Vec::new()));
         }
         if claims.len() > MOST {
             let what = format!("claiming more than {MOST} names in one step");
@@ -56,7 +56,7 @@ impl EtcdStore {
     }
 
     /// Makes one attempt. Returns `None` if a queue changed concurrently.
-    async fn round(&self, claims: &[Claim]) -> StoreResult<Option<Together>> {
+    async fn round(&self, claims: &[Claim]) -> StoreResult<Option<BatchResult>> {
         let fails = self.failed(Op::Claim, None);
         let ons: Vec<Stating<'_>> = claims.iter().map(|claim| Stating::new(self, claim)).collect();
         let success = ons.iter().flat_map(|on| looks(&on.keys, &on.own.spent)).collect();
@@ -74,7 +74,7 @@ impl EtcdStore {
                     let (watch, claim) = (Watch::Turn(on.claim.id), on.claim);
                     let ahead = view.members.len();
                     self.0.wakes.expect(&on.keys.line, claim.id, Turn::new(&view, None, ahead, claim.share));
-                    return Ok(Some(Together::None { index, standing: stands(state, watch) }));
+                    return Ok(Some(BatchResult::None { index, standing: stands(state, watch) }));
                 }
                 Err(overruled) => return Err(self.overrules(overruled, on.claim)),
             }
@@ -82,12 +82,12 @@ impl EtcdStore {
         self.write(&ons, &stages, &open).await.map_err(&fails)
     }
 
-    fn overrules(&self, overruled: Overruled, claim: &Claim) -> Error {
+    fn overrules(&self, overruled: Rejection, claim: &Claim) -> Error {
         overruled.into_error(&self.0.settings.label, claim)
     }
 
     /// Returns the state of one claim, or the reason why it cannot be granted now.
-    async fn stage(&self, on: &Stating<'_>, view: &View) -> Result<Result<Result<Stage, State>, Overruled>> {
+    async fn stage(&self, on: &Stating<'_>, view: &View) -> Result<Result<Result<Stage, State>, Rejection>> {
         let Stating { claim, own, .. } = on;
         let (ahead, stage) = match view.mine(own, claim.id)? {
             Some((_, member, value)) if value.holds() => {
@@ -101,7 +101,7 @@ impl EtcdStore {
             }
             Some((index, member, value)) => {
                 if value.share != claim.share {
-                    return Ok(Err(Overruled::OtherShare { stands: value.share }));
+                    return Ok(Err(Rejection::OtherShare { stands: value.share }));
                 }
                 (index, Stage::Stands { created: member.created })
             }
@@ -126,7 +126,7 @@ impl EtcdStore {
         ons: &[Stating<'_>],
         stages: &[(Stage, i64)],
         open: &[Vec<Compare>],
-    ) -> Result<Option<Together>> {
+    ) -> Result<Option<BatchResult>> {
         let Shared { link, holds, spent, clock, .. } = &*self.0;
         let fresh = |stage: &Stage| !matches!(stage, Stage::Holds { .. });
         let grants = ons.iter().zip(stages).map(|(on, (stage, _))| async move {
@@ -203,7 +203,7 @@ impl EtcdStore {
             };
             standings.push(stands(State::Granted(grant), Watch::Hold(claim.id)));
         }
-        Ok(Some(Together::All(standings)))
+        Ok(Some(BatchResult::All(standings)))
     }
 
     /// Returns the TTL of a new grant, confirming its lease first if necessary.

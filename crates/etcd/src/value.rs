@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, ClaimId, Note, Owner, Share, Tenure, words};
+use leasehold_core::{Claim, ClaimId, LockMode, Note, Owner, Tenure, words};
 
 use crate::keys::hex;
 
@@ -12,7 +12,7 @@ pub(crate) struct Value {
     pub(crate) id: ClaimId,
     /// The tenure count, or 0 while the claim waits.
     pub(crate) tenure: u32,
-    pub(crate) share: Share,
+    pub(crate) share: LockMode,
     pub(crate) ttl: Duration,
     /// How long the lock had been held when this was written. It is a duration because clocks are not
     /// comparable between hosts.
@@ -66,7 +66,7 @@ impl Value {
         let id = u128::from_str_radix(&next()?, 16).ok()?;
         let id = ClaimId::from_bytes(id.to_be_bytes());
         let tenure = next()?.parse().ok()?;
-        let share = Share::from_parts(next()?.parse().ok()?, next()?.parse().ok()?).ok()?;
+        let share = LockMode::from_parts(next()?.parse().ok()?, next()?.parse().ok()?).ok()?;
         let ttl = Duration::from_millis(next()?.parse().ok()?);
         let held = Duration::from_millis(next()?.parse().ok()?);
         let renewals = next()?.parse().ok()?;
@@ -87,7 +87,7 @@ mod tests {
         let value = Value {
             id: ClaimId::from_bytes([3; 16]),
             tenure: 2,
-            share: Share::permits(2, 5).unwrap(),
+            share: LockMode::permits(2, 5).unwrap(),
             ttl: Duration::from_millis(1500),
             held: Duration::from_secs(7),
             renewals: 4,

@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{ClaimId, Doubt, Share, Verdict, admit, fault};
+use leasehold_core::{ClaimId, LockMode, SuspectedLoss, Verdict, admit, fault};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
@@ -31,9 +31,9 @@ pub(crate) struct Turn {
     revision: i64,
     /// The waiter's key, if it is queued.
     own: Option<Vec<u8>>,
-    share: Share,
+    share: LockMode,
     /// The claims ahead of it.
-    ahead: Vec<(Vec<u8>, Share)>,
+    ahead: Vec<(Vec<u8>, LockMode)>,
     /// The cooldown keys. A deferred one comes with the claim key whose removal activates it.
     shut: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     ready: bool,
@@ -43,7 +43,7 @@ pub(crate) struct Turn {
 }
 
 impl Turn {
-    pub(crate) fn new(view: &View, own: Option<Vec<u8>>, ahead: usize, share: Share) -> Self {
+    pub(crate) fn new(view: &View, own: Option<Vec<u8>>, ahead: usize, share: LockMode) -> Self {
         let ahead = view.members.iter().take(ahead).map(|member| (member.key.clone(), member.share));
         let after = view.after.iter().map(|shut| (shut.key.clone(), shut.after.clone()));
         Self {
@@ -77,7 +77,7 @@ impl Turn {
         }
         // Apply the admission rule locally, so that a waiter wakes only when it can be admitted.
         if *gone && self.shut.iter().all(|(_, after)| after.is_some()) {
-            let ahead: Vec<Share> = self.ahead.iter().map(|(_, share)| *share).collect();
+            let ahead: Vec<LockMode> = self.ahead.iter().map(|(_, share)| *share).collect();
             self.ready |= admit(&ahead, self.share) == Verdict::Admit;
         }
     }
@@ -254,7 +254,7 @@ impl Wakes {
         let mut waits = self.lock();
         let Waits { turns, tries: _, interests, held, recent, forgotten } = &mut *waits;
         if heard.gone && held.remove(&heard.key) {
-            link.doubt(Doubt::Cut);
+            link.doubt(SuspectedLoss::Cut);
         }
         let tell = |of: &[u8]| {
             interests.get(of).into_iter().flatten().for_each(|notify| notify.notify_one());
@@ -285,7 +285,7 @@ pub(crate) enum Stage {
     /// The wait is over. `first` is true if no claim is left ahead.
     Ready { first: bool },
     /// The queue must be read again.
-    Stale { own: Option<Vec<u8>>, share: Share },
+    Stale { own: Option<Vec<u8>>, share: LockMode },
     /// The wait continues. The `Notify` fires when it may be over.
     Waits(Arc<Notify>),
 }
@@ -321,7 +321,7 @@ impl Drop for Interest {
 mod tests {
     use super::*;
 
-    fn turn(revision: i64, ahead: &[&str], share: Share) -> Turn {
+    fn turn(revision: i64, ahead: &[&str], share: LockMode) -> Turn {
         Turn {
             revision,
             own: Some(b"lock/a/9".to_vec()),
@@ -359,16 +359,16 @@ mod tests {
     #[tokio::test]
     async fn what_was_read_before_the_watch_opened_is_read_again() {
         let (wakes, link) = (Wakes::new("lock/"), link());
-        expect(&wakes, turn(5, &["lock/a/1"], Share::EXCLUSIVE));
+        expect(&wakes, turn(5, &["lock/a/1"], LockMode::EXCLUSIVE));
         assert_eq!(stage(&wakes), "stale", "nobody listens yet");
         wakes.opened(10);
         assert_eq!(stage(&wakes), "stale", "it may have gone between 5 and 10");
-        expect(&wakes, turn(10, &["lock/a/1"], Share::EXCLUSIVE));
+        expect(&wakes, turn(10, &["lock/a/1"], LockMode::EXCLUSIVE));
         assert_eq!(stage(&wakes), "waits");
         // The watch reopens at the current revision, and compacted events were missed.
         wakes.opened(20);
         assert_eq!(stage(&wakes), "stale");
-        expect(&wakes, turn(20, &["lock/a/1"], Share::EXCLUSIVE));
+        expect(&wakes, turn(20, &["lock/a/1"], LockMode::EXCLUSIVE));
         wakes.hear(&link, gone("lock/a/1", 21));
         assert_eq!(stage(&wakes), "ready");
     }
@@ -378,10 +378,10 @@ mod tests {
         let (wakes, link) = (Wakes::new("lock/"), link());
         wakes.opened(10);
         wakes.hear(&link, gone("lock/a/1", 12));
-        expect(&wakes, turn(11, &["lock/a/1"], Share::EXCLUSIVE));
+        expect(&wakes, turn(11, &["lock/a/1"], LockMode::EXCLUSIVE));
         assert_eq!(stage(&wakes), "ready");
         // An event from before the read does not apply.
-        expect(&wakes, turn(13, &["lock/a/1"], Share::EXCLUSIVE));
+        expect(&wakes, turn(13, &["lock/a/1"], LockMode::EXCLUSIVE));
         assert_eq!(stage(&wakes), "waits");
     }
 
@@ -389,7 +389,7 @@ mod tests {
     async fn nobody_is_woken_before_its_turn() {
         let (wakes, link) = (Wakes::new("lock/"), link());
         wakes.opened(10);
-        let three = Share::permits(1, 3).unwrap();
+        let three = LockMode::permits(1, 3).unwrap();
         expect(&wakes, turn(10, &["lock/a/1", "lock/a/2", "lock/a/3", "lock/a/4"], three));
         for (key, then) in [("lock/b/1", "waits"), ("lock/a/4", "waits"), ("lock/a/1", "ready")] {
             wakes.hear(&link, gone(key, 11));
@@ -400,7 +400,7 @@ mod tests {
     #[test]
     fn tries_that_nobody_waits_for_are_not_kept_for_ever() {
         let wakes = Wakes::new("lock/");
-        let stands = turn(10, &["lock/a/1"], Share::EXCLUSIVE);
+        let stands = turn(10, &["lock/a/1"], LockMode::EXCLUSIVE);
         expect(&wakes, stands.clone());
         for number in 0..1000_u128 {
             let id = ClaimId::from_bytes((number + 1000).to_be_bytes());
@@ -424,6 +424,6 @@ mod tests {
         let doubted = tokio::time::timeout(Duration::from_millis(10), link.doubted()).await;
         assert!(doubted.is_err(), "the lock was released");
         wakes.hear(&link, gone("lock/a/9", 12));
-        assert_eq!(link.doubted().await, Doubt::Cut);
+        assert_eq!(link.doubted().await, SuspectedLoss::Cut);
     }
 }

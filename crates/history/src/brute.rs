@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, LockName, PLACE_LIFE, Share, Token, Turn};
+use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token, WAITER_TTL};
 
 use super::check::check;
 use super::{ClaimKey, FaultKind, Happened, Record, Violation};
@@ -21,12 +21,12 @@ fn token(number: u64) -> Token {
 
 /// Generates a request from a few names, modes and policies, so that claims often conflict.
 fn asked(dice: &mut fastrand::Rng) -> Happened {
-    let permits = [Share::permits(1, 2).unwrap(), Share::permits(2, 3).unwrap()];
-    let shares = [Share::EXCLUSIVE, Share::EXCLUSIVE, Share::SHARED, permits[0], permits[1]];
+    let permits = [LockMode::permits(1, 2).unwrap(), LockMode::permits(2, 3).unwrap()];
+    let shares = [LockMode::EXCLUSIVE, LockMode::EXCLUSIVE, LockMode::SHARED, permits[0], permits[1]];
     Happened::Asked {
         name: LockName::parse(["a", "a", "a", "b"][dice.usize(..4)]).unwrap(),
         attempt: 1,
-        turn: [Turn::Now, Turn::Any, Turn::Fifo, Turn::Fifo][dice.usize(..4)],
+        turn: [QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo, QueuePolicy::Fifo][dice.usize(..4)],
         share: shares[dice.usize(..shares.len())],
     }
 }
@@ -110,7 +110,7 @@ impl Plain<'_> {
         self.records.iter().position(|record| wanted(&record.what))
     }
 
-    fn asked(&self) -> Option<(&LockName, Turn, Share)> {
+    fn asked(&self) -> Option<(&LockName, QueuePolicy, LockMode)> {
         match &self.records[0].what {
             Happened::Asked { name, turn, share, .. } => Some((name, *turn, *share)),
             _ => None,
@@ -171,7 +171,7 @@ impl Plain<'_> {
         for record in &self.records {
             let answer = matches!(record.what, Happened::Queued | Happened::Granted { .. });
             if let (true, Some(refreshed)) = (answer, refreshed)
-                && record.at.since(refreshed) > PLACE_LIFE - Duration::from_millis(100)
+                && record.at.since(refreshed) > WAITER_TTL - Duration::from_millis(100)
             {
                 return false;
             }
@@ -221,7 +221,7 @@ fn brute(records: &[Record]) -> BTreeSet<&'static str> {
                 let same = one.asked().map(|a| a.0) == other.asked().map(|a| a.0);
                 same && other.valid().is_some_and(|(start, end)| start <= from && from < end)
             };
-            let shares: Vec<Share> =
+            let shares: Vec<LockMode> =
                 claims.iter().filter(inside).filter_map(|c| Some(c.asked()?.2)).collect();
             let taken: u64 = shares.iter().map(|share| u64::from(share.take())).sum();
             if shares.iter().any(|share| taken > u64::from(share.of())) {
@@ -269,7 +269,7 @@ fn together(one: &Plain<'_>, other: &Plain<'_>, found: &mut BTreeSet<&'static st
     let (Some((_, turn, share)), Some((_, their_turn, their_share))) = (one.asked(), other.asked()) else {
         return;
     };
-    let strict = turn == Turn::Fifo || their_turn == Turn::Fifo;
+    let strict = turn == QueuePolicy::Fifo || their_turn == QueuePolicy::Fifo;
     let stood = one.queued().is_some_and(|queued| queued < other.records[0].at) && one.steady();
     if strict && stood && share.excludes(their_share) && mine > theirs {
         found.insert("line order");

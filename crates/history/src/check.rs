@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fmt;
 
-use leasehold_core::{BootTime, LockName, Token, Turn};
+use leasehold_core::{BootTime, LockName, QueuePolicy, Token};
 
 use super::Record;
 use super::claims::{ClaimKey, Stories, Story};
@@ -245,7 +245,7 @@ fn line_order(granted: &[&Story], report: &mut Report) {
     for later in asked {
         while let Some((_, story)) = queued.next_if(|(at, _)| *at < later.asked) {
             let (Some((_, token)), true) = (story.granted, story.steady) else { continue };
-            let class = (story.share.take(), story.share.of(), story.turn == Turn::Fifo);
+            let class = (story.share.take(), story.share.of(), story.turn == QueuePolicy::Fifo);
             let highest = classes.entry(class).or_insert((token, story));
             if token > highest.0 {
                 *highest = (token, story);

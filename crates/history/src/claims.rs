@@ -3,14 +3,14 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, LockName, PLACE_LIFE, Share, Token, Turn};
+use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token, WAITER_TTL};
 
 use super::check::Violation;
 use super::{FaultKind, Happened, Record};
 
 /// A queue entry was certainly refreshed in time if its responses are closer together than this. The margin
 /// allows for a store clock that runs slightly fast.
-const SURELY_KEPT: Duration = PLACE_LIFE.saturating_sub(Duration::from_millis(100));
+const SURELY_KEPT: Duration = WAITER_TTL.saturating_sub(Duration::from_millis(100));
 
 /// Identifies a claim by its process and its number within that process.
 pub type ClaimKey = (u32, u64);
@@ -20,8 +20,8 @@ pub type ClaimKey = (u32, u64);
 pub(super) struct Story {
     pub(super) key: ClaimKey,
     pub(super) name: LockName,
-    pub(super) share: Share,
-    pub(super) turn: Turn,
+    pub(super) share: LockMode,
+    pub(super) turn: QueuePolicy,
     /// When it was first requested.
     pub(super) asked: BootTime,
     /// A lower bound on when the store granted it: the time of the last request that was told to wait, or
@@ -173,7 +173,7 @@ impl Story {
 
     /// Returns whether this claim must be granted before `other`, given that it was queued first.
     pub(super) fn goes_before(&self, other: &Self) -> bool {
-        let strict = self.turn == Turn::Fifo || other.turn == Turn::Fifo;
+        let strict = self.turn == QueuePolicy::Fifo || other.turn == QueuePolicy::Fifo;
         strict && self.steady && self.share.excludes(other.share)
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, LockName, Share, Token, Turn};
+use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token};
 
 use super::check::{Least, check};
 use super::truth::truth;
@@ -57,7 +57,7 @@ impl Corrupt {
         self.grants.clone()
     }
 
-    fn share(&self, grant: &Grant) -> (LockName, Turn, Share) {
+    fn share(&self, grant: &Grant) -> (LockName, QueuePolicy, LockMode) {
         match &self.records[grant.asked[0]].what {
             Happened::Asked { name, turn, share, .. } => (name.clone(), *turn, *share),
             other => panic!("{other:?}"),
@@ -200,7 +200,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
     }),
     ("two who stood in line, served in the other order", |it| {
         let (early, late) = it.pair(|this, early, late| {
-            let strict = this.share(early).1 == Turn::Fifo || this.share(late).1 == Turn::Fifo;
+            let strict = this.share(early).1 == QueuePolicy::Fifo || this.share(late).1 == QueuePolicy::Fifo;
             // Keep the wait short, because an expired queue entry would excuse the reordering.
             let kept = early.asked.len() > 1
                 && this.at(early.granted).since(this.at(early.asked[0])) < Duration::from_millis(1800);
@@ -214,7 +214,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
     }),
     ("a reader that was a writer", |it| {
         let (early, late) = it.pair(|this, early, late| {
-            let readers = [early, late].map(|grant| this.share(grant).2) == [Share::SHARED; 2];
+            let readers = [early, late].map(|grant| this.share(grant).2) == [LockMode::SHARED; 2];
             let end = early.released.map(|released| this.at(released));
             readers && early.renewed.is_empty() && end.is_some_and(|end| this.at(late.granted) < end)
         })?;
@@ -225,7 +225,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         }
         for asked in late.asked {
             let Happened::Asked { share, .. } = &mut it.records[asked].what else { return None };
-            *share = Share::EXCLUSIVE;
+            *share = LockMode::EXCLUSIVE;
         }
         Some(())
     }),

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use leasehold_core::{BootTime, LockName, Share, Token, Turn};
+use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 /// The characters to percent-encode: field and line separators, and `%` itself.
@@ -36,9 +36,9 @@ pub enum Happened {
         /// The attempt number, starting at 1.
         attempt: u32,
         /// The queue policy.
-        turn: Turn,
+        turn: QueuePolicy,
         /// The lock mode.
-        share: Share,
+        share: LockMode,
     },
     /// The store responded that the claim is queued.
     Queued,
@@ -99,9 +99,9 @@ impl fmt::Display for Record {
             Happened::Asked { name, attempt, turn, share } => {
                 let name = utf8_percent_encode(name.as_str(), BLANKS);
                 let turn = match turn {
-                    Turn::Now => "now",
-                    Turn::Any => "any",
-                    Turn::Fifo => "fifo",
+                    QueuePolicy::Now => "now",
+                    QueuePolicy::Any => "any",
+                    QueuePolicy::Fifo => "fifo",
                 };
                 write!(f, "asked {name} {attempt} {turn} {} {}", share.take(), share.of())
             }
@@ -152,12 +152,12 @@ impl<'a> Fields<'a> {
         let name = LockName::parse(&name).map_err(|error| RecordError(error.to_string()))?;
         let attempt = self.number("attempt")?;
         let turn = match self.word("turn")? {
-            "now" => Turn::Now,
-            "any" => Turn::Any,
-            "fifo" => Turn::Fifo,
+            "now" => QueuePolicy::Now,
+            "any" => QueuePolicy::Any,
+            "fifo" => QueuePolicy::Fifo,
             other => return Err(RecordError(format!("{other:?} is no turn"))),
         };
-        let share = Share::from_parts(self.number("share")?, self.number("size")?);
+        let share = LockMode::from_parts(self.number("share")?, self.number("size")?);
         let share = share.map_err(|error| RecordError(error.to_string()))?;
         Ok(Happened::Asked { name, attempt, turn, share })
     }
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn every_kind_of_record_reads_back_as_it_was_written() {
         let name = LockName::parse("daily report 100%").unwrap();
-        let (turn, share) = (Turn::Fifo, Share::permits(2, 5).unwrap());
+        let (turn, share) = (QueuePolicy::Fifo, LockMode::permits(2, 5).unwrap());
         let valid_until = BootTime::from_nanos(999);
         let all = [
             Happened::Asked { name, attempt: 2, turn, share },

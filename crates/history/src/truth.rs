@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use leasehold_core::{
-    BootTime, Claim, ClaimId, Clock, Leave, LockName, MemoryStore, Note, Renew, Renewal, Share, State, Store,
-    Token, Turn,
+    BootTime, Claim, ClaimId, Clock, LockMode, LockName, MemoryStore, Note, QueuePolicy, ReleaseMode, Renew,
+    Renewal, State, Store, Token,
 };
 
 use super::{Happened, Record};
@@ -45,12 +45,12 @@ pub(super) fn truth(seed: u64) -> Vec<Record> {
 }
 
 fn actor(dice: &mut fastrand::Rng, process: u32, number: u64) -> Actor {
-    let permits = |take| Share::permits(take, 3).unwrap();
+    let permits = |take| LockMode::permits(take, 3).unwrap();
     let kinds = [
-        ("mutex", Share::EXCLUSIVE),
-        ("mutex", Share::EXCLUSIVE),
-        ("files", Share::EXCLUSIVE),
-        ("files", Share::SHARED),
+        ("mutex", LockMode::EXCLUSIVE),
+        ("mutex", LockMode::EXCLUSIVE),
+        ("files", LockMode::EXCLUSIVE),
+        ("files", LockMode::SHARED),
         ("three", permits(1)),
         ("three", permits(2)),
     ];
@@ -61,11 +61,11 @@ fn actor(dice: &mut fastrand::Rng, process: u32, number: u64) -> Actor {
         owner: Arc::default(),
         share,
         reshape: 0,
-        turn: if dice.u8(..4) == 0 { Turn::Any } else { Turn::Fifo },
+        turn: if dice.u8(..4) == 0 { QueuePolicy::Any } else { QueuePolicy::Fifo },
         ttl: Duration::from_secs(3),
         note: Note::NONE,
         anchored: false,
-        aftermath: leasehold_core::Aftermath::NONE,
+        aftermath: leasehold_core::LockDelay::NONE,
         succeeds: None,
         tokens: 1,
         seen: None,
@@ -119,7 +119,7 @@ fn act(
     if dice.u8(..8) > 0 {
         tell(Happened::ReleaseCalled);
         slow(dice);
-        store.release(&claim.name, claim.id, Leave::Open).now_or_never().unwrap().unwrap();
+        store.release(&claim.name, claim.id, ReleaseMode::Open).now_or_never().unwrap().unwrap();
         tell(Happened::Released);
     }
     true

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use leasehold_core::{Leave, Result, Turn, fault};
+use leasehold_core::{QueuePolicy, ReleaseMode, Result, fault};
 use tracing::Span;
 
 use crate::client::Client;
@@ -69,7 +69,7 @@ impl Acquire {
         if waits_for_itself && !fault!("waits_for_itself") {
             // The enclosing `run` holds this lock, so waiting would deadlock. Make a single attempt instead,
             // so that the holder in the error comes from the store.
-            self.terms = Arc::new(Terms { turn: Turn::Now, ..(*self.terms).clone() });
+            self.terms = Arc::new(Terms { turn: QueuePolicy::Now, ..(*self.terms).clone() });
             (self.wait, self.wants_busy) = (None, true);
         }
         let party = self.client.join(Waiter {
@@ -122,7 +122,7 @@ impl Drop for Acquire {
         // Errors are ignored: a stopped engine has nothing to release.
         if let Some(hold) = hold {
             hold.was_idle();
-            drop(local::give_back(&self.client, &hold, Leave::Open, false));
+            drop(local::give_back(&self.client, &hold, ReleaseMode::Open, false));
         }
         if let Some((_, party)) = self.asked.take().filter(|_| tell) {
             party.leave(self.seq);

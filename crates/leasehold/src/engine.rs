@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use leasehold_core::{
-    BootTime, Busy, Clock, ConfigError, Error, Leave, LockName, LostReason, Op, Owner, Result, ServerTime,
-    Store, StoreError, StoreErrorKind, Token,
+    BootTime, Busy, Clock, ConfigError, Error, LockName, LostReason, Op, Owner, ReleaseMode, Result,
+    ServerTime, Store, StoreError, StoreErrorKind, Token,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -50,7 +50,7 @@ pub(crate) enum Command {
     Tell(Event),
     Release {
         hold: Arc<Hold>,
-        leave: Leave,
+        leave: ReleaseMode,
         reply: Option<oneshot::Sender<Result<()>>>,
     },
     /// Stops renewing a lease without releasing it.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Error, LockName, LostReason, Op, Result, Share, Token};
+use leasehold_core::{Error, LockMode, LockName, LostReason, Op, Result, Token};
 use tracing::level_filters::LevelFilter;
 use tracing::{Level, Span, field};
 
@@ -41,7 +41,7 @@ pub enum Event {
         /// The current fencing token. An upgrade issues a new one.
         token: Token,
         /// The new lock mode.
-        share: Share,
+        share: LockMode,
     },
     /// An acquire failed because the lock was busy, the wait timed out, or the store failed. Not reported for
     /// a cancelled acquire.

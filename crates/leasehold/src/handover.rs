@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use leasehold_core::{
-    Aftermath, Claim, ClaimId, ConfigError, Entry, Holder, Leave, LockName, Note, Op, Owner, Release, Result,
-    Share, Tenure, Token, Turn,
+    Claim, ClaimId, ConfigError, Entry, Holder, LockDelay, LockMode, LockName, Note, Op, Owner, QueuePolicy,
+    Release, ReleaseMode, Result, Tenure, Token,
 };
 use serde::{Deserialize, Serialize};
 
@@ -122,14 +122,14 @@ impl LeaseTicket {
         let Written { anchored, given, note, tenure, token, .. } = written;
         let (host, user, pid, program, tag) = owner;
         let owner = Arc::new(Owner { host, user, pid, program, tag });
-        let share = Share::from_parts(share.0, share.1).map_err(|_| wrong())?;
+        let share = LockMode::from_parts(share.0, share.1).map_err(|_| wrong())?;
         let note = Note::parse(&note).map_err(|_| wrong())?;
         let token = Token::new(token).ok_or_else(wrong)?;
         let (name, id) = (LockName::parse(&name)?, ClaimId::from_bytes(id));
         let ttl = Duration::from_nanos(ttl_ns);
         let (delay, at_least) = (Duration::from_nanos(delay_ns), Duration::from_nanos(at_least_ns));
         let claim = claim(name, id, owner, (share, reshape), ttl, note.clone(), anchored);
-        let claim = Claim { aftermath: Aftermath { delay, at_least }, ..claim };
+        let claim = Claim { aftermath: LockDelay { delay, at_least }, ..claim };
         Ok(Self { claim, tenure: Tenure { count: tenure, token, note }, given })
     }
 }
@@ -215,7 +215,11 @@ impl Leasehold {
         let note = Note::parse(note).map_err(|error| {
             ConfigError::new(error.to_string()).help("write the note as one short line of plain text")
         })?;
-        let leave = if cooldown.is_zero() { Leave::Open } else { Leave::Closed { lasting: cooldown, note } };
+        let leave = if cooldown.is_zero() {
+            ReleaseMode::Open
+        } else {
+            ReleaseMode::Closed { lasting: cooldown, note }
+        };
         let snapshot = self.inspect(name).await?;
         let Some(entry) = snapshot.holders.iter().find(|holder| holder.token == Some(token)) else {
             return Ok(None);
@@ -236,7 +240,7 @@ impl Leasehold {
 
     /// Ends a lock's cooldown early if `by` started it, and returns whether a cooldown ended.
     ///
-    /// Pass the [`Closure::by`](crate::Closure::by) from [`inspect`](Self::inspect), so that a newer cooldown
+    /// Pass the [`Cooldown::by`](crate::Cooldown::by) from [`inspect`](Self::inspect), so that a newer cooldown
     /// from another owner stays in place. Holders and waiters are not affected.
     ///
     /// # Errors
@@ -278,12 +282,12 @@ fn claim(
     name: LockName,
     id: ClaimId,
     owner: Arc<Owner>,
-    (share, reshape): (Share, u32),
+    (share, reshape): (LockMode, u32),
     ttl: Duration,
     note: Note,
     anchored: bool,
 ) -> Claim {
-    let (turn, aftermath, tokens) = (Turn::Now, Aftermath::NONE, 1);
+    let (turn, aftermath, tokens) = (QueuePolicy::Now, LockDelay::NONE, 1);
     let succeeds = None;
     let (seen, proposed, not_after) = (None, None, None);
     Claim {
@@ -329,12 +333,12 @@ mod tests {
             name,
             id,
             owner.into(),
-            (Share::EXCLUSIVE, 4),
+            (LockMode::EXCLUSIVE, 4),
             Duration::from_millis(1500),
             note.clone(),
             true,
         );
-        let aftermath = Aftermath { delay: Duration::from_secs(2), at_least: Duration::from_secs(9) };
+        let aftermath = LockDelay { delay: Duration::from_secs(2), at_least: Duration::from_secs(9) };
         let claim = Claim { aftermath, ..claim };
         let tenure = Tenure { count: 3, token: Token::new(99).unwrap(), note };
         let ticket = LeaseTicket { claim, tenure, given: true };

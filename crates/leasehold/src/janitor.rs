@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Claim, ClaimId, Error, Expiry, Leave, LockName, Op, Release, Result, fault};
+use leasehold_core::{
+    BootTime, Claim, ClaimId, Error, Expiry, LockName, Op, Release, ReleaseMode, Result, fault,
+};
 use tokio::sync::{Notify, oneshot};
 
 use crate::engine::Engine;
@@ -115,7 +117,7 @@ impl Janitor {
 pub(crate) fn give_back(
     engine: &Rc<Engine>,
     claim: &Claim,
-    leave: Leave,
+    leave: ReleaseMode,
     expires: BootTime,
 ) -> oneshot::Receiver<Result<GivenBack>> {
     let (reply, receiver) = oneshot::channel();
@@ -133,7 +135,7 @@ pub(crate) fn give_back(
 pub(crate) fn give_back_and(
     engine: &Rc<Engine>,
     claim: &Claim,
-    leave: Leave,
+    leave: ReleaseMode,
     expires: BootTime,
     then: impl FnOnce(Result<GivenBack>) + 'static,
 ) {

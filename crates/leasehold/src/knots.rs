@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{LockName, Share, fault};
+use leasehold_core::{LockMode, LockName, fault};
 use tokio::sync::Notify;
 
 use crate::engine::Engine;
@@ -77,7 +77,7 @@ async fn look(engine: &Engine, waiting: &[Waiter]) {
     let now = engine.clock.now();
     let mut long: Vec<&Waiter> =
         waiting.iter().filter(|waiter| now.since(waiter.asked) >= LOOK_AFTER).collect();
-    let mut holds: HashMap<LockName, Vec<(Arc<Hold>, Share)>> = HashMap::new();
+    let mut holds: HashMap<LockName, Vec<(Arc<Hold>, LockMode)>> = HashMap::new();
     if !long.is_empty() {
         let wanted: HashSet<&LockName> = long.iter().map(|waiter| &waiter.terms.name).collect();
         for (hold, share) in engine.watchdog.holds(|hold| wanted.contains(&hold.name)).await {
@@ -110,7 +110,7 @@ async fn look(engine: &Engine, waiting: &[Waiter]) {
 /// Returns this process's holds that block a waiter.
 fn in_the_way<'a>(
     waiter: &Waiter,
-    holds: &'a HashMap<LockName, Vec<(Arc<Hold>, Share)>>,
+    holds: &'a HashMap<LockName, Vec<(Arc<Hold>, LockMode)>>,
 ) -> impl Iterator<Item = &'a Arc<Hold>> {
     // Ignore holds that only fill a semaphore together, since any one of them could make room.
     let share = waiter.terms.share;
@@ -121,7 +121,7 @@ fn in_the_way<'a>(
 /// Returns the blocking lease that a waiter without a timeout has most likely acquired itself.
 fn own_lease<'a>(
     waiter: &Waiter,
-    holds: &'a HashMap<LockName, Vec<(Arc<Hold>, Share)>>,
+    holds: &'a HashMap<LockName, Vec<(Arc<Hold>, LockMode)>>,
 ) -> Option<&'a Arc<Hold>> {
     let Nest { perhaps_within, within, .. } = waiter.asker.nest();
     let taken_here = |hold: &&Arc<Hold>| {
@@ -147,7 +147,7 @@ fn stands_on(waiter: &Waiter, hold: &Hold) -> bool {
 fn circle_through<'a>(
     start: &'a Waiter,
     long: &[&'a Waiter],
-    holds: &'a HashMap<LockName, Vec<(Arc<Hold>, Share)>>,
+    holds: &'a HashMap<LockName, Vec<(Arc<Hold>, LockMode)>>,
 ) -> Option<Vec<(&'a Waiter, &'a Arc<Hold>)>> {
     if fault!("no_deadlock_seen") {
         return None;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold_core::{Error, Holder, LockName, NameError, Op, Result, Share, Snapshot};
+use leasehold_core::{Error, Holder, LockMode, LockName, NameError, Op, Result, Snapshot};
 use tokio::sync::watch;
 
 use crate::client::Client;
@@ -127,6 +127,6 @@ async fn follow(engine: Rc<Engine>, name: LockName, tell: watch::Sender<Seen>) {
 }
 
 fn leader(engine: &Engine, snapshot: &Snapshot) -> Option<Holder> {
-    let mut holders = snapshot.holders.iter().filter(|entry| entry.share == Share::EXCLUSIVE);
+    let mut holders = snapshot.holders.iter().filter(|entry| entry.share == LockMode::EXCLUSIVE);
     holders.find_map(|entry| Holder::of(entry, &engine.settings.owner))
 }

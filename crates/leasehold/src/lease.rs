@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold_core::{ConfigError, Leave, LockName, Lost, LostReason, Note, NoteError, Result, Token, fault};
+use leasehold_core::{
+    ConfigError, LockName, Lost, LostReason, Note, NoteError, ReleaseMode, Result, Token, fault,
+};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tracing::Span;
@@ -252,7 +254,7 @@ impl Lease {
     ///
     /// The release continues in the background.
     pub async fn release(self) -> Result<()> {
-        self.give_back(Leave::Open).await
+        self.give_back(ReleaseMode::Open).await
     }
 
     /// Marks the lease as unused, so releasing it skips the [`at_least`](crate::Lock::at_least) cooldown.
@@ -276,11 +278,11 @@ impl Lease {
             ConfigError::new(error.to_string()).help("write the note as one short line of plain text")
         };
         let note = Note::parse(note).map_err(bad)?;
-        let leave = if lasting.is_zero() { Leave::Open } else { Leave::Closed { lasting, note } };
+        let leave = if lasting.is_zero() { ReleaseMode::Open } else { ReleaseMode::Closed { lasting, note } };
         self.give_back(leave).await
     }
 
-    async fn give_back(mut self, leave: Leave) -> Result<()> {
+    async fn give_back(mut self, leave: ReleaseMode) -> Result<()> {
         self.released = true;
         if self.hold.is_forked() {
             return Err(Lost::new(LostReason::Forked).into());
@@ -341,7 +343,7 @@ impl Drop for Lease {
         if self.released || self.hold.is_forked() || fault!("no_release_on_drop") {
             return;
         }
-        match self.leave(End::GiveBack(Leave::Open)) {
+        match self.leave(End::GiveBack(ReleaseMode::Open)) {
             // A closed client has already released what it could.
             Some(End::GiveBack(leave)) => {
                 drop(local::give_back(&self.client, &self.hold, leave, false));

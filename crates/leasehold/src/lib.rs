@@ -149,11 +149,11 @@ pub use leader::LeaderWatch;
 pub use lease::Lease;
 pub use lease_set::LeaseSet;
 pub use leasehold_core::{
-    BootTime, Busy, Capabilities, Check, Clock, Closure, Code, ConfigError, Doctor, Effect, Entry, Error,
-    Expiry, Fencing, Health, Holder, Ledger, LockName, Lost, LostReason, Mark, MarkKind, MarkOutcome,
-    MemoryStore, Minting, NameError, Note, NoteError, Op, Owner, Queueing, Reach, Record, RecordId,
-    RecordKind, Result, Scheme, Secret, Share, Shares, Snapshot, Store, StoreError, StoreErrorKind, StoreUrl,
-    Timetable, Token, Unsupported, UrlError, Wake, fault,
+    Backoff, BootTime, Busy, Capabilities, Check, Clock, Code, ConfigError, Cooldown, Doctor, Effect, Entry,
+    Error, Expiry, Fencing, Health, Holder, Ledger, LockMode, LockModeSupport, LockName, Lost, LostReason,
+    Marker, MarkerKind, MarkerOutcome, MemoryStore, NameError, Note, NoteError, Op, Owner, Queueing, Reach,
+    Record, RecordId, RecordKind, Result, Scheme, Secret, Snapshot, StopDeadlines, Store, StoreError,
+    StoreErrorKind, StoreUrl, Token, TokenSource, Unsupported, UrlError, Wake, fault,
 };
 pub use ledger::AsyncLedger;
 pub use lock::{Lock, Outcome};
@@ -171,6 +171,13 @@ pub use rwlock::RwLock;
 pub use scope::Scope;
 pub use succession::HandOver;
 pub use term::Term;
+
+// Released names. They are not deprecated, because users build with `-D warnings`.
+#[doc(hidden)]
+pub use self::{
+    Cooldown as Closure, LockMode as Share, LockModeSupport as Shares, Marker as Mark,
+    MarkerKind as MarkKind, MarkerOutcome as MarkOutcome, StopDeadlines as Timetable, TokenSource as Minting,
+};
 
 /// Runs an async doctest.
 #[doc(hidden)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use leasehold_core::{Error, LockName, Share, Turn, fault};
+use leasehold_core::{Error, LockMode, LockName, QueuePolicy, fault};
 
 use crate::party::{Party, Waiter};
 use crate::{engine, janitor};
@@ -47,7 +47,7 @@ impl Lines {
     /// notified, or `None` if the client is closed.
     pub(crate) fn join(&self, waiter: Waiter) -> Option<(Arc<Party>, bool)> {
         let terms = &waiter.terms;
-        let joins = terms.share == Share::EXCLUSIVE && terms.turn != Turn::Now;
+        let joins = terms.share == LockMode::EXCLUSIVE && terms.turn != QueuePolicy::Now;
         let mut parties = self.lock();
         if parties.closed {
             return None;

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use leasehold_core::{Error, Leave, Lost, LostReason, Release, Result};
+use leasehold_core::{Error, Lost, LostReason, Release, ReleaseMode, Result};
 use tokio::sync::oneshot;
 
 use crate::bell::Call;
@@ -21,12 +21,12 @@ use crate::watchdog::Tenancy;
 pub(crate) fn give_back(
     client: &Client,
     hold: &Arc<Hold>,
-    leave: Leave,
+    leave: ReleaseMode,
     awaited: bool,
 ) -> Result<Option<oneshot::Receiver<Result<()>>>> {
     let clock = client.clock();
     let hand_on = |party: Arc<Party>| party.hand_on(hold, clock.now(), |event| client.announce(event));
-    if let Some(next) = hold.party().filter(|_| leave == Leave::Open).and_then(hand_on) {
+    if let Some(next) = hold.party().filter(|_| leave == ReleaseMode::Open).and_then(hand_on) {
         if next.is_limited {
             client.send(Command::Look(vec![hold.watch]))?;
         }
@@ -41,7 +41,7 @@ pub(crate) fn give_back(
 pub(crate) fn release(
     engine: &Rc<Engine>,
     hold: &Arc<Hold>,
-    leave: Leave,
+    leave: ReleaseMode,
     reply: Option<oneshot::Sender<Result<()>>>,
 ) {
     let Some(tenancy) = engine.watchdog.remove(hold) else {
@@ -82,12 +82,14 @@ pub(crate) fn release(
 }
 
 /// Extends the release's cooldown to cover the rest of the lease's `at_least` time.
-fn at_least(engine: &Engine, tenancy: &Tenancy, leave: Leave) -> Leave {
+fn at_least(engine: &Engine, tenancy: &Tenancy, leave: ReleaseMode) -> ReleaseMode {
     let left = tenancy.since.after(tenancy.claim.aftermath.at_least).since(engine.clock.now());
     match leave {
-        Leave::Open if !left.is_zero() => Leave::Closed { lasting: left, note: tenancy.tenure.note.clone() },
-        Leave::Closed { lasting, note } => Leave::Closed { lasting: lasting.max(left), note },
-        Leave::Open => Leave::Open,
+        ReleaseMode::Open if !left.is_zero() => {
+            ReleaseMode::Closed { lasting: left, note: tenancy.tenure.note.clone() }
+        }
+        ReleaseMode::Closed { lasting, note } => ReleaseMode::Closed { lasting: lasting.max(left), note },
+        ReleaseMode::Open => ReleaseMode::Open,
     }
 }
 
@@ -130,7 +132,7 @@ pub(crate) async fn usher(engine: Rc<Engine>, party: Arc<Party>) {
         let Some(hold) = party.take_back(now) else { continue };
         match party.hand_on(&hold, now, |event| engine.emit(event)) {
             Some(_) => engine.watchdog.look_at(&[hold.watch]),
-            None => release(&engine, &hold, Leave::Open, None),
+            None => release(&engine, &hold, ReleaseMode::Open, None),
         }
         // The skipped waiter may have timed out, which was not checked while it had the handoff.
         engine.attend(&party);

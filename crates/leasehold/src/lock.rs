@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use leasehold_core::{
-    Aftermath, Busy, ConfigError, Error, LockName, Lost, LostReason, NameError, Note, NoteError, Result,
-    Share, Turn,
+    Busy, ConfigError, Error, LockDelay, LockMode, LockName, Lost, LostReason, NameError, Note, NoteError,
+    QueuePolicy, Result,
 };
 use tracing::{Instrument, Span};
 
@@ -44,10 +44,10 @@ pub struct Lock {
     grace: Option<Duration>,
     max_hold: Option<Duration>,
     note: Result<Note, NoteError>,
-    share: Result<Share, ConfigError>,
+    share: Result<LockMode, ConfigError>,
     fair: bool,
     anchored: bool,
-    aftermath: Aftermath,
+    aftermath: LockDelay,
     /// The reentrant scope that acquires this lock, if any.
     pub(crate) scope: Option<Scope>,
     /// A configuration error, reported on acquire.
@@ -75,10 +75,10 @@ impl Lock {
             grace: None,
             max_hold: None,
             note: Ok(Note::NONE),
-            share: Ok(Share::EXCLUSIVE),
+            share: Ok(LockMode::EXCLUSIVE),
             fair: false,
             anchored: false,
-            aftermath: Aftermath::NONE,
+            aftermath: LockDelay::NONE,
             scope: None,
             refused: None,
             terms: Default::default(),
@@ -159,13 +159,13 @@ impl Lock {
     }
 
     /// Sets the lock mode.
-    pub(crate) fn sharing(mut self, share: Result<Share, ConfigError>) -> Self {
+    pub(crate) fn sharing(mut self, share: Result<LockMode, ConfigError>) -> Self {
         self.share = share;
         self.changed()
     }
 
     /// Returns the lock mode, or the error that makes it invalid.
-    pub(crate) fn share(&self) -> &Result<Share, ConfigError> {
+    pub(crate) fn share(&self) -> &Result<LockMode, ConfigError> {
         &self.share
     }
 
@@ -210,9 +210,9 @@ impl Lock {
             name: self.name.clone()?,
             share: self.share.clone()?,
             turn: match (now, self.fair) {
-                (true, _) => Turn::Now,
-                (false, true) => Turn::Fifo,
-                (false, false) => Turn::Any,
+                (true, _) => QueuePolicy::Now,
+                (false, true) => QueuePolicy::Fifo,
+                (false, false) => QueuePolicy::Any,
             },
             ttl,
             grace: self.grace.unwrap_or_else(|| terms::default_grace(ttl)),

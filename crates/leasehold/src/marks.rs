@@ -9,12 +9,12 @@ mod spec;
 
 use std::time::Duration;
 
-use leasehold_core::{Code, Error, LockName, Lost, Mark, Op, Result, StoreError, StoreErrorKind, fault};
+use leasehold_core::{Code, Error, LockName, Lost, Marker, Op, Result, StoreError, StoreErrorKind, fault};
 use serde_json::Value;
 
 pub use crontab::first_skipped_firing;
 pub use ops::{Written, eviction_warning, forget, withdraw, write};
-pub use slot::{Marker, PeriodSlot, is_alias};
+pub use slot::{PeriodSlot, SlotMarker, is_alias};
 pub use spec::OnceSpec;
 
 use crate::client::Leasehold;
@@ -33,7 +33,7 @@ pub(crate) struct Slot {
 
 impl Slot {
     /// Returns this period's marker, if it exists.
-    pub(crate) async fn mark(&self) -> Result<Option<Mark>> {
+    pub(crate) async fn mark(&self) -> Result<Option<Marker>> {
         let marks = self.client.read_ledger(ops::List(self.name.clone())).await?;
         let now = self.client.clock().wall_micros();
         let found = self.slot.find(&marks, now).filter(|_| !fault!("once_looks_away"));
@@ -50,7 +50,11 @@ impl Slot {
 
     /// Writes the marker, retrying while the lease is valid. Returns the existing marker if another run wrote
     /// one first.
-    pub(crate) async fn make_mark(&self, lease: &Lease, remembered: Option<String>) -> Result<Option<Mark>> {
+    pub(crate) async fn make_mark(
+        &self,
+        lease: &Lease,
+        remembered: Option<String>,
+    ) -> Result<Option<Marker>> {
         let Self { client, name, slot, keep, after: _ } = self;
         let token = lease.check().map_err(|lost| self.unmarked(None, Some(lost)))?;
         let marker = slot.marker(name.clone(), client.owner().id(), token, *keep, remembered);
@@ -80,7 +84,7 @@ impl Slot {
     }
 
     /// Builds the error for a job that finished here after another client had already marked it as done.
-    pub(crate) fn done_before(&self, mark: &Mark) -> Error {
+    pub(crate) fn done_before(&self, mark: &Marker) -> Error {
         let message =
             format!("the work is done, but {} had already marked it as done, so it ran twice", mark.by);
         StoreError::new(StoreErrorKind::Unavailable, Op::Ledger, self.client.store())

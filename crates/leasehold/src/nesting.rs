@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::thread::{self, ThreadId};
 
-use leasehold_core::{LockName, Share};
+use leasehold_core::{LockMode, LockName};
 
 use crate::client::Client;
 use crate::hold::Hold;
@@ -86,7 +86,7 @@ pub(crate) struct ScopeMark {
 pub(crate) struct Asker {
     pub(crate) task: TaskMark,
     /// The requested share.
-    pub(crate) share: Share,
+    pub(crate) share: LockMode,
     /// `None` in the common case of no enclosing scope or run.
     nest: Option<Arc<Nest>>,
 }
@@ -111,7 +111,7 @@ impl Asker {
         waker: &Waker,
         client: &Arc<Client>,
         name: &LockName,
-        share: Share,
+        share: LockMode,
         scope: Option<ScopeMark>,
     ) -> (Self, bool) {
         let task = TaskMark::of(waker);
@@ -123,7 +123,7 @@ impl Asker {
                 continue;
             }
             if task.is_part_of(polled) {
-                let held = hold.asker().map_or(Share::EXCLUSIVE, |asker| asker.share);
+                let held = hold.asker().map_or(LockMode::EXCLUSIVE, |asker| asker.share);
                 own |= hold.name == *name && held.excludes(share);
                 within.push(hold.id);
             } else {

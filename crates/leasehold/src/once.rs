@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{Busy, Code, ConfigError, Error, LockName, Lost, Mark, NameError, Result, Token};
+use leasehold_core::{Busy, Code, ConfigError, Error, LockName, Lost, Marker, NameError, Result, Token};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -453,7 +453,7 @@ async fn unused(lease: Lease) {
     }
 }
 
-fn already<T, E>(mark: Mark) -> OnceOutcome<T, E> {
-    let Mark { by, text, age, .. } = mark;
+fn already<T, E>(mark: Marker) -> OnceOutcome<T, E> {
+    let Marker { by, text, age, .. } = mark;
     OnceOutcome::AlreadyDone { by, age, remembered: marks::remembered(&text).map(Remembered) }
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, Busy, Claim, ClaimId, Cursor, Error, Grant, Leave, Lost, LostReason, Op, PLACE_LIFE, Queueing,
-    Renew, Renewal, Result, Standing, State, Turn, fault,
+    BootTime, Busy, Claim, ClaimId, ClaimStatus, Cursor, Error, Grant, Lost, LostReason, Op, QueuePolicy,
+    Queueing, ReleaseMode, Renew, Renewal, Result, State, WAITER_TTL, fault,
 };
 use tokio::sync::oneshot;
 
@@ -25,7 +25,7 @@ use crate::watchdog::Tenancy;
 
 /// The interval for refreshing a queue entry: three times per waiter TTL, so that the entry survives one lost
 /// request.
-pub(crate) const REFRESH: Duration = PLACE_LIFE.checked_div(3).unwrap();
+pub(crate) const REFRESH: Duration = WAITER_TTL.checked_div(3).unwrap();
 
 /// How one claim's part of the acquire loop ended.
 enum Ended {
@@ -85,7 +85,7 @@ async fn pursue_for(
         && capabilities.queueing == Queueing::OnRequest
         && !fault!("party_barges")
     {
-        claim.turn = Turn::Fifo;
+        claim.turn = QueuePolicy::Fifo;
     }
     if let Err(error) = capabilities.check(&claim) {
         return Ended::Failed(error);
@@ -148,7 +148,7 @@ impl Chase<'_> {
             let sent = self.engine.clock.now();
             self.claim.not_after = self.engine.not_after();
             let before = std::mem::replace(&mut self.stated, true);
-            let ask = match self.latency.allowance().filter(|_| self.claim.turn != Turn::Now) {
+            let ask = match self.latency.allowance().filter(|_| self.claim.turn != QueuePolicy::Now) {
                 Some(allowance) => self.engine.store.claim_with_allowance(&self.claim, allowance),
                 None => self.engine.store.claim(&self.claim),
             };
@@ -156,14 +156,14 @@ impl Chase<'_> {
             match self.engine.call(Op::Claim, Some(&self.claim.name), deadline, ask).await {
                 // A store without a queue has no position to lose, so retry with a new id. This leaves the
                 // backoff unchanged.
-                Ok(Standing { state: State::Spent, .. }) if self.stands_in_no_line() => {
+                Ok(ClaimStatus { state: State::Spent, .. }) if self.stands_in_no_line() => {
                     self.stated = false;
                     match ClaimId::random() {
                         Ok(id) => self.claim.id = id,
                         Err(error) => return Ended::Failed(error),
                     }
                 }
-                Ok(Standing { state, cursor, server_time }) => {
+                Ok(ClaimStatus { state, cursor, server_time }) => {
                     self.engine.tick(server_time);
                     self.latency.record(self.engine.clock.now().since(sent));
                     if state != State::Spent {
@@ -242,11 +242,11 @@ impl Chase<'_> {
                 let spent = Ended::Spent(std::mem::take(&mut self.patience));
                 Some(self.claim.succeeds.map_or(spent, |_| gone()))
             }
-            State::Waiting { ahead, .. } if self.claim.turn == Turn::Now => {
+            State::Waiting { ahead, .. } if self.claim.turn == QueuePolicy::Now => {
                 self.stated = fault!("try_leaves_place");
                 Some(Ended::Busy(Box::new(self.busy(ahead).await)))
             }
-            State::Closed(closure) if self.claim.turn == Turn::Now => {
+            State::Closed(closure) if self.claim.turn == QueuePolicy::Now => {
                 self.stated = false;
                 let mut busy = self.busy(None).await;
                 busy.closed = busy.closed.or(Some(closure));
@@ -357,7 +357,7 @@ impl Chase<'_> {
         if !self.stated || fault!("no_release_on_drop") {
             return None;
         }
-        let expires = self.engine.clock.now().after(self.claim.ttl.max(PLACE_LIFE));
-        Some(janitor::give_back(self.engine, &self.claim, Leave::Open, expires))
+        let expires = self.engine.clock.now().after(self.claim.ttl.max(WAITER_TTL));
+        Some(janitor::give_back(self.engine, &self.claim, ReleaseMode::Open, expires))
     }
 }

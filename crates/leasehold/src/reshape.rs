@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use leasehold_core::{
-    BootTime, Busy, Claim, ConfigError, Error, Leave, Lost, LostReason, Op, Result, Share, Standing, State,
-    Token, Unsupported, fault,
+    BootTime, Busy, Claim, ClaimStatus, ConfigError, Error, LockMode, Lost, LostReason, Op, ReleaseMode,
+    Result, State, Token, Unsupported, fault,
 };
 use tokio::sync::{OwnedMutexGuard, oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -181,7 +181,7 @@ impl<'a> Change<'a> {
         Some(Claim { succeeds, tokens: 1, seen: self.engine.seen.get(), ..claim })
     }
 
-    async fn ask(&self, claim: &mut Claim) -> Result<Standing> {
+    async fn ask(&self, claim: &mut Claim) -> Result<ClaimStatus> {
         let engine = self.engine;
         claim.not_after = engine.not_after();
         let ask = engine.store.claim(claim);
@@ -201,8 +201,8 @@ impl<'a> Change<'a> {
         }
         let Some(mut claim) = self.claim() else { return Err(Lost::new(LostReason::Released).into()) };
         match claim.share {
-            Share::EXCLUSIVE => return Ok(self.hold.token()),
-            Share::UPGRADEABLE => {}
+            LockMode::EXCLUSIVE => return Ok(self.hold.token()),
+            LockMode::UPGRADEABLE => {}
             share => {
                 let name = &self.hold.name;
                 let message = format!("{name}: a lease that is {share} cannot become the writer");
@@ -214,14 +214,14 @@ impl<'a> Change<'a> {
         if !engine.store.capabilities().reshaping {
             return Err(Unsupported::new("upgrades: release the lock, then acquire it for writing").into());
         }
-        claim.share = Share::EXCLUSIVE;
+        claim.share = LockMode::EXCLUSIVE;
         let mut patience = Patience::default();
         while !self.stop.is_cancelled() {
             shape.unsettled.store(true, Ordering::SeqCst);
             let answer = self.ask(&mut claim).await;
             self.attempted.cancel();
             match answer {
-                Ok(Standing { state, cursor, server_time: _ }) => {
+                Ok(ClaimStatus { state, cursor, server_time: _ }) => {
                     patience.restore();
                     self.trouble.replace(None);
                     match state {
@@ -263,7 +263,7 @@ impl<'a> Change<'a> {
     }
 
     /// Records the lease's new share locally.
-    fn becomes(&self, share: Share, token: Option<Token>) {
+    fn becomes(&self, share: LockMode, token: Option<Token>) {
         let party = self.engine.watchdog.reshape(self.hold, share, token);
         if let Some(token) = token {
             self.engine.saw(token);
@@ -280,8 +280,8 @@ impl<'a> Change<'a> {
     async fn hand_over(&self, token: Token, reply: oneshot::Sender<Result<Grown>>) {
         let shape = &self.hold.shape;
         let before = shape.share();
-        if before != Share::EXCLUSIVE {
-            self.becomes(Share::EXCLUSIVE, Some(token));
+        if before != LockMode::EXCLUSIVE {
+            self.becomes(LockMode::EXCLUSIVE, Some(token));
             shape.unsettled.store(false, Ordering::SeqCst);
         }
         if let Err(lost) = self.hold.check() {
@@ -296,7 +296,7 @@ impl<'a> Change<'a> {
                 taken = was_taken => taken.is_err(),
                 () = self.engine.closing.cancelled() => true,
             };
-        if gone && before != Share::EXCLUSIVE {
+        if gone && before != LockMode::EXCLUSIVE {
             self.becomes(before, None);
             shape.unsettled.store(true, Ordering::SeqCst);
             self.settle(None).await;
@@ -320,7 +320,7 @@ impl<'a> Change<'a> {
 
     /// Restores the previous share. The store may have `granted` the upgrade in the meantime.
     async fn undo(&self, granted: Option<Token>) {
-        if let Some(token) = granted.filter(|_| self.hold.shape.share() != Share::EXCLUSIVE) {
+        if let Some(token) = granted.filter(|_| self.hold.shape.share() != LockMode::EXCLUSIVE) {
             // Keep the new token that the store issued.
             self.becomes(self.hold.shape.share(), Some(token));
         }
@@ -355,7 +355,7 @@ impl<'a> Change<'a> {
                 Ok(state) => {
                     if state != State::Spent {
                         let expires = engine.clock.now().after(claim.ttl);
-                        drop(janitor::give_back(engine, &claim, Leave::Open, expires));
+                        drop(janitor::give_back(engine, &claim, ReleaseMode::Open, expires));
                     }
                     return answer(Err(self.forgotten().into()));
                 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use leasehold_core::{Code, ConfigError, Leave, LockName, Result, Share, fault};
+use leasehold_core::{Code, ConfigError, LockMode, LockName, ReleaseMode, Result, fault};
 use tokio::sync::Notify;
 
 use crate::acquire::Acquire;
@@ -97,7 +97,7 @@ struct Held {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum End {
     /// Release the lock.
-    GiveBack(Leave),
+    GiveBack(ReleaseMode),
     /// Let the lock expire, because one of the leases was [kept](Lease::keep).
     Keep,
 }
@@ -108,10 +108,12 @@ impl End {
         match (self, other) {
             (Self::Keep, _) | (_, Self::Keep) => Self::Keep,
             (Self::GiveBack(a), Self::GiveBack(b)) => Self::GiveBack(match (a, b) {
-                (Leave::Closed { lasting: a, .. }, Leave::Closed { lasting: b, note }) if b > a => {
-                    Leave::Closed { lasting: b, note }
+                (ReleaseMode::Closed { lasting: a, .. }, ReleaseMode::Closed { lasting: b, note })
+                    if b > a =>
+                {
+                    ReleaseMode::Closed { lasting: b, note }
                 }
-                (Leave::Open, b) => b,
+                (ReleaseMode::Open, b) => b,
                 (a, _) => a,
             }),
         }
@@ -216,7 +218,7 @@ impl<'a> Visit<'a> {
             return Ok(joined);
         }
         let hold = lease.hold().clone();
-        let held = Held { hold: hold.clone(), terms, count: 1, end: End::GiveBack(Leave::Open) };
+        let held = Held { hold: hold.clone(), terms, count: 1, end: End::GiveBack(ReleaseMode::Open) };
         let before = {
             let mut places = self.scope.places();
             places.entry(self.key.clone()).or_default().held.replace(held)
@@ -245,8 +247,8 @@ impl Drop for Visit<'_> {
 }
 
 /// Returns whether the `held` mode satisfies a request for `wanted`.
-fn covers(held: Share, wanted: Share) -> bool {
-    held == Share::EXCLUSIVE || (held.of() == wanted.of() && held.take() >= wanted.take())
+fn covers(held: LockMode, wanted: LockMode) -> bool {
+    held == LockMode::EXCLUSIVE || (held.of() == wanted.of() && held.take() >= wanted.take())
 }
 
 /// Returns the options in which a later acquire asks for more than the first.
@@ -261,8 +263,8 @@ fn ignored_options(first: &Terms, later: &Terms) -> Vec<&'static str> {
     options.into_iter().filter_map(|(option, ignored)| ignored.then_some(option)).collect()
 }
 
-fn cannot_grow(name: &LockName, held: Share, wanted: Share) -> ConfigError {
-    let help = if held == Share::UPGRADEABLE {
+fn cannot_grow(name: &LockName, held: LockMode, wanted: LockMode) -> ConfigError {
+    let help = if held == LockMode::UPGRADEABLE {
         "upgrade the lease that the scope holds instead of acquiring another"
     } else {
         "acquire it upgradeable, or in full, the first time; or release it and acquire it again"

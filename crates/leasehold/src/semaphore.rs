@@ -1,6 +1,6 @@
 //! The counting semaphore.
 
-use leasehold_core::{ConfigError, Share, ShareError};
+use leasehold_core::{ConfigError, LockMode, LockModeError};
 
 use crate::client::Leasehold;
 use crate::lock::Lock;
@@ -35,7 +35,7 @@ impl Leasehold {
     /// # });
     /// ```
     pub fn semaphore(&self, name: impl AsRef<str>, permits: u32) -> Lock {
-        self.lock(name).sharing(Share::permits(1, permits).map_err(bad))
+        self.lock(name).sharing(LockMode::permits(1, permits).map_err(bad))
     }
 }
 
@@ -64,18 +64,18 @@ impl Lock {
     /// ```
     pub fn permits(self, permits: u32) -> Self {
         let share = match self.share() {
-            Ok(share) if share.of() == Share::EXCLUSIVE.of() => {
+            Ok(share) if share.of() == LockMode::EXCLUSIVE.of() => {
                 Err(ConfigError::new("cannot request permits: this lock is not a semaphore")
                     .help("create it with `semaphore(name, permits)`"))
             }
-            Ok(share) => Share::permits(permits, share.of()).map_err(bad),
+            Ok(share) => LockMode::permits(permits, share.of()).map_err(bad),
             Err(error) => Err(error.clone()),
         };
         self.sharing(share)
     }
 }
 
-fn bad(error: ShareError) -> ConfigError {
+fn bad(error: LockModeError) -> ConfigError {
     ConfigError::new(error.to_string())
         .help("give the semaphore at least as many permits as one acquire requests")
 }

@@ -3,15 +3,15 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use leasehold_core::{Share, Token};
+use leasehold_core::{LockMode, Token};
 use tokio::sync;
 
 /// The current share and token of a lease.
 #[derive(Debug)]
 pub(crate) struct Shape {
     /// The share and token at acquisition.
-    born: (Share, Token),
-    share: Mutex<Share>,
+    born: (LockMode, Token),
+    share: Mutex<LockMode>,
     token: AtomicU64,
     /// Whether the store may have a different share or a pending upgrade for this lease.
     pub(crate) unsettled: AtomicBool,
@@ -29,7 +29,7 @@ pub(crate) struct Turns {
 }
 
 impl Shape {
-    pub(crate) fn new(share: Share, token: Token) -> Self {
+    pub(crate) fn new(share: LockMode, token: Token) -> Self {
         Self {
             born: (share, token),
             share: Mutex::new(share),
@@ -47,12 +47,12 @@ impl Shape {
         Token::new(self.token.load(Ordering::SeqCst)).unwrap_or(self.born.1)
     }
 
-    pub(crate) fn share(&self) -> Share {
+    pub(crate) fn share(&self) -> LockMode {
         *self.share.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets the share and, for an upgrade, the new token.
-    pub(crate) fn set(&self, share: Share, token: Option<Token>) {
+    pub(crate) fn set(&self, share: LockMode, token: Option<Token>) {
         *self.share.lock().unwrap_or_else(PoisonError::into_inner) = share;
         if let Some(token) = token.filter(|_| !leasehold_core::fault!("upgrade_keeps_token")) {
             self.token.store(token.get(), Ordering::SeqCst);
@@ -61,10 +61,10 @@ impl Shape {
 
     /// Returns the share after a downgrade. A writer that was acquired as an upgradeable reader becomes one
     /// again, and any other writer or reader becomes a plain reader. Returns `None` for permits.
-    pub(crate) fn less(&self) -> Option<Share> {
+    pub(crate) fn less(&self) -> Option<LockMode> {
         match self.share() {
-            Share::EXCLUSIVE if self.born.0 == Share::UPGRADEABLE => Some(Share::UPGRADEABLE),
-            Share::EXCLUSIVE | Share::UPGRADEABLE | Share::SHARED => Some(Share::SHARED),
+            LockMode::EXCLUSIVE if self.born.0 == LockMode::UPGRADEABLE => Some(LockMode::UPGRADEABLE),
+            LockMode::EXCLUSIVE | LockMode::UPGRADEABLE | LockMode::SHARED => Some(LockMode::SHARED),
             _ => None,
         }
     }
@@ -77,12 +77,12 @@ mod tests {
     #[test]
     fn a_step_down_leads_back_to_where_it_came_from() {
         let token = |number| Token::new(number).unwrap();
-        let shape = Shape::new(Share::UPGRADEABLE, token(7));
-        shape.set(Share::EXCLUSIVE, Some(token(9)));
-        assert_eq!((shape.less(), shape.token()), (Some(Share::UPGRADEABLE), token(9)));
-        shape.set(Share::UPGRADEABLE, None);
-        assert_eq!((shape.less(), shape.token()), (Some(Share::SHARED), token(9)));
-        assert_eq!(Shape::new(Share::EXCLUSIVE, token(7)).less(), Some(Share::SHARED));
-        assert_eq!(Shape::new(Share::permits(2, 5).unwrap(), token(7)).less(), None);
+        let shape = Shape::new(LockMode::UPGRADEABLE, token(7));
+        shape.set(LockMode::EXCLUSIVE, Some(token(9)));
+        assert_eq!((shape.less(), shape.token()), (Some(LockMode::UPGRADEABLE), token(9)));
+        shape.set(LockMode::UPGRADEABLE, None);
+        assert_eq!((shape.less(), shape.token()), (Some(LockMode::SHARED), token(9)));
+        assert_eq!(Shape::new(LockMode::EXCLUSIVE, token(7)).less(), Some(LockMode::SHARED));
+        assert_eq!(Shape::new(LockMode::permits(2, 5).unwrap(), token(7)).less(), None);
     }
 }

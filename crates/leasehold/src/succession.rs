@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold_core::{ConfigError, LockName, LostReason, Result, Turn};
+use leasehold_core::{ConfigError, LockName, LostReason, QueuePolicy, Result};
 use tokio::sync::oneshot;
 
 use crate::acquire::Acquire;
@@ -186,7 +186,7 @@ impl Leasehold {
         let terms = Terms {
             name: claim.name,
             share: claim.share,
-            turn: Turn::Now,
+            turn: QueuePolicy::Now,
             ttl: claim.ttl,
             grace: terms::default_grace(claim.ttl),
             max_hold: None,

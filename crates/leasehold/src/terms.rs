@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Aftermath, ClaimId, LockName, Note, Share, Turn};
+use leasehold_core::{ClaimId, LockDelay, LockMode, LockName, Note, QueuePolicy};
 pub(crate) use leasehold_core::{margin, valid_until};
 
 /// The options of one acquire.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Terms {
     pub(crate) name: LockName,
-    pub(crate) share: Share,
-    pub(crate) turn: Turn,
+    pub(crate) share: LockMode,
+    pub(crate) turn: QueuePolicy,
     pub(crate) ttl: Duration,
     /// How long before expiry to warn a holder whose renewals are failing.
     pub(crate) grace: Duration,
@@ -19,7 +19,7 @@ pub(crate) struct Terms {
     /// Whether the lease outlasts its TTL while a process of the holder is known to be alive.
     pub(crate) anchored: bool,
     /// The cooldown: `delay` after an unclean end, and `at_least` from the grant however the lease ends.
-    pub(crate) aftermath: Aftermath,
+    pub(crate) aftermath: LockDelay,
     pub(crate) note: Note,
     /// The claim whose lease this one takes over.
     pub(crate) succeeds: Option<ClaimId>,

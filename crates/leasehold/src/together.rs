@@ -6,7 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use leasehold_core::{
-    BootTime, Busy, Claim, Closure, Error, Grant, Leave, LockName, Op, Result, State, Together, fault,
+    BatchResult, BootTime, Busy, Claim, Cooldown, Error, Grant, LockName, Op, ReleaseMode, Result, State,
+    fault,
 };
 use tokio::sync::oneshot;
 
@@ -126,7 +127,7 @@ async fn acquire_counted(engine: &Rc<Engine>, order: Order, mut reply: oneshot::
         };
     if !all_taken && !fault!("no_release_on_drop") {
         for hold in holds {
-            local::release(engine, &hold, Leave::Open, None);
+            local::release(engine, &hold, ReleaseMode::Open, None);
         }
         return;
     }
@@ -140,7 +141,7 @@ async fn acquire_counted(engine: &Rc<Engine>, order: Order, mut reply: oneshot::
 /// How the retry loop ended.
 enum Ended {
     All(BootTime, Vec<Grant>),
-    Behind { index: usize, ahead: Option<u32>, closed: Option<Closure> },
+    Behind { index: usize, ahead: Option<u32>, closed: Option<Cooldown> },
     Late,
     Cannot,
 }
@@ -177,7 +178,7 @@ impl Step<'_> {
                 Ok(together) => {
                     self.patience.restore();
                     self.trouble = None;
-                    self.stated = unknown || matches!(together, Together::All(_));
+                    self.stated = unknown || matches!(together, BatchResult::All(_));
                     if let Some(ended) = self.judge(sent, together) {
                         return Ok(ended);
                     }
@@ -203,10 +204,10 @@ impl Step<'_> {
     }
 
     /// Interprets the response. Returns `None` if the batch must be retried with new ids.
-    fn judge(&self, sent: BootTime, together: Together) -> Option<Ended> {
+    fn judge(&self, sent: BootTime, together: BatchResult) -> Option<Ended> {
         let engine = self.engine;
         match together {
-            Together::All(standings) => {
+            BatchResult::All(standings) => {
                 let mut grants = Vec::with_capacity(standings.len());
                 for standing in standings {
                     engine.tick(standing.server_time);
@@ -219,7 +220,7 @@ impl Step<'_> {
                 let all = grants.len() == self.claims.len() && grants.iter().all(holds);
                 all.then_some(Ended::All(sent, grants))
             }
-            Together::None { index, standing } => {
+            BatchResult::None { index, standing } => {
                 engine.tick(standing.server_time);
                 let index = index.min(self.claims.len().saturating_sub(1));
                 match standing.state {
@@ -257,7 +258,7 @@ impl Step<'_> {
         }
         for claim in &self.claims {
             let expires = self.engine.clock.now().after(claim.ttl);
-            drop(janitor::give_back(self.engine, claim, Leave::Open, expires));
+            drop(janitor::give_back(self.engine, claim, ReleaseMode::Open, expires));
         }
     }
 }

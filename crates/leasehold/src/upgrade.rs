@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold_core::{Error, Result, Share, Token};
+use leasehold_core::{Error, LockMode, Result, Token};
 use tokio::sync::oneshot;
 
 use crate::engine::{Command, Engine};
@@ -12,10 +12,10 @@ use crate::lease::Lease;
 use crate::reshape::{self, Wait};
 
 impl Lease {
-    /// Returns the lock mode: [`Share::EXCLUSIVE`], a read mode, or a number of permits.
+    /// Returns the lock mode: [`LockMode::EXCLUSIVE`], a read mode, or a number of permits.
     /// [`upgrade`](Self::upgrade) and [`downgrade`](Self::downgrade) change it.
     #[must_use]
-    pub fn share(&self) -> Share {
+    pub fn share(&self) -> LockMode {
         self.parts().0.shape.share()
     }
 

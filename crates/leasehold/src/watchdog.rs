@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Claim, Clock, Cohort, Error, Grant, Result, Share, Tenure, Token, fault};
+use leasehold_core::{BootTime, Claim, Clock, Cohort, Error, Grant, LockMode, Result, Tenure, Token, fault};
 use tokio::sync::{Notify, oneshot};
 
 use crate::engine::Engine;
@@ -295,7 +295,7 @@ impl Watchdog {
 
     /// Records a lease's new share and, for an upgrade, its new token. Detaches and returns the local queue,
     /// whose waiters want the old share.
-    pub(crate) fn reshape(&self, hold: &Hold, share: Share, token: Option<Token>) -> Option<Arc<Party>> {
+    pub(crate) fn reshape(&self, hold: &Hold, share: LockMode, token: Option<Token>) -> Option<Arc<Party>> {
         let mut inner = self.inner.borrow_mut();
         let entry = inner.entry_of(hold)?;
         let party = entry.settle();
@@ -317,7 +317,7 @@ impl Watchdog {
 
     /// Returns the live leases for which `wanted` is true, with their shares. Yields during a long scan so
     /// that renewals continue.
-    pub(crate) async fn holds(&self, wanted: impl Fn(&Hold) -> bool) -> Vec<(Arc<Hold>, Share)> {
+    pub(crate) async fn holds(&self, wanted: impl Fn(&Hold) -> bool) -> Vec<(Arc<Hold>, LockMode)> {
         let (mut found, mut from) = (Vec::new(), 0);
         while let Some(next) = self.some_holds(from, &wanted, &mut found) {
             from = next;
@@ -343,7 +343,7 @@ impl Watchdog {
         &self,
         from: u64,
         wanted: impl Fn(&Hold) -> bool,
-        found: &mut Vec<(Arc<Hold>, Share)>,
+        found: &mut Vec<(Arc<Hold>, LockMode)>,
     ) -> Option<u64> {
         let mut inner = self.inner.borrow_mut();
         let mut entries = inner.entries.range_mut(from..);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use leasehold_core::{
-    Claim, ClaimId, Leave, LockName, MOST_LASTING, Op, Overruled, PLACE_LIFE, Release, Result, Standing,
-    State, Turn,
+    Claim, ClaimId, ClaimStatus, LockName, MAX_DURATION, Op, QueuePolicy, Rejection, Release, ReleaseMode,
+    Result, State, WAITER_TTL,
 };
 use redis::{RedisWrite as _, Value};
 
@@ -20,7 +20,7 @@ use crate::wake::Ear;
 
 impl RedisStore {
     /// With `notify` off, a waiter is neither notified nor handed the lock on release: it polls.
-    pub(crate) async fn claim_alone(&self, claim: &Claim, notify: bool) -> Result<Standing> {
+    pub(crate) async fn claim_alone(&self, claim: &Claim, notify: bool) -> Result<ClaimStatus> {
         let keys = self.keys(&claim.name)?;
         let fails = self.failed(Op::Claim, Some(&claim.name));
         let mut route = self.0.servers.route(keys.plain());
@@ -49,7 +49,7 @@ impl RedisStore {
         claim: &Claim,
         keys: &Keys,
         ear: Option<&Ear>,
-    ) -> fail::Result<Result<Stated, Overruled>> {
+    ) -> fail::Result<Result<Stated, Rejection>> {
         let untold = self.untold(keys, claim.succeeds.as_slice());
         let mut call = CLAIM.call(4 + untold.len(), 5 * keys.base.len() + 560);
         keys.tell(&mut call);
@@ -71,7 +71,7 @@ impl RedisStore {
         keys: &Keys,
         notify: bool,
         stands: &mut bool,
-    ) -> fail::Result<Result<Standing, Overruled>> {
+    ) -> fail::Result<Result<ClaimStatus, Rejection>> {
         let Shared { wakes, clock, servers, settings, .. } = &*self.0;
         let node = &visit.node;
         node.link.may_grant(&visit.live)?;
@@ -79,7 +79,7 @@ impl RedisStore {
             wakes.forget(claim.id);
             return Ok(Ok(Stated::granted(grant, at).standing(claim, 0)));
         }
-        let waits = claim.turn != Turn::Now;
+        let waits = claim.turn != QueuePolicy::Now;
         let slot = servers.slot(keys.plain());
         let mut ear = wakes.ear(node, slot);
         // A notification can arrive before the response, so register the waiter before sending the claim.
@@ -113,8 +113,8 @@ impl RedisStore {
         }
         if pending(&stated) {
             // A queue entry expires unless it is refreshed, so the waiter must also wake up in time for that.
-            let retry = stated.retry.unwrap_or(PLACE_LIFE);
-            let retry = if stated.wants { retry } else { retry.min(PLACE_LIFE) };
+            let retry = stated.retry.unwrap_or(WAITER_TTL);
+            let retry = if stated.wants { retry } else { retry.min(WAITER_TTL) };
             let by = Arc::downgrade(&visit.live);
             let stood = Stood { sent, at: stated.at, reshape: claim.reshape, by };
             wakes.look_at(claim.id, stood, hears.then(|| self.after(retry)));
@@ -126,7 +126,12 @@ impl RedisStore {
         Ok(Ok(stated.standing(claim, claimed)))
     }
 
-    pub(crate) async fn release_alone(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    pub(crate) async fn release_alone(
+        &self,
+        name: &LockName,
+        id: ClaimId,
+        leave: ReleaseMode,
+    ) -> Result<Release> {
         let keys = self.keys(name)?;
         let fails = self.failed(Op::Release, Some(name));
         let untold = self.untold(&keys, &[]);
@@ -141,8 +146,8 @@ impl RedisStore {
             call.arg(&untold);
             call.write_arg_fmt(Hex(id));
             call.arg(&*channel);
-            if let Leave::Closed { lasting, note } = &leave {
-                call.arg(millis((*lasting).min(MOST_LASTING))).arg(note.text().unwrap_or(""));
+            if let ReleaseMode::Closed { lasting, note } = &leave {
+                call.arg(millis((*lasting).min(MAX_DURATION))).arg(note.text().unwrap_or(""));
             }
             match visit.run(&RELEASE, &call).await {
                 Ok(value) => break value,

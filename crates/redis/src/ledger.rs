@@ -8,8 +8,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use leasehold_core::{
-    Code, Error, Ledger, LockName, MOST_LASTING, Mark, MarkKind, MarkOutcome, Op, Record, RecordId, Result,
-    StoreErrorKind,
+    Code, Error, Ledger, LockName, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId,
+    Result, StoreErrorKind,
 };
 
 use crate::doctor::Eviction;
@@ -47,11 +47,11 @@ impl RedisStore {
 
 #[async_trait]
 impl Ledger for RedisStore {
-    async fn mark(&self, mark: &Mark) -> Result<MarkOutcome> {
-        let Mark { kind, name, key, by, text, lasting, age: _ } = mark;
+    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
+        let Marker { kind, name, key, by, text, lasting, age: _ } = mark;
         let marks = self.keys(name)?.marks(kind.word());
         let fails = self.marker_failed(name, &marks);
-        let lasting = (*lasting).min(MOST_LASTING).as_micros().to_string();
+        let lasting = (*lasting).min(MAX_DURATION).as_micros().to_string();
         let by = by.replace(['|', MARK_OFF], " ");
         let args = [key.clone(), lasting, by, text.clone()].map(String::into_bytes);
         let made = async {
@@ -64,25 +64,27 @@ impl Ledger for RedisStore {
                 Err(_) => Ok(None),
             }
         };
-        let standing: fail::Result<Option<Mark>> = made.await;
-        Ok(standing.map_err(fails)?.map_or(MarkOutcome::Made, |mark| MarkOutcome::Already(Box::new(mark))))
+        let standing: fail::Result<Option<Marker>> = made.await;
+        Ok(standing
+            .map_err(fails)?
+            .map_or(MarkerOutcome::Made, |mark| MarkerOutcome::Already(Box::new(mark))))
     }
 
-    async fn marks(&self, kind: MarkKind, name: &LockName) -> Result<Vec<Mark>> {
+    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let marks = self.keys(name)?.marks(kind.word());
         let found = async {
             let now = self.now(&marks).await?;
             let all = self.servers().call(&marks, redis::cmd("HGETALL").arg(&marks)).await?;
             let all = Answer::new(all)?.texts()?;
             let marks = all.chunks_exact(2).map(|pair| mark_of(kind, name, &pair[0], &pair[1], now));
-            let mut marks: Vec<Mark> = marks.filter_map(Result::transpose).collect::<fail::Result<_>>()?;
+            let mut marks: Vec<Marker> = marks.filter_map(Result::transpose).collect::<fail::Result<_>>()?;
             marks.sort_by(|a, b| (a.age, &a.key).cmp(&(b.age, &b.key)));
             Ok::<_, Fail>(marks)
         };
         found.await.map_err(self.marker_failed(name, &marks))
     }
 
-    async fn unmark(&self, kind: MarkKind, name: &LockName, key: &str) -> Result<bool> {
+    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         let marks = self.keys(name)?.marks(kind.word());
         // Check and remove in one script. Otherwise a marker set in between would be removed without being
         // reported.
@@ -117,19 +119,19 @@ impl Ledger for RedisStore {
 
 /// Parses a stored marker. Returns `None` if it has expired.
 fn mark_of(
-    kind: MarkKind,
+    kind: MarkerKind,
     name: &LockName,
     key: &str,
     written: &str,
     now: u64,
-) -> fail::Result<Option<Mark>> {
+) -> fail::Result<Option<Marker>> {
     let mut parts = written.splitn(4, '|');
     let mut number = || parts.next()?.parse::<u64>().ok();
     let (Some(made), Some(till), Some(by), Some(text)) = (number(), number(), parts.next(), parts.next())
     else {
         return Err(Fail::garbled("malformed marker").word(UNKNOWN_FORMAT));
     };
-    Ok((till > now).then(|| Mark {
+    Ok((till > now).then(|| Marker {
         kind,
         name: name.clone(),
         key: key.to_owned(),

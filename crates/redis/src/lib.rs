@@ -57,6 +57,9 @@ mod dial;
 mod doctor;
 mod events;
 mod fail;
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub mod fuzz;
 mod handed;
 mod hearing;
 mod keys;
@@ -67,9 +70,6 @@ mod list;
 mod members;
 mod nodes;
 mod pack;
-#[cfg(any(test, fuzzing))]
-#[doc(hidden)]
-pub mod properties;
 mod renewals;
 mod rights;
 mod script;

@@ -6,8 +6,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use leasehold_core::{
-    Aftermath, BootTime, ClaimId, Closure, Cursor, Entry, Held, Line, LockName, Member, Moment, Note, Owner,
-    PLACE_LIFE, Ruling, SHORT_GRANT, ServerTime, Share, Shut, Snapshot, Token, Turn, Watch,
+    BootTime, ClaimId, Cooldown, Cursor, Entry, Held, LockDelay, LockMode, LockName, Moment, Note, Owner,
+    Queue, QueueEntry, QueuePolicy, Readiness, SHORT_GRANT, ServerTime, Snapshot, StoredCooldown, Token,
+    WAITER_TTL, Watch,
 };
 use redis::Value;
 
@@ -25,7 +26,7 @@ const FOR_EVER: Duration = Duration::MAX;
 #[derive(Debug)]
 pub(crate) struct Looked {
     pub(crate) at: Moment,
-    pub(crate) line: Line,
+    pub(crate) line: Queue,
     /// Whether the holders' placeholder is gone. They have lost the lock, and no claim is admitted until
     /// their leases end.
     pub(crate) broken: bool,
@@ -56,7 +57,7 @@ impl Looked {
         let info: HashMap<&str, &str> =
             info.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
 
-        let mut line = Line { shut: info.get("s").and_then(|text| shut(text, now)), ..Line::default() };
+        let mut line = Queue { shut: info.get("s").and_then(|text| shut(text, now)), ..Queue::default() };
         let mut foreign = None;
         // Redis keeps a key through the millisecond in which it expires.
         let left = u64::try_from(left).ok().map(|left| (left + 1).saturating_mul(1000));
@@ -79,8 +80,8 @@ impl Looked {
         let law = line.snapshot(at, name);
         let shut_until = law.closed.map(|closure| at.boot.after(closure.left));
         let next_lapse = Watch::parse(&law.cursor).and_then(|watch| match line.rule(at.boot, watch) {
-            Ruling::NotBefore(until) => Some(until),
-            Ruling::Ready | Ruling::NotYet => None,
+            Readiness::NotBefore(until) => Some(until),
+            Readiness::Ready | Readiness::NotYet => None,
         });
         Ok(Self { at, line, broken, foreign, shut_until, next_lapse })
     }
@@ -99,7 +100,7 @@ impl Looked {
     pub(crate) fn cursor(&self) -> Cursor {
         let mut hasher = DefaultHasher::new();
         let live = self.line.members.iter().filter(|member| member.until > self.at.boot);
-        for Member { id, share, wanted, held, .. } in live {
+        for QueueEntry { id, share, wanted, held, .. } in live {
             (id, share, wanted, held.is_some()).hash(&mut hasher);
         }
         self.shut_until.hash(&mut hasher);
@@ -137,7 +138,7 @@ fn pairs(value: Value) -> Result<Vec<(String, u64)>> {
 }
 
 /// Parses a plain lease. Returns `None` if Leasehold did not write the value.
-fn leased(value: &str, now: u64, left: u64) -> Option<Member> {
+fn leased(value: &str, now: u64, left: u64) -> Option<QueueEntry> {
     let mut parts = value.splitn(11, '|');
     let id = id_of(parts.next()?)?;
     let mut number = || parts.next()?.parse::<u64>().ok();
@@ -149,15 +150,15 @@ fn leased(value: &str, now: u64, left: u64) -> Option<Member> {
     let note = Note::parse(parts.next()?).ok()?;
     let ttl = Duration::from_millis(ttl);
     let until = boot(now + left);
-    Some(Member {
+    Some(QueueEntry {
         id,
         owner,
-        share: Share::EXCLUSIVE,
+        share: LockMode::EXCLUSIVE,
         wanted: None,
         reshape: u32::try_from(reshape).ok()?,
-        turn: Turn::Any,
+        turn: QueuePolicy::Any,
         ttl,
-        aftermath: Aftermath::NONE,
+        aftermath: LockDelay::NONE,
         note,
         place,
         since: boot(since),
@@ -189,9 +190,9 @@ fn waiting(
     place: u64,
     ends: &HashMap<String, u64>,
     info: &HashMap<&str, &str>,
-) -> Option<Member> {
+) -> Option<QueueEntry> {
     let mut member = member(text, place, ends, info)?;
-    member.renewed = member.until.before(PLACE_LIFE);
+    member.renewed = member.until.before(WAITER_TTL);
     Some(member)
 }
 
@@ -200,7 +201,7 @@ fn holding(
     place: u64,
     ends: &HashMap<String, u64>,
     info: &HashMap<&str, &str>,
-) -> Option<Member> {
+) -> Option<QueueEntry> {
     let mut member = member(text, place, ends, info)?;
     let key = format!("g{}", text.get(..32)?);
     let mut parts = info.get(key.as_str())?.split('|');
@@ -219,21 +220,26 @@ fn holding(
 }
 
 /// Parses a queue entry: id, turn, share, wanted share, ttl, delay, at_least, reshape, since.
-fn member(text: &str, place: u64, ends: &HashMap<String, u64>, info: &HashMap<&str, &str>) -> Option<Member> {
+fn member(
+    text: &str,
+    place: u64,
+    ends: &HashMap<String, u64>,
+    info: &HashMap<&str, &str>,
+) -> Option<QueueEntry> {
     let hex = |from: usize| u64::from_str_radix(text.get(from..from + 8)?, 16).ok();
     let millis = |from: usize| hex(from).map(Duration::from_millis);
     let written = text.get(..32)?;
     let (owner, note) = info.get(written)?.split_once('|')?;
     let until = boot(*ends.get(written)?);
-    Some(Member {
+    Some(QueueEntry {
         id: id_of(written)?,
         owner: pack::owner_of(owner),
         share: pack::share(hex(33)?, hex(41)?)?,
         wanted: pack::share(hex(49)?, hex(57)?),
         reshape: u32::try_from(hex(89)?).ok()?,
-        turn: if text.get(32..33)? == "F" { Turn::Fifo } else { Turn::Any },
+        turn: if text.get(32..33)? == "F" { QueuePolicy::Fifo } else { QueuePolicy::Any },
         ttl: millis(65)?,
-        aftermath: Aftermath { delay: millis(73)?, at_least: millis(81)? },
+        aftermath: LockDelay { delay: millis(73)?, at_least: millis(81)? },
         note: Note::parse(note).ok()?,
         place,
         since: boot(text.get(97..)?.parse().ok()?),
@@ -245,19 +251,19 @@ fn member(text: &str, place: u64, ends: &HashMap<String, u64>, info: &HashMap<&s
     })
 }
 
-fn shut(text: &str, now: u64) -> Option<Shut> {
+fn shut(text: &str, now: u64) -> Option<StoredCooldown> {
     let mut parts = text.splitn(4, '|');
     let till: u64 = parts.next()?.parse().ok()?;
     let lasting: u64 = parts.next()?.parse().ok()?;
     let by = pack::owner_of(parts.next()?);
     let note = Note::parse(parts.next()?).ok()?;
-    Some(Shut { until: boot(till.min(now.saturating_add(lasting))), by, note })
+    Some(StoredCooldown { until: boot(till.min(now.saturating_add(lasting))), by, note })
 }
 
 /// Builds a cooldown from the fields of a response.
-pub(crate) fn closure(left: u64, owner: &str, note: &str) -> Closure {
+pub(crate) fn closure(left: u64, owner: &str, note: &str) -> Cooldown {
     let note = Note::parse(note).unwrap_or_default();
-    Closure { left: Duration::from_micros(left), by: pack::owner_of(owner), note }
+    Cooldown { left: Duration::from_micros(left), by: pack::owner_of(owner), note }
 }
 
 /// Builds the entry for a third-party holder. Only its value is known, which may be a secret and is therefore
@@ -277,7 +283,7 @@ fn stranger(value: &str, left: Option<Duration>) -> Entry {
             program: "foreign".to_owned(),
             tag: format!("{shown}.."),
         },
-        share: Share::EXCLUSIVE,
+        share: LockMode::EXCLUSIVE,
         wanted: None,
         reshape: 0,
         note: Note::parse(note).unwrap_or_default(),

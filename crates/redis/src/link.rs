@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
-use leasehold_core::{Clock, Doubt, StoreErrorKind};
+use leasehold_core::{Clock, StoreErrorKind, SuspectedLoss};
 use redis::aio::{MultiplexedConnection, PubSubSink};
 use redis::{Cmd, Msg, PushInfo, RedisResult, Value};
 use tokio::sync::Mutex;
@@ -326,7 +326,7 @@ impl Link {
     }
 
     /// Waits until leases granted by this server may have been lost.
-    pub(crate) async fn doubt(&self) -> Doubt {
+    pub(crate) async fn doubt(&self) -> SuspectedLoss {
         self.doubts.next().await
     }
 

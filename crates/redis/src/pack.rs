@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use leasehold_core::{Owner, Share};
+use leasehold_core::{LockMode, Owner};
 
 /// Formats an owner as `host/user/pid/program/tag`, percent-encoding `/`, `|`, `%` and ASCII control
 /// characters.
@@ -48,8 +48,8 @@ fn unescape(text: &str) -> String {
 }
 
 /// Builds a lock mode from the numbers in a queue entry. Returns `None` if they are invalid.
-pub(crate) fn share(take: u64, of: u64) -> Option<Share> {
-    Share::from_parts(u32::try_from(take).ok()?, u32::try_from(of).ok()?).ok()
+pub(crate) fn share(take: u64, of: u64) -> Option<LockMode> {
+    LockMode::from_parts(u32::try_from(take).ok()?, u32::try_from(of).ok()?).ok()
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use leasehold_core::{Clock, Doubt};
+use leasehold_core::{Clock, SuspectedLoss};
 use redis::{Cmd, Value};
 
 use crate::cluster::Cluster;
@@ -209,7 +209,7 @@ impl Servers {
     }
 
     /// Waits until leases granted by any of the servers may have been lost.
-    pub(crate) async fn doubt(&self) -> Doubt {
+    pub(crate) async fn doubt(&self) -> SuspectedLoss {
         match self {
             Self::One(node) => node.link.doubt().await,
             Self::Cluster(cluster) => cluster.doubts.next().await,

@@ -4,8 +4,8 @@ use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 use leasehold_core::{
-    Aftermath, Claim, ClaimId, Cursor, Grant, Overruled, PLACE_LIFE, Result, ServerTime, Share, Standing,
-    State, Token, Turn, Watch,
+    Claim, ClaimId, ClaimStatus, Cursor, Grant, LockDelay, LockMode, QueuePolicy, Rejection, Result,
+    ServerTime, State, Token, WAITER_TTL, Watch,
 };
 use redis::{Cmd, RedisWrite as _, Value};
 
@@ -42,7 +42,7 @@ impl Stated {
         Self::granted(Grant { token, tokens: 1, ttl: claim.ttl }, ServerTime::from_micros(token.get()))
     }
 
-    pub(crate) fn parse(claim: &Claim, keys: &Keys, value: Value) -> fail::Result<Result<Self, Overruled>> {
+    pub(crate) fn parse(claim: &Claim, keys: &Keys, value: Value) -> fail::Result<Result<Self, Rejection>> {
         if let Value::BulkString(first) = &value {
             let first = std::str::from_utf8(first).ok().and_then(|first| first.parse().ok());
             let token = first.and_then(Token::new).ok_or_else(|| Fail::garbled("a token is out of range"))?;
@@ -72,39 +72,39 @@ impl Stated {
                 let closure = closure(left, &answer.text()?, &answer.text()?);
                 // A holder with a pending upgrade waits no longer than its lease lasts.
                 let lapse = answer.number().ok().and_then(|micros| u64::try_from(micros).ok());
-                let lapse = lapse.map_or(PLACE_LIFE, Duration::from_micros);
+                let lapse = lapse.map_or(WAITER_TTL, Duration::from_micros);
                 let retry = Some(closure.left.min(lapse));
                 Self { state: State::Closed(closure), at, wants: what == "S", retry, foreign: false }
             }
             "x" => said(State::Spent),
             "r" => said(State::Refused { counter: token(answer.natural()?)? }),
             "T" => return Err(Fail::foreign(keys.plain(), &answer.text()?)),
-            "L" => return Ok(Err(Overruled::Late)),
-            "N" => return Ok(Err(Overruled::NoTokenLeft)),
-            "U" => return Ok(Err(Overruled::Outdated)),
+            "L" => return Ok(Err(Rejection::Late)),
+            "N" => return Ok(Err(Rejection::NoTokenLeft)),
+            "U" => return Ok(Err(Rejection::Outdated)),
             "D" | "C" | "K" | "O" => {
                 let share = pack::share(answer.natural()?, answer.natural()?).unwrap_or(claim.share);
                 return Ok(Err(match what.as_str() {
-                    "D" => Overruled::Disagrees { theirs: share },
-                    "K" => Overruled::OtherKind { held: share },
-                    "O" => Overruled::OtherShare { stands: share },
-                    _ => Overruled::CannotGrow { held: share },
+                    "D" => Rejection::Disagrees { theirs: share },
+                    "K" => Rejection::OtherKind { held: share },
+                    "O" => Rejection::OtherShare { stands: share },
+                    _ => Rejection::CannotGrow { held: share },
                 }));
             }
             _ => return Err(Fail::garbled("unknown claim state")),
         }))
     }
 
-    pub(crate) fn standing(self, claim: &Claim, claimed: u64) -> Standing {
+    pub(crate) fn standing(self, claim: &Claim, claimed: u64) -> ClaimStatus {
         let turn = || joined(&Watch::Turn(claim.id).cursor(), claimed);
         let cursor = match &self.state {
             State::Granted(_) => Watch::Hold(claim.id).cursor(),
             State::Waiting { .. } | State::Closed(_) if self.wants => turn(),
-            State::Waiting { .. } | State::Closed(_) if claim.turn != Turn::Now => turn(),
+            State::Waiting { .. } | State::Closed(_) if claim.turn != QueuePolicy::Now => turn(),
             // The lock was not inspected, so any state may count as a change.
             _ => Cursor::default(),
         };
-        Standing { state: self.state, cursor, server_time: Some(self.at) }
+        ClaimStatus { state: self.state, cursor, server_time: Some(self.at) }
     }
 }
 
@@ -126,7 +126,7 @@ pub(crate) fn split(cursor: &Cursor) -> (Cursor, Option<u64>) {
 /// Returns whether the claim's lease fits in the plain key alone: it is exclusive, with no lock delay or
 /// `at_least`.
 pub(crate) fn is_plain(claim: &Claim) -> bool {
-    claim.share == Share::EXCLUSIVE && claim.aftermath == Aftermath::NONE
+    claim.share == LockMode::EXCLUSIVE && claim.aftermath == LockDelay::NONE
 }
 
 pub(crate) fn millis(duration: Duration) -> String {
@@ -147,7 +147,7 @@ pub(crate) fn tell_claim(claim: &Claim, channel: &str, passes_on: bool, call: &m
     } else {
         call.arg(&[""; 4]);
     }
-    let is_told = tells_all(claim) && passes_on && claim.turn == Turn::Fifo;
+    let is_told = tells_all(claim) && passes_on && claim.turn == QueuePolicy::Fifo;
     call.write_arg_fmt(Text { claim, channel, run: if is_told { claim.tokens.max(1) } else { 0 } });
 }
 
@@ -230,7 +230,7 @@ impl fmt::Display for Text<'_> {
             note,
             // Redis cannot detect process liveness.
             anchored: _,
-            aftermath: Aftermath { delay, at_least },
+            aftermath: LockDelay { delay, at_least },
             succeeds,
             tokens,
             seen,
@@ -238,9 +238,9 @@ impl fmt::Display for Text<'_> {
             not_after,
         } = claim;
         let turn = match turn {
-            Turn::Now => 'N',
-            Turn::Any => 'A',
-            Turn::Fifo => 'F',
+            QueuePolicy::Now => 'N',
+            QueuePolicy::Any => 'A',
+            QueuePolicy::Fifo => 'F',
         };
         let [ttl, delay, least] =
             [*ttl, (*delay).min(MOST_AFTERMATH), (*at_least).min(MOST_AFTERMATH)].map(short_millis);

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Error, Expiry, Fencing, Leave, Ledger,
-    LockName, Minting, Op, Overruled, Owner, Queueing, Reach, Release, Renew, Renewal, Result, Ruling,
-    Shares, Snapshot, Standing, Store, StoreErrorKind, StoreUrl, Together, Turn, Unsupported, Wake, Watch,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry, Fencing,
+    Ledger, LockModeSupport, LockName, Op, Owner, QueuePolicy, Queueing, Reach, Readiness, Rejection,
+    Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, StoreErrorKind, StoreUrl, SuspectedLoss,
+    TokenSource, Unsupported, Wake, Watch,
 };
 use redis::{RedisWrite as _, Value};
 
@@ -142,7 +143,7 @@ impl RedisStore {
                     // An upgrade, downgrade or transfer changes a lease that is in use, which must not be released.
                     // Any other claim is retried under the same id, which is then spent.
                     undone &= claim.succeeds.is_none()
-                        && self.release(&claim.name, claim.id, Leave::Open).await.is_ok();
+                        && self.release(&claim.name, claim.id, ReleaseMode::Open).await.is_ok();
                 }
                 let fail = too_few(wanted);
                 Err(self.failed(Op::Claim, name)(if undone { fail } else { fail.unknown() }))
@@ -171,8 +172,8 @@ impl Store for RedisStore {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
             fencing: Fencing::BestEffort,
-            minting: Minting::Counter,
-            shares: Shares::Any,
+            minting: TokenSource::Counter,
+            shares: LockModeSupport::Any,
             queueing: Queueing::OnRequest,
             expiry: Expiry::PerClaim,
             wake: Wake::Push,
@@ -186,7 +187,7 @@ impl Store for RedisStore {
         }
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         let _under_way = self.0.batches.under_way();
         let granted = self.claim_in_batch(claim).await;
         match granted.map_err(self.failed(Op::Claim, Some(&claim.name)))? {
@@ -198,17 +199,21 @@ impl Store for RedisStore {
 
     /// A claim and a renewal take one round trip each, so the usual entry and grant last long enough, provided the
     /// grant starts with the waiter's own request and not with another client's release.
-    async fn claim_with_allowance(&self, claim: &Claim, _allowance: std::time::Duration) -> Result<Standing> {
+    async fn claim_with_allowance(
+        &self,
+        claim: &Claim,
+        _allowance: std::time::Duration,
+    ) -> Result<ClaimStatus> {
         self.claim_alone(claim, false).await
     }
 
-    async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         let mut names = HashSet::new();
         if let Some(twice) = claims.iter().find(|claim| !names.insert(&claim.name)) {
-            return Err(Overruled::NamedTwice.into_error(&self.0.settings.label, twice));
+            return Err(Rejection::NamedTwice.into_error(&self.0.settings.label, twice));
         }
         let of = claims.iter().map(|claim| self.keys(&claim.name)).collect::<Result<Vec<_>>>()?;
-        let Some(first) = of.first() else { return Ok(Together::All(Vec::new())) };
+        let Some(first) = of.first() else { return Ok(BatchResult::All(Vec::new())) };
         let slot = |keys: &Keys| self.0.servers.slot(keys.plain());
         if of.iter().any(|keys| slot(keys) != slot(first)) {
             let what = "acquiring locks in different cluster slots atomically";
@@ -248,7 +253,7 @@ impl Store for RedisStore {
                 standings.push(self.stated(claim, keys, value)?.standing(claim, 0));
             }
             self.replicate(&visit, &claims.iter().collect::<Vec<_>>()).await?;
-            return Ok(Together::All(standings));
+            return Ok(BatchResult::All(standings));
         }
         let index = usize::try_from(answer.natural().map_err(&fails)?).unwrap_or(0);
         let Some((claim, keys)) = claims.get(index).zip(of.get(index)) else {
@@ -257,8 +262,8 @@ impl Store for RedisStore {
         let stated = self.stated(claim, keys, answer.next().map_err(&fails)?)?;
         // A failed multi-claim leaves no queue entry, so there is no turn to wait for, whatever the queue
         // policy.
-        let now = Claim { turn: Turn::Now, ..claim.clone() };
-        Ok(Together::None { index, standing: Stated { wants: false, ..stated }.standing(&now, 0) })
+        let now = Claim { turn: QueuePolicy::Now, ..claim.clone() };
+        Ok(BatchResult::None { index, standing: Stated { wants: false, ..stated }.standing(&now, 0) })
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
@@ -269,7 +274,7 @@ impl Store for RedisStore {
             Some(Watch::Turn(id)) => self.await_turn(name, &keys, id, claimed).await,
             Some(Watch::Hold(id)) => {
                 let gone = |looked: &Looked| {
-                    looked.broken || looked.line.rule(looked.at.boot, Watch::Hold(id)) == Ruling::Ready
+                    looked.broken || looked.line.rule(looked.at.boot, Watch::Hold(id)) == Readiness::Ready
                 };
                 self.await_change(name, &keys, gone, Some(id)).await
             }
@@ -286,10 +291,10 @@ impl Store for RedisStore {
         self.renew_all(batch).await
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         let _under_way = self.0.batches.under_way();
         let fails = self.failed(Op::Release, Some(name));
-        if leave == Leave::Open && self.release_in_batch(name, id).await.map_err(fails)? {
+        if leave == ReleaseMode::Open && self.release_in_batch(name, id).await.map_err(fails)? {
             self.0.wakes.forget(id);
             return Ok(Release::Released);
         }
@@ -322,7 +327,7 @@ impl Store for RedisStore {
         Some(self)
     }
 
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         self.0.servers.doubt().await
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{ClaimId, LockName, Ruling, Watch};
+use leasehold_core::{ClaimId, LockName, Readiness, Watch};
 
 use crate::fail;
 use crate::keys::Keys;
@@ -45,9 +45,9 @@ impl RedisStore {
                     until = Some(self.after(looked.next_lapse().unwrap_or(LOOK_EVERY)));
                 } else {
                     match looked.line.rule(looked.at.boot, Watch::Turn(id)) {
-                        Ruling::Ready if looked.foreign.is_none() || !stands(&looked, id) => return Ok(()),
-                        Ruling::NotBefore(lapse) => until = Some(self.after(lapse.since(looked.at.boot))),
-                        Ruling::Ready | Ruling::NotYet => {}
+                        Readiness::Ready if looked.foreign.is_none() || !stands(&looked, id) => return Ok(()),
+                        Readiness::NotBefore(lapse) => until = Some(self.after(lapse.since(looked.at.boot))),
+                        Readiness::Ready | Readiness::NotYet => {}
                     }
                 }
             }

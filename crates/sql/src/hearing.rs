@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Called, Waits, Word};
+use leasehold_core::{Notification, WaiterRegistry, WaiterTag};
 use tokio::sync::{Notify, watch};
 
 use crate::database::Database;
@@ -23,22 +23,22 @@ const PAUSE: Duration = Duration::from_millis(100);
 const MOST_PAUSE: Duration = Duration::from_secs(30);
 
 /// Encodes a notification payload.
-pub(crate) fn word_of(called: Called, word: Word) -> String {
+pub(crate) fn word_of(called: WaiterTag, word: Notification) -> String {
     let word = match word {
-        Word::Go => 'g',
-        Word::Look => 'l',
+        Notification::Go => 'g',
+        Notification::Look => 'l',
     };
     format!("{word}{:016x}", called.0)
 }
 
-fn parse(text: &str) -> Option<(Called, Word)> {
+fn parse(text: &str) -> Option<(WaiterTag, Notification)> {
     let (word, called) = text.split_at_checked(1)?;
     let word = match word {
-        "g" => Word::Go,
-        "l" => Word::Look,
+        "g" => Notification::Go,
+        "l" => Notification::Look,
         _ => return None,
     };
-    Some((Called(u64::from_str_radix(called, 16).ok()?), word))
+    Some((WaiterTag(u64::from_str_radix(called, 16).ok()?), word))
 }
 
 /// Whether the listener is known to receive notifications.
@@ -81,7 +81,7 @@ pub(crate) async fn listen<D: Database>(core: Arc<Core<D>>) {
             () = greet(&core, &began) => {}
         }
         if core.hearing.0.send_replace(false) {
-            core.pool.doubt(leasehold_core::Doubt::Cut);
+            core.pool.doubt(leasehold_core::SuspectedLoss::Cut);
             pause = PAUSE;
         }
         core.waits.tell_all();
@@ -90,7 +90,7 @@ pub(crate) async fn listen<D: Database>(core: Arc<Core<D>>) {
     }
 }
 
-fn say(waits: &Waits, word: &str) {
+fn say(waits: &WaiterRegistry, word: &str) {
     if let Some((called, word)) = parse(word) {
         waits.tell(called, word);
     }
@@ -135,8 +135,8 @@ mod tests {
 
     #[test]
     fn a_word_says_what_it_was_made_of_and_others_nothing() {
-        let called = Called::of(ClaimId::from_bytes([7; 16]));
-        for word in [Word::Go, Word::Look] {
+        let called = WaiterTag::of(ClaimId::from_bytes([7; 16]));
+        for word in [Notification::Go, Notification::Look] {
             assert_eq!(parse(&word_of(called, word)), Some((called, word)));
         }
         for bad in ["", "g", "x0000000000000000", "gxyz", "\u{e9}12", HELLO] {

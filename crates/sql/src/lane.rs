@@ -11,7 +11,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold_core::{Claim, ClaimId, Counter, Leave, Line, LockName, Moment, Overruled, Release};
+use leasehold_core::{Claim, ClaimId, Counter, LockName, Moment, Queue, Rejection, Release, ReleaseMode};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -33,13 +33,13 @@ const MOST_UNDER_WAY: usize = 6;
 pub(crate) enum Order {
     /// A claim, with the allowance of a waiter on a slow link, or zero.
     Claim(Claim, Duration),
-    Release(LockName, ClaimId, Leave),
+    Release(LockName, ClaimId, ReleaseMode),
 }
 
 /// The result of an operation.
 #[derive(Debug)]
 pub(crate) enum Answer {
-    Stands(Result<Stands, Overruled>),
+    Stands(Result<Stands, Rejection>),
     Released(Release),
 }
 
@@ -58,7 +58,7 @@ impl Order {
         }
     }
 
-    fn rule(&self, line: &mut Line, at: Moment, counter: &mut Counter, ear: &Arc<str>) -> Answer {
+    fn rule(&self, line: &mut Queue, at: Moment, counter: &mut Counter, ear: &Arc<str>) -> Answer {
         match self {
             Self::Claim(claim, allowance) => {
                 let state = line.claim_with_allowance(at, claim, *allowance, counter, Some(ear.clone()));

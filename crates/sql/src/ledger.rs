@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Ledger, LockName, Mark, MarkKind, MarkOutcome, Op, Record, RecordId, RecordKind, Result,
+    Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId, RecordKind, Result,
 };
 
 use crate::database::Database;
@@ -20,10 +20,10 @@ impl<D: Database> Core<D> {
     async fn take_mark(
         &self,
         lent: &mut Lent<'_, D>,
-        kind: MarkKind,
+        kind: MarkerKind,
         name: &LockName,
         key: &str,
-    ) -> fail::Result<Option<Mark>> {
+    ) -> fail::Result<Option<Marker>> {
         let mut batch = self.begin();
         batch.extend(self.take_name(name));
         let values = vec![kind.word().into(), name.as_str().into(), key.into()];
@@ -32,8 +32,8 @@ impl<D: Database> Core<D> {
         found.map(|row| mark_of(row, kind, name)).transpose()
     }
 
-    async fn make_mark(&self, mark: &Mark) -> fail::Result<MarkOutcome> {
-        let Mark { kind, name, key, by, text, lasting, age: _ } = mark;
+    async fn make_mark(&self, mark: &Marker) -> fail::Result<MarkerOutcome> {
+        let Marker { kind, name, key, by, text, lasting, age: _ } = mark;
         let mut lent = self.pool.lend(Haste::Usual).await?;
         let stands = self.take_mark(&mut lent, *kind, name, key).await?;
         let values = vec![
@@ -47,10 +47,10 @@ impl<D: Database> Core<D> {
         let put = stands.is_none().then(|| Statement::new(&self.texts.put_mark, values));
         self.commit(&mut lent, put.into_iter().collect()).await?;
         lent.give_back();
-        Ok(stands.map_or(MarkOutcome::Made, |mark| MarkOutcome::Already(Box::new(mark))))
+        Ok(stands.map_or(MarkerOutcome::Made, |mark| MarkerOutcome::Already(Box::new(mark))))
     }
 
-    async fn remove_mark(&self, kind: MarkKind, name: &LockName, key: &str) -> fail::Result<bool> {
+    async fn remove_mark(&self, kind: MarkerKind, name: &LockName, key: &str) -> fail::Result<bool> {
         let mut lent = self.pool.lend(Haste::Usual).await?;
         let stood = self.take_mark(&mut lent, kind, name, key).await?.is_some();
         let values = vec![kind.word().into(), name.as_str().into(), key.into()];
@@ -99,7 +99,7 @@ impl<D: Database> Core<D> {
 
 #[async_trait]
 impl<D: Database> Ledger for SqlStore<D> {
-    async fn mark(&self, mark: &Mark) -> Result<MarkOutcome> {
+    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
         let fails = self.failed(Op::Ledger, Some(&mark.name));
         let mut patience = self.core().patience().await.map_err(&fails)?;
         loop {
@@ -110,7 +110,7 @@ impl<D: Database> Ledger for SqlStore<D> {
         }
     }
 
-    async fn marks(&self, kind: MarkKind, name: &LockName) -> Result<Vec<Mark>> {
+    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let fails = self.failed(Op::Ledger, Some(name));
         let values = vec![kind.word().into(), name.as_str().into()];
         let rows =
@@ -118,7 +118,7 @@ impl<D: Database> Ledger for SqlStore<D> {
         rows.into_iter().map(|row| mark_of(row, kind, name)).collect::<fail::Result<_>>().map_err(fails)
     }
 
-    async fn unmark(&self, kind: MarkKind, name: &LockName, key: &str) -> Result<bool> {
+    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         let fails = self.failed(Op::Ledger, Some(name));
         let mut patience = self.core().patience().await.map_err(&fails)?;
         loop {
@@ -159,13 +159,13 @@ impl<D: Database> Ledger for SqlStore<D> {
     }
 }
 
-fn mark_of(mut row: Row, kind: MarkKind, name: &LockName) -> fail::Result<Mark> {
+fn mark_of(mut row: Row, kind: MarkerKind, name: &LockName) -> fail::Result<Marker> {
     let (_, _) = (row.text()?, row.text()?);
     let (key, by, text) = (row.text()?, row.text()?, row.text()?);
     let (made, until, now): (u64, u64, u64) = (row.count()?, row.count()?, row.count()?);
     let (lasting, age) = (until.saturating_sub(now), now.saturating_sub(made));
     let (lasting, age) = (Duration::from_micros(lasting), Duration::from_micros(age));
-    Ok(Mark { kind, name: name.clone(), key, by, text, lasting, age })
+    Ok(Marker { kind, name: name.clone(), key, by, text, lasting, age })
 }
 
 /// Converts a row to a record. Returns `None` for a record kind from a later version.

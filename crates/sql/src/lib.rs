@@ -6,7 +6,7 @@
 //! # How it works
 //!
 //! - **One state machine.** A transaction locks and reads a lock's rows, the client applies
-//!   [`Line`](leasehold_core::Line) to them, and the changes are written back. This takes two round trips,
+//!   [`Queue`](leasehold_core::Queue) to them, and the changes are written back. This takes two round trips,
 //!   and no queue logic is duplicated in SQL.
 //! - **Only the server's clock decides expiry.** It is read after the row lock is acquired. If it steps back,
 //!   leases are capped at their TTL. If it steps forward, they end early and only the fencing token protects
@@ -26,6 +26,9 @@
 mod database;
 mod doctor;
 mod fail;
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub mod fuzz;
 mod hearing;
 mod lane;
 mod ledger;
@@ -34,9 +37,6 @@ mod names;
 mod news;
 mod places;
 mod pool;
-#[cfg(any(test, fuzzing))]
-#[doc(hidden)]
-pub mod properties;
 mod rows;
 mod schema;
 mod shedlock;

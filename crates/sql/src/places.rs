@@ -5,7 +5,10 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Called, Claim, ClaimId, Counter, Listening, PLACE_LIFE, State, Told, Turn};
+use leasehold_core::{
+    BootTime, Claim, ClaimId, Counter, NotificationCounts, QueuePolicy, State, Subscription, WAITER_TTL,
+    WaiterTag,
+};
 
 use crate::database::Database;
 use crate::fail::Result;
@@ -21,8 +24,8 @@ pub(crate) struct Places(Mutex<HashMap<ClaimId, Option<Since>>>);
 /// A subscription made before a claim was sent, so that no notification after the response is missed.
 #[derive(Debug)]
 pub(crate) struct Since {
-    pub(crate) listening: Listening,
-    pub(crate) told: Told,
+    pub(crate) listening: Subscription,
+    pub(crate) told: NotificationCounts,
     /// How long the response stays valid if no notification arrives.
     pub(crate) stands: BootTime,
 }
@@ -32,7 +35,7 @@ impl Places {
     pub(crate) fn note(&self, claim: &Claim, stands: Option<&Stands>, since: Option<Since>) {
         let state = stands.map(|stands| &stands.standing.state);
         let waits = matches!(state, Some(State::Waiting { .. } | State::Closed(_)));
-        if waits && claim.turn != Turn::Now && claim.succeeds.is_none() {
+        if waits && claim.turn != QueuePolicy::Now && claim.succeeds.is_none() {
             let ends = stands.map(|stands| stands.ends).unwrap_or_default();
             let since = since.map(|since| Since { stands: since.stands.after(ends), ..since });
             lock(&self.0).insert(claim.id, since);
@@ -58,9 +61,9 @@ impl Places {
 impl<D: Database> Core<D> {
     /// Subscribes for a claim that may have to wait, if that would save its first poll.
     pub(crate) fn hears_since(&self, claim: &Claim) -> Option<Since> {
-        let hears = claim.turn != Turn::Now && self.shedlock.is_none() && self.hearing.hears();
+        let hears = claim.turn != QueuePolicy::Now && self.shedlock.is_none() && self.hearing.hears();
         hears.then(|| {
-            let listening = self.waits.begin(Called::of(claim.id));
+            let listening = self.waits.begin(WaiterTag::of(claim.id));
             Since { told: listening.mark(), listening, stands: self.clock.now() }
         })
     }
@@ -76,7 +79,7 @@ impl<D: Database> Core<D> {
             self.texts.lightly.iter().map(|text| Statement::new(text, Vec::new())).collect();
         // Refresh the entry only if it has neither expired nor been granted.
         let values = vec![
-            micros(PLACE_LIFE.max(allowance)),
+            micros(WAITER_TTL.max(allowance)),
             (&*self.ear).into(),
             claim.name.as_str().into(),
             claim.id.to_bytes().into(),

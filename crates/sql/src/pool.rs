@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Clock, Doubt, RoundTrip, StoreErrorKind};
+use leasehold_core::{BootTime, Clock, RoundTrip, StoreErrorKind, SuspectedLoss};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use crate::database::{Connection, Database};
@@ -47,7 +47,7 @@ pub(crate) struct Pool<D: Database> {
     /// Serializes connection attempts while `unreached` is set.
     turn: tokio::sync::Mutex<()>,
     pub(crate) round_trip: RoundTrip,
-    doubt: Mutex<Option<Doubt>>,
+    doubt: Mutex<Option<SuspectedLoss>>,
     doubts: Notify,
 }
 
@@ -96,7 +96,7 @@ impl<D: Database> Pool<D> {
                     _room: room,
                 });
             }
-            self.doubt(Doubt::Cut);
+            self.doubt(SuspectedLoss::Cut);
         }
         let connection = self.connect().await?;
         Ok(Lent { pool: self, connection: Some(connection), reused: false, timeout, _room: room })
@@ -120,21 +120,21 @@ impl<D: Database> Pool<D> {
         let server = connection.server().to_owned();
         let before = lock(&self.server).replace(server.clone());
         if before.is_some_and(|before| before != server) {
-            self.doubt(Doubt::Replaced);
+            self.doubt(SuspectedLoss::Replaced);
         }
         Ok(connection)
     }
 
-    pub(crate) fn doubt(&self, doubt: Doubt) {
+    pub(crate) fn doubt(&self, doubt: SuspectedLoss) {
         let mut standing = lock(&self.doubt);
-        if *standing != Some(Doubt::Replaced) {
+        if *standing != Some(SuspectedLoss::Replaced) {
             *standing = Some(doubt);
         }
         drop(standing);
         self.doubts.notify_one();
     }
 
-    pub(crate) async fn doubted(&self) -> Doubt {
+    pub(crate) async fn doubted(&self) -> SuspectedLoss {
         loop {
             if let Some(doubt) = lock(&self.doubt).take() {
                 return doubt;
@@ -186,7 +186,7 @@ impl<D: Database> Lent<'_, D> {
             }
             Err(fail) => {
                 if fail.what() == What::Away {
-                    self.pool.doubt(Doubt::Cut);
+                    self.pool.doubt(SuspectedLoss::Cut);
                 }
                 if fail.what() == What::Away && self.reused {
                     // The other idle ones are older, so they are probably dead too, and each would cost another attempt.

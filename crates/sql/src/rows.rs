@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use leasehold_core::{
-    Aftermath, BootTime, ClaimId, Held, Line, LockName, Member, Moment, Note, Owner, ServerTime, Share, Shut,
-    Token, Turn,
+    BootTime, ClaimId, Held, LockDelay, LockMode, LockName, Moment, Note, Owner, Queue, QueueEntry,
+    QueuePolicy, ServerTime, StoredCooldown, Token,
 };
 
 use crate::fail::{Fail, Result};
@@ -16,7 +16,7 @@ use crate::texts::Texts;
 /// The stored state of one lock.
 #[derive(Debug, Clone)]
 pub(crate) struct Loaded {
-    pub(crate) line: Line,
+    pub(crate) line: Queue,
     /// The last token issued for this lock.
     pub(crate) last: u64,
     /// When the lock's row was last written, by the server's clock. `None` if it has no row.
@@ -29,7 +29,7 @@ pub(crate) struct Loaded {
 
 impl Loaded {
     /// Returns the queue, adjusted for any backward step of the server's clock since it was written.
-    pub(crate) fn present(&self, now: BootTime) -> Line {
+    pub(crate) fn present(&self, now: BootTime) -> Queue {
         let mut line = self.line.clone();
         if !leasehold_core::fault!("sql_clock_steps_back") {
             line.rewind(&mut self.written.unwrap_or_default(), now);
@@ -38,7 +38,7 @@ impl Loaded {
     }
 
     /// Like `present`, but without expired entries and with any ShedLock holder added.
-    pub(crate) fn swept(&self) -> Line {
+    pub(crate) fn swept(&self) -> Queue {
         let now = self.at.boot;
         let mut line = self.present(now);
         line.sweep(now, |_| false);
@@ -134,12 +134,12 @@ fn moment_of(row: &mut Row) -> Result<Moment> {
 /// Decodes a lock's own row.
 fn head(row: &mut Row, at: Moment) -> Result<Loaded> {
     let (version, last, used) = (row.maybe_int()?, row.maybe_int()?, row.maybe_int()?);
-    let line = Line { version: version.map_or(0, unsigned), shut: shut(row)?, ..Line::default() };
+    let line = Queue { version: version.map_or(0, unsigned), shut: shut(row)?, ..Queue::default() };
     let written = used.map(unsigned).map(from_micros);
     Ok(Loaded { line, last: last.map_or(0, unsigned), written, at, beside: None })
 }
 
-fn shut(row: &mut Row) -> Result<Option<Shut>> {
+fn shut(row: &mut Row) -> Result<Option<StoredCooldown>> {
     let (_made, until) = (row.maybe_int()?, row.maybe_int()?);
     let by = (row.maybe_text()?, row.maybe_text()?, row.maybe_int()?, row.maybe_text()?, row.maybe_text()?);
     let note = row.maybe_text()?;
@@ -150,16 +150,16 @@ fn shut(row: &mut Row) -> Result<Option<Shut>> {
     };
     let pid = u32::try_from(pid).map_err(|_| Fail::garbled("invalid process id"))?;
     let by = Owner { host, user, pid, program, tag };
-    Ok(Some(Shut { until: from_micros(unsigned(until)), by, note: note_of(&note)? }))
+    Ok(Some(StoredCooldown { until: from_micros(unsigned(until)), by, note: note_of(&note)? }))
 }
 
-pub(crate) fn member(row: &mut Row, place: u64) -> Result<Member> {
+pub(crate) fn member(row: &mut Row, place: u64) -> Result<QueueEntry> {
     let id = ClaimId::from_bytes(row.id()?);
     let life = row.maybe_text()?.map(Into::into);
     let (host, user, pid, program, tag) = (row.text()?, row.text()?, row.count()?, row.text()?, row.text()?);
     let owner = Owner { host, user, pid, program, tag };
     let (take, whole) = (row.count()?, row.count()?);
-    let share = |take| Share::from_parts(take, whole).map_err(|_| Fail::garbled("invalid lock mode"));
+    let share = |take| LockMode::from_parts(take, whole).map_err(|_| Fail::garbled("invalid lock mode"));
     let wants = row.maybe_int()?;
     let wants = wants
         .map(|wants| u32::try_from(wants).map_err(|_| Fail::garbled("invalid lock mode")))
@@ -181,8 +181,8 @@ pub(crate) fn member(row: &mut Row, place: u64) -> Result<Member> {
         }),
     };
     let (share, wanted) = (share(take)?, wants.map(share).transpose()?);
-    let aftermath = Aftermath { delay, at_least };
-    Ok(Member {
+    let aftermath = LockDelay { delay, at_least };
+    Ok(QueueEntry {
         id,
         owner,
         share,
@@ -220,13 +220,14 @@ fn moment(row: &mut Row) -> Result<BootTime> {
 }
 
 /// The stored names of the queue policies. They must never be reassigned.
-const TURNS: [(Turn, &str); 3] = [(Turn::Now, "now"), (Turn::Any, "any"), (Turn::Fifo, "fifo")];
+const TURNS: [(QueuePolicy, &str); 3] =
+    [(QueuePolicy::Now, "now"), (QueuePolicy::Any, "any"), (QueuePolicy::Fifo, "fifo")];
 
-fn turn_word(turn: Turn) -> &'static str {
+fn turn_word(turn: QueuePolicy) -> &'static str {
     TURNS.iter().find(|(other, _)| *other == turn).map_or("any", |(_, word)| word)
 }
 
-fn turn_of(word: &str) -> Result<Turn> {
+fn turn_of(word: &str) -> Result<QueuePolicy> {
     TURNS
         .iter()
         .find(|(_, other)| *other == word)
@@ -235,8 +236,8 @@ fn turn_of(word: &str) -> Result<Turn> {
 }
 
 /// Encodes a queue entry in the column order that [`Texts`] uses.
-pub(crate) fn columns(member: &Member) -> Vec<Value> {
-    let Member {
+pub(crate) fn columns(member: &QueueEntry) -> Vec<Value> {
+    let QueueEntry {
         id: _,
         owner,
         share,
@@ -255,7 +256,7 @@ pub(crate) fn columns(member: &Member) -> Vec<Value> {
         life,
     } = member;
     let Owner { host, user, pid, program, tag } = owner;
-    let Aftermath { delay, at_least } = aftermath;
+    let LockDelay { delay, at_least } = aftermath;
     let mut values = vec![
         life.as_deref().into(),
         host.into(),
@@ -290,8 +291,8 @@ pub(crate) fn columns(member: &Member) -> Vec<Value> {
     values
 }
 
-pub(crate) fn shut_columns(shut: Option<&Shut>, now: Value) -> Vec<Value> {
-    let Some(Shut { until, by, note }) = shut else {
+pub(crate) fn shut_columns(shut: Option<&StoredCooldown>, now: Value) -> Vec<Value> {
+    let Some(StoredCooldown { until, by, note }) = shut else {
         let (number, text) = (Value::Int(None), Value::Text(None));
         let none = [&number, &number, &text, &text, &number, &text, &text, &text];
         return none.into_iter().cloned().collect();

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use leasehold_core::{
-    Aftermath, BootTime, ClaimId, Held, Line, LockName, Member, Moment, Note, Owner, Share, StoreUrl, Token,
-    Turn, UrlError,
+    BootTime, ClaimId, Held, LockDelay, LockMode, LockName, Moment, Note, Owner, Queue, QueueEntry,
+    QueuePolicy, StoreUrl, Token, UrlError,
 };
 
 use crate::database::{Database, ShedlockWords};
@@ -81,7 +81,7 @@ impl Shedlock {
         &self,
         name: &LockName,
         row: &Beside,
-        line: &mut Line,
+        line: &mut Queue,
         at: Moment,
     ) -> Option<Statement> {
         if let Some(stranger) = row.stranger(at.boot) {
@@ -117,10 +117,10 @@ impl Shedlock {
 
 /// Returns until when Leasehold blocks this lock, including any lock delay or cooldown, and the owner
 /// responsible.
-fn taken(line: &Line) -> Option<(BootTime, &Owner)> {
+fn taken(line: &Queue) -> Option<(BootTime, &Owner)> {
     let holders = line.members.iter().filter_map(|member| {
         let held = member.held.as_ref()?;
-        let Aftermath { delay, at_least } = member.aftermath;
+        let LockDelay { delay, at_least } = member.aftermath;
         Some((member.until.after(delay).max(held.since.after(at_least)), &member.owner))
     });
     holders.chain(line.shut.iter().map(|shut| (shut.until, &shut.by))).max_by_key(|(until, _)| *until)
@@ -137,7 +137,7 @@ impl Beside {
     }
 
     /// Returns the row's third-party holder, if there is one, as an exclusive queue entry.
-    pub(crate) fn stranger(&self, now: BootTime) -> Option<Member> {
+    pub(crate) fn stranger(&self, now: BootTime) -> Option<QueueEntry> {
         let Self { until, since, by, ours } = self;
         if *ours || *until <= now {
             return None;
@@ -146,15 +146,15 @@ impl Beside {
         let id = [until.as_nanos().to_be_bytes(), since.as_nanos().to_be_bytes()].concat();
         let token = Token::new(since.as_nanos() / 1000).or(Token::new(1))?;
         let owner = Owner { host: by.clone(), program: "ShedLock".to_owned(), ..Owner::default() };
-        Some(Member {
+        Some(QueueEntry {
             id: ClaimId::from_bytes(id.try_into().unwrap_or_default()),
             owner,
-            share: Share::EXCLUSIVE,
+            share: LockMode::EXCLUSIVE,
             wanted: None,
             reshape: 0,
-            turn: Turn::Any,
+            turn: QueuePolicy::Any,
             ttl: until.since(*since),
-            aftermath: Aftermath::NONE,
+            aftermath: LockDelay::NONE,
             note: Note::NONE,
             place: 0,
             since: *since,
@@ -170,7 +170,7 @@ impl Beside {
 impl Loaded {
     /// Puts the ShedLock holder at the front of the queue. Returns whether there is one, since its release
     /// sends no notification.
-    pub(crate) fn join(&self, line: &mut Line, now: BootTime) -> bool {
+    pub(crate) fn join(&self, line: &mut Queue, now: BootTime) -> bool {
         let stranger = self.beside.as_ref().and_then(|row| row.stranger(now));
         let there = stranger.is_some();
         line.members.splice(0..0, stranger);

@@ -1,14 +1,14 @@
 //! Updates one or more queues in a short transaction of two round trips.
 //!
 //! The first round trip locks the rows of the locks, which excludes other writers, and reads the queues and
-//! the server's time. The client then applies the [queue state machine](leasehold_core::Line). The second
+//! the server's time. The client then applies the [queue state machine](leasehold_core::Queue). The second
 //! round trip writes the changes, sends notifications and commits. If the client stalls in between, the
 //! server disconnects it after a second (three on a slow link) and rolls back.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Called, ClaimId, Clock, Counter, Line, LockName, Moment, Word};
+use leasehold_core::{BootTime, ClaimId, Clock, Counter, LockName, Moment, Notification, Queue, WaiterTag};
 
 use crate::database::Database;
 use crate::fail::{Fail, Result, What};
@@ -56,7 +56,7 @@ pub(crate) enum Others {
 pub(crate) struct Ruled<'a> {
     pub(crate) name: &'a LockName,
     pub(crate) before: Loaded,
-    pub(crate) line: Line,
+    pub(crate) line: Queue,
     /// The last token issued for this lock.
     pub(crate) last: u64,
 }
@@ -64,8 +64,8 @@ pub(crate) struct Ruled<'a> {
 /// A notification to send.
 struct Letter {
     ear: Arc<str>,
-    called: Called,
-    word: Word,
+    called: WaiterTag,
+    word: Notification,
 }
 
 impl<D: Database> Core<D> {
@@ -75,7 +75,7 @@ impl<D: Database> Core<D> {
         &self,
         haste: Haste,
         asked: &[Asked],
-        rule: impl Fn(&mut [Line], Moment, &mut Counter) -> T + Send + Sync,
+        rule: impl Fn(&mut [Queue], Moment, &mut Counter) -> T + Send + Sync,
     ) -> Result<T>
     where
         T: Send,
@@ -99,7 +99,7 @@ impl<D: Database> Core<D> {
         &self,
         haste: Haste,
         asked: &[Asked],
-        rule: &(impl Fn(&mut [Line], Moment, &mut Counter) -> T + Send + Sync),
+        rule: &(impl Fn(&mut [Queue], Moment, &mut Counter) -> T + Send + Sync),
     ) -> Result<T> {
         let mut lent = self.pool.lend(haste).await?;
         let befores = self.take(&mut lent, asked, Others::WaitedFor).await?;
@@ -110,7 +110,7 @@ impl<D: Database> Core<D> {
         let Some(at) = befores.first().map(|loaded| loaded.at) else {
             return Err(Fail::garbled("the request has no lock"));
         };
-        let mut lines: Vec<Line> = befores.iter().map(Loaded::swept).collect();
+        let mut lines: Vec<Queue> = befores.iter().map(Loaded::swept).collect();
         let highest = befores.iter().map(|before| before.last).max().unwrap_or(0);
         let mut counter = Counter { last: highest };
         let answer = rule(&mut lines, at, &mut counter);
@@ -134,7 +134,7 @@ impl<D: Database> Core<D> {
                 self.shedlock.is_some() || is_news(&before.line, &line, before.at.boot, *told)
             });
             letters.extend(told.filter_map(|(member, word)| {
-                Some(Letter { ear: member.life.clone()?, called: Called::of(member.id), word })
+                Some(Letter { ear: member.life.clone()?, called: WaiterTag::of(member.id), word })
             }));
             if let (Some(table), Some(row)) = (&self.shedlock, &before.beside) {
                 beside.extend(table.part(name, row, &mut line, before.at));

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    BootTime, Called, Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Error, Expiry, Fencing,
-    Joint, Leave, Ledger, Line, LockName, Minting, Moment, Op, Owner, Queueing, Reach, Release, Renew,
-    Renewal, Result, Ruling, Shares, Snapshot, Standing, State, Store, StoreUrl, Together, Waits, Wake,
-    Watch,
+    BatchResult, BatchState, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor,
+    Error, Expiry, Fencing, Ledger, LockModeSupport, LockName, Moment, Op, Owner, Queue, Queueing, Reach,
+    Readiness, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, State, Store, StoreUrl, SuspectedLoss,
+    TokenSource, WaiterRegistry, WaiterTag, Wake, Watch,
 };
 use tokio::sync::OnceCell;
 use tokio::task::JoinHandle;
@@ -56,7 +56,7 @@ pub(crate) struct Core<D: Database> {
     pub(crate) texts: Texts,
     pub(crate) shedlock: Option<Shedlock>,
     pub(crate) prepared: OnceCell<()>,
-    pub(crate) waits: Arc<Waits>,
+    pub(crate) waits: Arc<WaiterRegistry>,
     pub(crate) hearing: Hearing,
     pub(crate) places: Places,
     pub(crate) lanes: Lanes,
@@ -167,7 +167,7 @@ impl<D: Database> SqlStore<D> {
         let (mut listening, mut since) = match watch {
             Watch::Turn(id) | Watch::Hold(id) => match core.places.since(id) {
                 Some(Since { listening, told, stands }) => (Some(listening), Some((told, stands))),
-                None => (Some(core.waits.begin(Called::of(id))), None),
+                None => (Some(core.waits.begin(WaiterTag::of(id))), None),
             },
             // An observer is not in the queue, so it gets no notifications.
             Watch::Any(_) => (None, None),
@@ -180,7 +180,7 @@ impl<D: Database> SqlStore<D> {
             let (told, next) = match since.take().filter(|_| core.hearing.hears()) {
                 Some((told, stands)) => (Some(told), stands),
                 None => {
-                    let told = listening.as_ref().map(leasehold_core::Listening::mark);
+                    let told = listening.as_ref().map(leasehold_core::Subscription::mark);
                     let (Loaded { line, at, .. }, silent) = self.look(name).await?;
                     let Some(ends) = ends(&line, watch, at) else { return Ok(()) };
                     let hears = listening.is_some() && core.hearing.hears() && !silent;
@@ -207,7 +207,7 @@ impl<D: Database> SqlStore<D> {
         }
     }
 
-    async fn state(&self, claim: &Claim, allowance: Duration) -> fail::Result<Result<Standing>> {
+    async fn state(&self, claim: &Claim, allowance: Duration) -> fail::Result<Result<ClaimStatus>> {
         let core = self.core();
         let since = core.hears_since(claim);
         let done = match core.still_waits(claim, allowance).await? {
@@ -226,24 +226,24 @@ impl<D: Database> SqlStore<D> {
         Ok(done.map(|stands| stands.standing).map_err(|overruled| overruled.into_error(label, claim)))
     }
 
-    async fn state_all(&self, claims: &[Claim]) -> fail::Result<Result<Together>> {
+    async fn state_all(&self, claims: &[Claim]) -> fail::Result<Result<BatchResult>> {
         let core = self.core();
         let label = core.pool.database.label();
         let asked: Vec<Asked> = claims.iter().map(|claim| (claim.name.clone(), Some(claim.id))).collect();
         let done = core.step(Haste::Usual, &asked, |lines, at, counter| {
-            let mut pairs: Vec<(Line, &Claim)> = lines.iter().cloned().zip(claims).collect();
-            let joint = Line::claim_all(at, &mut pairs, counter, Some(&core.ear));
+            let mut pairs: Vec<(Queue, &Claim)> = lines.iter().cloned().zip(claims).collect();
+            let joint = Queue::claim_all(at, &mut pairs, counter, Some(&core.ear));
             let done = joint.map(|joint| match joint {
-                Joint::All(states) => {
+                BatchState::All(states) => {
                     let stand = pairs.iter_mut().zip(states).map(|((line, claim), state)| {
                         reach(line, claim.id, &core.ear);
                         standing(line, claim.id, state, at)
                     });
-                    Together::All(stand.collect())
+                    BatchResult::All(stand.collect())
                 }
-                Joint::None { index, state } => {
+                BatchState::None { index, state } => {
                     let (line, claim) = &pairs[index];
-                    Together::None { index, standing: standing(line, claim.id, state, at) }
+                    BatchResult::None { index, standing: standing(line, claim.id, state, at) }
                 }
             });
             for (line, (ruled, _)) in lines.iter_mut().zip(pairs) {
@@ -272,36 +272,36 @@ impl<D: Database> SqlStore<D> {
 
 /// Returns how long a response stays valid without a notification, or `None` if the caller should ask again
 /// now.
-fn ends(line: &Line, watch: Watch, at: Moment) -> Option<Duration> {
+fn ends(line: &Queue, watch: Watch, at: Moment) -> Option<Duration> {
     let most = if matches!(watch, Watch::Turn(_)) { LOOKS_ANYWAY } else { NET };
     match line.rule(at.boot, watch) {
-        Ruling::Ready => None,
-        Ruling::NotBefore(until) => Some(until.since(at.boot).min(most)),
-        Ruling::NotYet => Some(most),
+        Readiness::Ready => None,
+        Readiness::NotBefore(until) => Some(until.since(at.boot).min(most)),
+        Readiness::NotYet => Some(most),
     }
 }
 
 /// A claim's status and how long it stays valid.
 #[derive(Debug)]
 pub(crate) struct Stands {
-    pub(crate) standing: Standing,
+    pub(crate) standing: ClaimStatus,
     pub(crate) ends: Duration,
 }
 
 impl Stands {
-    pub(crate) fn new(line: &Line, id: ClaimId, state: State, at: Moment) -> Self {
+    pub(crate) fn new(line: &Queue, id: ClaimId, state: State, at: Moment) -> Self {
         let ends = ends(line, line.watch(id, &state), at).unwrap_or_default();
         Self { standing: standing(line, id, state, at), ends }
     }
 }
 
 /// Builds the status of a claim after an operation.
-fn standing(line: &Line, id: ClaimId, state: State, at: Moment) -> Standing {
-    Standing { cursor: line.watch(id, &state).cursor(), state, server_time: Some(at.wall) }
+fn standing(line: &Queue, id: ClaimId, state: State, at: Moment) -> ClaimStatus {
+    ClaimStatus { cursor: line.watch(id, &state).cursor(), state, server_time: Some(at.wall) }
 }
 
 /// Directs a claim's notifications to the client that last sent it.
-pub(crate) fn reach(line: &mut Line, id: ClaimId, ear: &Arc<str>) {
+pub(crate) fn reach(line: &mut Queue, id: ClaimId, ear: &Arc<str>) {
     if let Some(member) = line.members.iter_mut().find(|member| member.id == id) {
         member.life = Some(ear.clone());
     }
@@ -309,7 +309,7 @@ pub(crate) fn reach(line: &mut Line, id: ClaimId, ear: &Arc<str>) {
 
 /// Returns the poll interval without notifications, with jitter. It grows with the waiter's position in the
 /// queue.
-fn by_oneself(line: &Line, watch: Watch) -> Duration {
+fn by_oneself(line: &Queue, watch: Watch) -> Duration {
     let ahead = match watch {
         Watch::Turn(id) => {
             line.members.iter().filter(|member| member.held.is_none()).position(|member| member.id == id)
@@ -326,8 +326,8 @@ impl<D: Database> Store for SqlStore<D> {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
             fencing: Fencing::Strong,
-            minting: Minting::Counter,
-            shares: Shares::Any,
+            minting: TokenSource::Counter,
+            shares: LockModeSupport::Any,
             queueing: Queueing::OnRequest,
             expiry: Expiry::PerClaim,
             wake: Wake::Push,
@@ -341,17 +341,17 @@ impl<D: Database> Store for SqlStore<D> {
         }
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.claim_with_allowance(claim, Duration::ZERO).await
     }
 
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
         self.state(claim, allowance).await.map_err(self.failed(Op::Claim, Some(&claim.name)))?
     }
 
-    async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         if claims.is_empty() {
-            return Ok(Together::All(Vec::new()));
+            return Ok(BatchResult::All(Vec::new()));
         }
         self.capabilities().check_all(claims)?;
         self.state_all(claims).await.map_err(self.failed(Op::Claim, None))?
@@ -376,7 +376,7 @@ impl<D: Database> Store for SqlStore<D> {
         answers
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         self.core().places.forget(id);
         let released = self.core().clone().ask(Order::Release(name.clone(), id, leave)).await;
         match released.map_err(self.failed(Op::Release, Some(name)))? {
@@ -415,7 +415,7 @@ impl<D: Database> Store for SqlStore<D> {
         Some(self)
     }
 
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         self.core().pool.doubted().await
     }
 

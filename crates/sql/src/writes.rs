@@ -1,6 +1,6 @@
 //! Computes the writes for changed queues: only the differences, batched into few statements.
 
-use leasehold_core::{Line, LockName, Member};
+use leasehold_core::{LockName, Queue, QueueEntry};
 
 use crate::rows::{Loaded, columns, early, late, number, shut_columns};
 use crate::statement::{Statement, Value};
@@ -20,10 +20,10 @@ pub(crate) struct Writes {
 
 impl Writes {
     /// Records the difference between `before` and `after`. `last` is the last token issued for the lock.
-    pub(crate) fn note(&mut self, name: &LockName, before: &Loaded, after: &Line, last: u64) {
-        let Line { members, shut, tombstones, version } = after;
+    pub(crate) fn note(&mut self, name: &LockName, before: &Loaded, after: &Queue, last: u64) {
+        let Queue { members, shut, tombstones, version } = after;
         let text = Value::from(name.as_str());
-        let find = |line: &[Member], one: &Member| {
+        let find = |line: &[QueueEntry], one: &QueueEntry| {
             line.iter().position(|other| (other.place, other.id) == (one.place, one.id))
         };
         for gone in before.line.members.iter().filter(|old| find(members, old).is_none()) {

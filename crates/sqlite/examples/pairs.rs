@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Claim, ClaimId, Clock, Leave, LockName, Note, Share, State, Store, Turn};
+use leasehold_core::{
+    Claim, ClaimId, Clock, LockMode, LockName, Note, QueuePolicy, ReleaseMode, State, Store,
+};
 use leasehold_sqlite::SqliteStore;
 
 #[tokio::main(flavor = "current_thread")]
@@ -21,13 +23,13 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             name: LockName::parse("pairs")?,
             id: ClaimId::random()?,
             owner: Arc::default(),
-            share: Share::EXCLUSIVE,
+            share: LockMode::EXCLUSIVE,
             reshape: 0,
-            turn: Turn::Now,
+            turn: QueuePolicy::Now,
             ttl: Duration::from_secs(30),
             note: Note::NONE,
             anchored: false,
-            aftermath: leasehold_core::Aftermath::NONE,
+            aftermath: leasehold_core::LockDelay::NONE,
             succeeds: None,
             tokens: 1,
             seen: None,
@@ -37,7 +39,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         if let State::Granted(_) = store.claim(&claim).await?.state {
             pairs += 1;
         }
-        store.release(&claim.name, claim.id, Leave::Open).await?;
+        store.release(&claim.name, claim.id, ReleaseMode::Open).await?;
     }
     let rate = pairs as f64 / clock.now().since(start).as_secs_f64();
     println!("{rate:.0} pairs a second");

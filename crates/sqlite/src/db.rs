@@ -4,7 +4,8 @@ use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
 
 use leasehold_core::{
-    Aftermath, BootTime, Claim, Code, Counter, Line, LockName, Moment, Ruling, StoreErrorKind, Waits, Watch,
+    BootTime, Claim, Code, Counter, LockDelay, LockName, Moment, Queue, Readiness, StoreErrorKind,
+    WaiterRegistry, Watch,
 };
 use rusqlite::Connection;
 
@@ -34,7 +35,7 @@ pub(crate) struct Db {
     id: String,
     boot: String,
     pub(crate) lives: Lives,
-    pub(crate) waits: Arc<Waits>,
+    pub(crate) waits: Arc<WaiterRegistry>,
     pub(crate) sender: UnixDatagram,
     /// Notifications to retry because the receiving socket was full, each with its retry count.
     pub(crate) pending: Vec<(Letter, u32)>,
@@ -63,7 +64,7 @@ impl How {
     /// Returns the options for writing `claims`. The write is durable if any claim has a lock delay or
     /// `at_least`, because the resulting cooldown must survive a power cut.
     pub(crate) fn claiming<'a>(claims: impl IntoIterator<Item = &'a Claim>) -> Self {
-        let leaves = |claim: &Claim| claim.aftermath != Aftermath::NONE;
+        let leaves = |claim: &Claim| claim.aftermath != LockDelay::NONE;
         Self { durable: claims.into_iter().any(leaves), gives: false }
     }
 }
@@ -84,7 +85,7 @@ enum Attempt<T> {
 /// The result of one poll by a waiter.
 #[derive(Debug)]
 pub(crate) struct View {
-    pub(crate) ruling: Ruling,
+    pub(crate) ruling: Readiness,
     /// The liveness ids of clients whose death could end the wait.
     pub(crate) lives: Vec<Arc<str>>,
     /// Whether the claim is detached from any process, so that no notification can reach it.
@@ -97,7 +98,7 @@ impl Db {
         settings: Settings,
         schema: Schema,
         time: HostTime,
-        waits: Arc<Waits>,
+        waits: Arc<WaiterRegistry>,
     ) -> Result<(Self, bool)> {
         let Opened { connection, files, id, boot, lives, created } = file::open(&settings, &time, schema)?;
         let sender = sender().map_err(|error| {
@@ -323,12 +324,12 @@ impl Db {
     }
 
     /// Returns the current queue of a lock without its expired or dead entries. Writes nothing.
-    pub(crate) fn line(&self, name: &LockName, at: Moment) -> Result<Line> {
+    pub(crate) fn line(&self, name: &LockName, at: Moment) -> Result<Queue> {
         Ok(self.line_and_news(name, at)?.0)
     }
 
     /// Like `line`, but also returns whether a holder's death started a cooldown that is not yet stored.
-    fn line_and_news(&self, name: &LockName, at: Moment) -> Result<(Line, bool)> {
+    fn line_and_news(&self, name: &LockName, at: Moment) -> Result<(Queue, bool)> {
         let mut line = rows::load(&self.connection, name, None)?;
         if is_absent(&line) {
             // Every grant advances `last`, so a queue that filled and emptied again still looks changed.
@@ -364,7 +365,7 @@ impl Db {
             let ruling = match watch {
                 // Make the waiter claim again, which stores the cooldown. Otherwise every poll would restart
                 // it.
-                Watch::Turn(_) if begins => Ruling::Ready,
+                Watch::Turn(_) if begins => Readiness::Ready,
                 watch => line.rule(at.boot, watch),
             };
             Ok(View { ruling, lives, alone })

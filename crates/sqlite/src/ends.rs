@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Line, LockName, Member, Note, Shut};
+use leasehold_core::{BootTime, LockName, Note, Queue, QueueEntry, StoredCooldown};
 use rusqlite::Connection;
 
 use crate::db::parse_name;
@@ -31,16 +31,19 @@ pub(crate) fn after_reboot(connection: &Connection, time: &HostTime) -> Result<(
     for (name, shut) in left {
         let before = line(connection, &name, time.now())?;
         let closures = before.shut.clone().into_iter().chain([shut]);
-        let after =
-            Line { shut: closures.reduce(Shut::longer), version: before.version + 1, ..before.clone() };
+        let after = Queue {
+            shut: closures.reduce(StoredCooldown::longer),
+            version: before.version + 1,
+            ..before.clone()
+        };
         rows::save(connection, &name, &before, &after, time)?;
     }
     Ok(())
 }
 
 /// Returns the cooldowns that leases from the previous boot leave, in this boot's clock.
-fn left_by_reboot(connection: &Connection, time: &HostTime) -> Result<BTreeMap<LockName, Shut>> {
-    let mut left: BTreeMap<LockName, Shut> = BTreeMap::new();
+fn left_by_reboot(connection: &Connection, time: &HostTime) -> Result<BTreeMap<LockName, StoredCooldown>> {
+    let mut left: BTreeMap<LockName, StoredCooldown> = BTreeMap::new();
     let mut query = connection.prepare(
         "SELECT name, place, wall FROM member WHERE token IS NOT NULL AND (delay > 0 OR at_least > 0)",
     )?;
@@ -53,8 +56,9 @@ fn left_by_reboot(connection: &Connection, time: &HostTime) -> Result<BTreeMap<L
         let Some(member) = line.members.into_iter().find(|member| member.place == place) else { continue };
         let lasting = lasting(&member, wall, time.wall_micros());
         if !lasting.is_zero() {
-            let shut = Shut { until: time.now().after(lasting), by: member.owner, note: Note::NONE };
-            let shut = left.remove(&name).into_iter().chain([shut]).reduce(Shut::longer);
+            let shut =
+                StoredCooldown { until: time.now().after(lasting), by: member.owner, note: Note::NONE };
+            let shut = left.remove(&name).into_iter().chain([shut]).reduce(StoredCooldown::longer);
             left.extend(shut.map(|shut| (name, shut)));
         }
     }
@@ -63,7 +67,7 @@ fn left_by_reboot(connection: &Connection, time: &HostTime) -> Result<BTreeMap<L
 
 /// Returns the remaining cooldown for a lease from an earlier boot. `renewed` is the wall-clock time of its
 /// last renewal, needed because its boot-clock timestamps mean nothing in this boot.
-fn lasting(member: &Member, renewed: u64, now: u64) -> Duration {
+fn lasting(member: &QueueEntry, renewed: u64, now: u64) -> Duration {
     let Some(held) = &member.held else { return Duration::ZERO };
     let (delay, at_least) = (member.aftermath.delay, member.aftermath.at_least);
     // The lease ended at an unknown time, so assume the latest possible one.
@@ -89,7 +93,7 @@ pub(crate) fn after_copy(connection: &Connection, lives: &RunDir, time: &HostTim
     let known: Vec<(String, Option<String>)> = known.collect::<rusqlite::Result<_>>()?;
     let lives: BTreeSet<&str> =
         known.iter().filter_map(|(_, life)| life.as_deref()).filter(|life| lives.is_alive(life)).collect();
-    let is_alive = |member: &Member| member.life.as_deref().is_some_and(|life| lives.contains(life));
+    let is_alive = |member: &QueueEntry| member.life.as_deref().is_some_and(|life| lives.contains(life));
     let names: BTreeSet<&str> = known.iter().map(|(name, _)| name.as_str()).collect();
     for name in names {
         let name = parse_name(name)?;
@@ -106,7 +110,7 @@ pub(crate) fn after_copy(connection: &Connection, lives: &RunDir, time: &HostTim
     Ok(())
 }
 
-fn line(connection: &Connection, name: &LockName, now: BootTime) -> Result<Line> {
+fn line(connection: &Connection, name: &LockName, now: BootTime) -> Result<Queue> {
     let mut line = rows::load(connection, name, None)?;
     if is_absent(&line) {
         line.version = now.as_nanos();

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Ledger, LockName, Mark, MarkKind, MarkOutcome, Op, Record, RecordId, RecordKind, Result,
+    Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId, RecordKind, Result,
 };
 use rusqlite::{Connection, OptionalExtension, Row, params};
 
@@ -14,14 +14,14 @@ use crate::time::{duration, nanos, to_sql};
 
 #[async_trait]
 impl Ledger for SqliteStore {
-    async fn mark(&self, mark: &Mark) -> Result<MarkOutcome> {
+    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
         let asked = mark.clone();
         self.ask(Op::Ledger, Some(&mark.name), move |db, gone| {
-            let Mark { kind, name, key, by, text, lasting, age: _ } = &asked;
+            let Marker { kind, name, key, by, text, lasting, age: _ } = &asked;
             db.write(How::DURABLE, gone, |round| {
                 let now = to_sql(round.at.boot.as_nanos());
                 if let Some(standing) = find_mark(round.connection, *kind, name, key, now)? {
-                    return Ok(MarkOutcome::Already(Box::new(standing)));
+                    return Ok(MarkerOutcome::Already(Box::new(standing)));
                 }
                 let mut insert = round.connection.prepare_cached(
                     "INSERT OR REPLACE INTO mark (kind, name, key, made_by, text, made, made_wall, until,
@@ -40,13 +40,13 @@ impl Ledger for SqliteStore {
                     wall_after(round.time, *lasting),
                     nanos(*lasting),
                 ])?;
-                Ok(MarkOutcome::Made)
+                Ok(MarkerOutcome::Made)
             })
         })
         .await
     }
 
-    async fn marks(&self, kind: MarkKind, name: &LockName) -> Result<Vec<Mark>> {
+    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let asked = name.clone();
         self.ask(Op::Ledger, Some(name), move |db, gone| {
             db.read(gone, |db, at| {
@@ -64,7 +64,7 @@ impl Ledger for SqliteStore {
         .await
     }
 
-    async fn unmark(&self, kind: MarkKind, name: &LockName, key: &str) -> Result<bool> {
+    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         let (asked, key) = (name.clone(), key.to_owned());
         self.ask(Op::Ledger, Some(name), move |db, gone| {
             db.write(How::DURABLE, gone, |round| {
@@ -146,11 +146,11 @@ impl Ledger for SqliteStore {
 
 fn find_mark(
     connection: &Connection,
-    kind: MarkKind,
+    kind: MarkerKind,
     name: &LockName,
     key: &str,
     now: i64,
-) -> fail::Result<Option<Mark>> {
+) -> fail::Result<Option<Marker>> {
     let mut query = connection.prepare_cached(
         "SELECT key, made_by, text, made, until FROM mark WHERE kind = ? AND name = ? AND key = ? AND until > ?",
     )?;
@@ -160,9 +160,9 @@ fn find_mark(
     Ok(found?)
 }
 
-fn mark_of(row: &Row<'_>, kind: MarkKind, name: &LockName, now: i64) -> rusqlite::Result<Mark> {
+fn mark_of(row: &Row<'_>, kind: MarkerKind, name: &LockName, now: i64) -> rusqlite::Result<Marker> {
     let (made, until): (i64, i64) = (row.get(3)?, row.get(4)?);
-    Ok(Mark {
+    Ok(Marker {
         kind,
         name: name.clone(),
         key: row.get(0)?,

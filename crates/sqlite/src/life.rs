@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{Aftermath, BootTime, Line, Member};
+use leasehold_core::{BootTime, LockDelay, Queue, QueueEntry};
 use rustix::fs::{AtFlags, FlockOperation, Gid, Mode, OFlags};
 use rustix::io::Errno;
 
@@ -330,7 +330,7 @@ impl Lives {
     /// on every operation.
     ///
     /// Returns whether a death started a cooldown. Such a cooldown counts from when it is stored.
-    pub(crate) fn sweep(&self, line: &mut Line, now: BootTime) -> bool {
+    pub(crate) fn sweep(&self, line: &mut Queue, now: BootTime) -> bool {
         let mut head_lives = false;
         let mut dead = Vec::new();
         for member in &mut line.members {
@@ -348,9 +348,9 @@ impl Lives {
                 Pulse::Lives | Pulse::Unknown => head_lives |= !holds,
             }
         }
-        let begins = |member: &Member| {
+        let begins = |member: &QueueEntry| {
             let early = member.until > now || member.anchored;
-            early && member.held.is_some() && member.aftermath != Aftermath::NONE && dead.contains(&member.id)
+            early && member.held.is_some() && member.aftermath != LockDelay::NONE && dead.contains(&member.id)
         };
         let begins = line.members.iter().any(begins);
         line.sweep(now, |member| dead.contains(&member.id));

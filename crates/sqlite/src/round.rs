@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use leasehold_core::{Called, Claim, ClaimId, Counter, Line, LockName, Member, Moment, Word};
+use leasehold_core::{Claim, ClaimId, Counter, LockName, Moment, Notification, Queue, QueueEntry, WaiterTag};
 use rusqlite::Connection;
 
 use crate::fail::{Fail, Result};
@@ -33,7 +33,7 @@ impl Round<'_> {
         &mut self,
         name: &LockName,
         id: Option<ClaimId>,
-        rule: impl FnOnce(&mut Line, Moment, &mut Counter) -> T,
+        rule: impl FnOnce(&mut Queue, Moment, &mut Counter) -> T,
     ) -> Result<T> {
         let before = self.load(name, id)?;
         let mut line = before.clone();
@@ -47,7 +47,7 @@ impl Round<'_> {
     pub(crate) fn step_all<T>(
         &mut self,
         claims: &[Claim],
-        rule: impl FnOnce(&mut [(Line, &Claim)], Moment, &mut Counter) -> T,
+        rule: impl FnOnce(&mut [(Queue, &Claim)], Moment, &mut Counter) -> T,
     ) -> Result<T> {
         let mut befores = Vec::with_capacity(claims.len());
         let mut pairs = Vec::with_capacity(claims.len());
@@ -65,7 +65,7 @@ impl Round<'_> {
         Ok(answer)
     }
 
-    fn load(&self, name: &LockName, id: Option<ClaimId>) -> Result<Line> {
+    fn load(&self, name: &LockName, id: Option<ClaimId>) -> Result<Queue> {
         let mut line = rows::load(self.connection, name, id)?;
         if is_absent(&line) {
             line.version = self.at.boot.as_nanos();
@@ -73,15 +73,15 @@ impl Round<'_> {
         Ok(line)
     }
 
-    fn save(&mut self, name: &LockName, before: &Line, line: &Line) -> Result<()> {
+    fn save(&mut self, name: &LockName, before: &Queue, line: &Queue) -> Result<()> {
         rows::save(self.connection, name, before, line, self.time)?;
         self.address(name, before, line);
         Ok(())
     }
 
-    fn address(&mut self, name: &LockName, before: &Line, after: &Line) {
-        let letter = |(member, word): (&Member, Word)| {
-            let (to, called) = (member.life.clone()?, Called::of(member.id));
+    fn address(&mut self, name: &LockName, before: &Queue, after: &Queue) {
+        let letter = |(member, word): (&QueueEntry, Notification)| {
+            let (to, called) = (member.life.clone()?, WaiterTag::of(member.id));
             Some(Letter { to, called, word, name: name.clone() })
         };
         self.letters.extend(after.concerns(before).filter_map(letter));
@@ -89,6 +89,6 @@ impl Round<'_> {
 }
 
 /// Returns whether the queue has no rows, and so no stored version.
-pub(crate) fn is_absent(line: &Line) -> bool {
+pub(crate) fn is_absent(line: &Queue) -> bool {
     line.members.is_empty() && line.shut.is_none()
 }

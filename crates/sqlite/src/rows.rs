@@ -1,7 +1,8 @@
 //! Loads a queue from its rows, and writes back only what changed.
 
 use leasehold_core::{
-    Aftermath, BootTime, ClaimId, Held, Line, LockName, Member, Note, Owner, Share, Shut, Token, Turn,
+    BootTime, ClaimId, Held, LockDelay, LockMode, LockName, Note, Owner, Queue, QueueEntry, QueuePolicy,
+    StoredCooldown, Token,
 };
 use rusqlite::{Connection, Row, params};
 
@@ -9,8 +10,8 @@ use crate::fail::{Fail, Result};
 use crate::time::{HostTime, duration, from_sql, nanos, to_sql};
 
 /// Loads a lock's queue. Of its tombstones, which may number 100,000, loads only the one for `id`.
-pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>) -> Result<Line> {
-    let mut line = Line::default();
+pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>) -> Result<Queue> {
+    let mut line = Queue::default();
     let mut query = connection.prepare_cached(
         "SELECT place, version, id, life, host, user, pid, program, tag, take, limits, turn, ttl, note,
                 since, until, renewed, token, first, run, held_since, renewals, tenure, anchored, wants, delay,
@@ -30,7 +31,7 @@ pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>
     if let Some(row) = rows.next()? {
         line.version = line.version.max(unsigned(row.get(0)?));
         let (by, note) = (owner(row, 2)?, note(row, 7)?);
-        line.shut = Some(Shut { until: from_sql(row.get(1)?), by, note });
+        line.shut = Some(StoredCooldown { until: from_sql(row.get(1)?), by, note });
     }
     if let Some(id) = id {
         let mut query = connection.prepare_cached("SELECT until FROM tombstone WHERE id = ? AND name = ?")?;
@@ -42,7 +43,7 @@ pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>
     Ok(line)
 }
 
-fn member(row: &Row<'_>) -> Result<Member> {
+fn member(row: &Row<'_>) -> Result<QueueEntry> {
     let token: Option<i64> = row.get(17)?;
     let held = match token {
         None => None,
@@ -57,9 +58,9 @@ fn member(row: &Row<'_>) -> Result<Member> {
     };
     let life: Option<String> = row.get(3)?;
     let limits = row.get(10)?;
-    let share = |take| Share::from_parts(take, limits).map_err(|_| damaged("lock mode"));
+    let share = |take| LockMode::from_parts(take, limits).map_err(|_| damaged("lock mode"));
     let turn: i64 = row.get(11)?;
-    Ok(Member {
+    Ok(QueueEntry {
         id: ClaimId::from_bytes(row.get(2)?),
         owner: owner(row, 4)?,
         share: share(row.get(9)?)?,
@@ -67,7 +68,7 @@ fn member(row: &Row<'_>) -> Result<Member> {
         reshape: row.get(27)?,
         turn: turn_of(turn)?,
         ttl: duration(row.get(12)?),
-        aftermath: Aftermath { delay: duration(row.get(25)?), at_least: duration(row.get(26)?) },
+        aftermath: LockDelay { delay: duration(row.get(25)?), at_least: duration(row.get(26)?) },
         note: note(row, 13)?,
         place: unsigned(row.get(0)?),
         since: from_sql(row.get(14)?),
@@ -94,16 +95,16 @@ fn token_of(number: i64) -> Result<Token> {
 }
 
 /// Returns the stored code of a queue policy. These codes must never be reassigned.
-const fn turn_number(turn: Turn) -> i64 {
+const fn turn_number(turn: QueuePolicy) -> i64 {
     match turn {
-        Turn::Now => 0,
-        Turn::Any => 1,
-        Turn::Fifo => 2,
+        QueuePolicy::Now => 0,
+        QueuePolicy::Any => 1,
+        QueuePolicy::Fifo => 2,
     }
 }
 
-fn turn_of(number: i64) -> Result<Turn> {
-    let turns = [Turn::Now, Turn::Any, Turn::Fifo];
+fn turn_of(number: i64) -> Result<QueuePolicy> {
+    let turns = [QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo];
     turns.into_iter().find(|turn| turn_number(*turn) == number).ok_or_else(|| damaged("queue policy"))
 }
 
@@ -119,16 +120,16 @@ pub(crate) fn unsigned(number: i64) -> u64 {
 pub(crate) fn save(
     connection: &Connection,
     name: &LockName,
-    before: &Line,
-    after: &Line,
+    before: &Queue,
+    after: &Queue,
     time: &HostTime,
 ) -> Result<()> {
-    let Line { members, shut, tombstones, version } = after;
+    let Queue { members, shut, tombstones, version } = after;
     let version = to_sql(*version);
     // At least one row must store the queue's new version.
     let mut carried = after.version == before.version;
     // Queues may be long and are sorted by position, so use binary search.
-    let same = |line: &[Member], one: &Member| -> Option<usize> {
+    let same = |line: &[QueueEntry], one: &QueueEntry| -> Option<usize> {
         let found = line.binary_search_by_key(&one.place, |member| member.place).ok()?;
         is_same(&line[found], one).then_some(found)
     };
@@ -174,8 +175,8 @@ pub(crate) fn save(
 
 /// Returns whether both entries belong to the same row. A claim that expired and rejoined the queue keeps its
 /// id but gets a new row.
-fn is_same(old: &Member, new: &Member) -> bool {
-    let Member {
+fn is_same(old: &QueueEntry, new: &QueueEntry) -> bool {
+    let QueueEntry {
         id,
         owner,
         share: _,
@@ -201,10 +202,10 @@ fn insert(
     connection: &Connection,
     name: &LockName,
     version: i64,
-    member: &Member,
+    member: &QueueEntry,
     time: &HostTime,
 ) -> Result<()> {
-    let Member {
+    let QueueEntry {
         id,
         owner,
         share,
@@ -222,7 +223,7 @@ fn insert(
         anchored,
         life,
     } = member;
-    let Aftermath { delay, at_least } = aftermath;
+    let LockDelay { delay, at_least } = aftermath;
     let Owner { host, user, pid, program, tag } = owner;
     let held = Columns::of(held.as_ref());
     let mut insert = connection.prepare_cached(
@@ -257,7 +258,7 @@ fn insert(
         held.renewals,
         held.tenure,
         anchored,
-        wanted.map(Share::take),
+        wanted.map(LockMode::take),
         reshape,
         nanos(*delay),
         nanos(*at_least),
@@ -270,11 +271,11 @@ fn update(
     connection: &Connection,
     name: &LockName,
     version: i64,
-    member: &Member,
+    member: &QueueEntry,
     time: &HostTime,
 ) -> Result<()> {
     // The id, owner, queue policy, TTL, lock delay, position and creation time of an entry never change.
-    let Member {
+    let QueueEntry {
         id: _,
         owner: _,
         share,
@@ -302,7 +303,7 @@ fn update(
         version,
         life.as_deref(),
         share.take(),
-        wanted.map(Share::take),
+        wanted.map(LockMode::take),
         reshape,
         note.text().unwrap_or(""),
         moment(*until),
@@ -354,8 +355,14 @@ fn bury(connection: &Connection, name: &LockName, id: ClaimId, until: BootTime) 
     Ok(())
 }
 
-fn close(connection: &Connection, name: &LockName, version: i64, shut: &Shut, time: &HostTime) -> Result<()> {
-    let Shut { until, by, note } = shut;
+fn close(
+    connection: &Connection,
+    name: &LockName,
+    version: i64,
+    shut: &StoredCooldown,
+    time: &HostTime,
+) -> Result<()> {
+    let StoredCooldown { until, by, note } = shut;
     let Owner { host, user, pid, program, tag } = by;
     let lasting = until.since(time.now());
     let mut close = connection.prepare_cached(

@@ -191,7 +191,8 @@ mod tests {
     use std::time::Duration;
 
     use leasehold_core::{
-        Claim, ClaimId, Clock, Leave, LockName, Note, Renew, Renewal, Share, State, Store, StoreUrl, Turn,
+        Claim, ClaimId, Clock, LockMode, LockName, Note, QueuePolicy, ReleaseMode, Renew, Renewal, State,
+        Store, StoreUrl,
     };
 
     use super::*;
@@ -220,13 +221,13 @@ mod tests {
             name: LockName::parse("a").unwrap(),
             id: ClaimId::random().unwrap(),
             owner: Arc::default(),
-            share: Share::EXCLUSIVE,
+            share: LockMode::EXCLUSIVE,
             reshape: 0,
-            turn: Turn::Now,
+            turn: QueuePolicy::Now,
             ttl: Duration::from_secs(30),
             note: Note::NONE,
             anchored: false,
-            aftermath: leasehold_core::Aftermath::NONE,
+            aftermath: leasehold_core::LockDelay::NONE,
             succeeds: None,
             tokens: 1,
             seen: None,
@@ -252,13 +253,13 @@ mod tests {
         assert!(!holds(&new, &theirs).await, "the old one holds it");
         let renew = Renew::first(&mine, leasehold_core::Token::new(1).unwrap());
         assert!(matches!(old.renew(&[renew]).await[0], Ok(Renewal::Kept { .. })));
-        old.release(&mine.name, mine.id, Leave::Open).await.unwrap();
+        old.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
         assert!(holds(&new, &theirs).await);
         assert!(!holds(&old, &claim()).await, "the new one holds it");
         // An old-version client that starts after the migration is excluded too.
         let late = open(&url, Schema::PRESENT).unwrap();
         assert!(!holds(&late, &claim()).await);
-        new.release(&theirs.name, theirs.id, Leave::Open).await.unwrap();
+        new.release(&theirs.name, theirs.id, ReleaseMode::Open).await.unwrap();
         assert!(holds(&late, &claim()).await);
     }
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Called, Capabilities, Claim, ClaimId, Clock, Code, Cursor, Doctor, Doubt, Error, Expiry, Fencing, Joint,
-    Leave, Ledger, Line, Listening, LockName, Minting, Moment, Op, Overruled, Owner, Queueing, Reach,
-    Release, Renew, Renewal, Result, Ruling, Shares, Snapshot, Standing, State, Store, StoreErrorKind,
-    StoreUrl, Together, Waits, Wake, Watch,
+    BatchResult, BatchState, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Code, Cursor, Doctor, Error,
+    Expiry, Fencing, Ledger, LockModeSupport, LockName, Moment, Op, Owner, Queue, Queueing, Reach, Readiness,
+    Rejection, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, State, Store, StoreErrorKind,
+    StoreUrl, Subscription, SuspectedLoss, TokenSource, WaiterRegistry, WaiterTag, Wake, Watch,
 };
 use tokio::task::JoinHandle;
 
@@ -52,7 +52,7 @@ enum Ties {
 struct Shared {
     worker: Worker,
     time: HostTime,
-    waits: Arc<Waits>,
+    waits: Arc<WaiterRegistry>,
     /// The task that reads the notification socket. It runs on the runtime of the first wait.
     receiver: Mutex<Option<JoinHandle<()>>>,
     settings: Settings,
@@ -93,7 +93,7 @@ impl SqliteStore {
     pub(crate) fn open_as(url: &StoreUrl, clock: Clock, schema: Schema) -> Result<Self> {
         let settings = Settings::parse(url)?;
         let label = format!("sqlite:{}", settings.path.display());
-        let waits = Arc::new(Waits::default());
+        let waits = Arc::new(WaiterRegistry::default());
         let opened = HostTime::new(clock).and_then(|time| {
             let (db, created) = Db::open(settings.clone(), schema, time.clone(), waits.clone())?;
             let files = FileWatch::new(db.files);
@@ -202,8 +202,8 @@ impl Store for SqliteStore {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
             fencing: Fencing::Strong,
-            minting: Minting::Counter,
-            shares: Shares::Any,
+            minting: TokenSource::Counter,
+            shares: LockModeSupport::Any,
             queueing: Queueing::OnRequest,
             expiry: Expiry::PerClaim,
             wake: Wake::Push,
@@ -217,7 +217,7 @@ impl Store for SqliteStore {
         }
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         let (asked, ties) = (claim.clone(), self.1);
         let work = move |round: &mut Round<'_>| {
             let life = round.life()?;
@@ -230,18 +230,18 @@ impl Store for SqliteStore {
         let how = How::claiming([claim]);
         let step = Step { name: claim.name.clone(), how, lives: true, work: Box::new(work) };
         let standing = self.share(Op::Claim, step).await?;
-        standing.map_err(|overruled: Overruled| overruled.into_error(&self.0.label, claim))
+        standing.map_err(|overruled: Rejection| overruled.into_error(&self.0.label, claim))
     }
 
-    async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         let (asked, ties) = (claims.to_vec(), self.1);
         let together = self
             .ask(Op::Claim, None, move |db, gone| {
                 let life = db.lives.mine()?;
                 let done = db.write(How::claiming(&asked), gone, |round| {
                     round.step_all(&asked, |pairs, at, counter| {
-                        Ok(match Line::claim_all(at, pairs, counter, Some(&life))? {
-                            Joint::All(states) => Together::All(
+                        Ok(match Queue::claim_all(at, pairs, counter, Some(&life))? {
+                            BatchState::All(states) => BatchResult::All(
                                 pairs
                                     .iter_mut()
                                     .zip(states)
@@ -251,9 +251,9 @@ impl Store for SqliteStore {
                                     })
                                     .collect(),
                             ),
-                            Joint::None { index, state } => {
+                            BatchState::None { index, state } => {
                                 let (line, claim) = &pairs[index];
-                                Together::None { index, standing: standing(line, claim.id, state, at) }
+                                BatchResult::None { index, standing: standing(line, claim.id, state, at) }
                             }
                         })
                     })
@@ -262,7 +262,7 @@ impl Store for SqliteStore {
                 done
             })
             .await?;
-        together.map_err(|(index, overruled): (usize, Overruled)| {
+        together.map_err(|(index, overruled): (usize, Rejection)| {
             overruled.into_error(&self.0.label, &claims[index])
         })
     }
@@ -273,14 +273,14 @@ impl Store for SqliteStore {
         let mut commits = None;
         match watch {
             Watch::Turn(id) | Watch::Hold(id) => {
-                mailbox = Some(self.0.waits.begin(Called::of(id)));
+                mailbox = Some(self.0.waits.begin(WaiterTag::of(id)));
                 self.listen(Op::Wait, name).await?;
             }
             Watch::Any(_) => commits = Some(Commits::watch(&self.0.settings.path)),
         }
         let mut ends = Ends::default();
         loop {
-            let mark = mailbox.as_ref().map(Listening::mark);
+            let mark = mailbox.as_ref().map(Subscription::mark);
             let asked = name.clone();
             let (view, dir) = self
                 .ask(Op::Wait, Some(name), move |db, gone| {
@@ -294,9 +294,9 @@ impl Store for SqliteStore {
                 continue;
             }
             let until = match ruling {
-                Ruling::Ready => return Ok(()),
-                Ruling::NotBefore(until) => Some(until),
-                Ruling::NotYet => None,
+                Readiness::Ready => return Ok(()),
+                Readiness::NotBefore(until) => Some(until),
+                Readiness::NotYet => None,
             };
             if ends.watch(&dir, &lives) {
                 continue;
@@ -357,10 +357,10 @@ impl Store for SqliteStore {
         answers
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         let asked = name.clone();
         // A cooldown must survive a power cut. A plain release need not.
-        let how = How { durable: matches!(leave, Leave::Closed { .. }), gives: true };
+        let how = How { durable: matches!(leave, ReleaseMode::Closed { .. }), gives: true };
         let work = move |round: &mut Round<'_>| {
             round.step(&asked, Some(id), |line, at, _| line.release(at.boot, id, leave.clone()))
         };
@@ -401,10 +401,10 @@ impl Store for SqliteStore {
         Some(self)
     }
 
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         self.0.files.changed(&self.0.worker, &self.0.time).await;
         // The renewal that follows gives a definite answer at once, so holders need no warning before it.
-        Doubt::Cut
+        SuspectedLoss::Cut
     }
 
     fn doctor(&self) -> Option<&dyn Doctor> {
@@ -424,13 +424,13 @@ impl Store for SqliteStore {
 }
 
 /// Builds the status of a claim after an operation.
-fn standing(line: &Line, id: ClaimId, state: State, at: Moment) -> Standing {
-    Standing { cursor: line.watch(id, &state).cursor(), state, server_time: Some(at.wall) }
+fn standing(line: &Queue, id: ClaimId, state: State, at: Moment) -> ClaimStatus {
+    ClaimStatus { cursor: line.watch(id, &state).cursor(), state, server_time: Some(at.wall) }
 }
 
 /// Ties a claim to the liveness of the client that last sent it. A detached claim is tied only while it
 /// waits, because notifications are addressed by liveness id.
-fn tie(line: &mut Line, id: ClaimId, life: &Arc<str>, ties: Ties) {
+fn tie(line: &mut Queue, id: ClaimId, life: &Arc<str>, ties: Ties) {
     if let Some(member) = line.members.iter_mut().find(|member| member.id == id) {
         let life = (ties == Ties::Life || member.held.is_none()).then_some(life);
         if member.life.as_ref() != life {

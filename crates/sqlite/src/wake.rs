@@ -3,15 +3,15 @@
 use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
 
-use leasehold_core::{Called, LockName, Waits, Word};
+use leasehold_core::{LockName, Notification, WaiterRegistry, WaiterTag};
 
 /// A notification for a waiter.
 #[derive(Debug, Clone)]
 pub(crate) struct Letter {
     /// The liveness id of the receiving client.
     pub(crate) to: Arc<str>,
-    pub(crate) called: Called,
-    pub(crate) word: Word,
+    pub(crate) called: WaiterTag,
+    pub(crate) word: Notification,
     /// The lock concerned. Its queue is swept again if the receiver turns out to be dead.
     pub(crate) name: LockName,
 }
@@ -23,8 +23,8 @@ impl Letter {
     pub(crate) fn to_bytes(&self) -> [u8; BYTES] {
         let mut bytes = [0; BYTES];
         bytes[0] = match self.word {
-            Word::Go => b'g',
-            Word::Look => b'l',
+            Notification::Go => b'g',
+            Notification::Look => b'l',
         };
         bytes[1..].copy_from_slice(&self.called.0.to_be_bytes());
         bytes
@@ -32,18 +32,18 @@ impl Letter {
 }
 
 /// Parses a notification. Returns `None` if it is malformed.
-fn parse(bytes: &[u8]) -> Option<(Called, Word)> {
+fn parse(bytes: &[u8]) -> Option<(WaiterTag, Notification)> {
     let (word, called) = bytes.split_first()?;
     let word = match word {
-        b'g' => Word::Go,
-        b'l' => Word::Look,
+        b'g' => Notification::Go,
+        b'l' => Notification::Look,
         _ => return None,
     };
-    Some((Called(u64::from_be_bytes(called.try_into().ok()?)), word))
+    Some((WaiterTag(u64::from_be_bytes(called.try_into().ok()?)), word))
 }
 
 /// Forwards notifications from this client's socket to local waiters until the runtime shuts down.
-pub(crate) async fn receive(waits: Arc<Waits>, socket: tokio::net::UnixDatagram) {
+pub(crate) async fn receive(waits: Arc<WaiterRegistry>, socket: tokio::net::UnixDatagram) {
     let mut bytes = [0; BYTES + 1];
     loop {
         match socket.recv(&mut bytes).await {
@@ -72,14 +72,14 @@ mod tests {
 
     use super::*;
 
-    fn letter(word: Word) -> Letter {
-        let (called, name) = (Called::of(ClaimId::from_bytes([7; 16])), LockName::parse("a").unwrap());
+    fn letter(word: Notification) -> Letter {
+        let (called, name) = (WaiterTag::of(ClaimId::from_bytes([7; 16])), LockName::parse("a").unwrap());
         Letter { to: "x".into(), called, word, name }
     }
 
     #[test]
     fn a_message_says_what_it_was_made_of_and_others_nothing() {
-        for word in [Word::Go, Word::Look] {
+        for word in [Notification::Go, Notification::Look] {
             let letter = letter(word);
             assert_eq!(parse(&letter.to_bytes()), Some((letter.called, word)));
         }

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold::{BootTime, Clock, Error, Event, Lease, Leasehold, Lock, LockName, Observer, Share, Token};
-use leasehold_core::Turn;
+use leasehold::{BootTime, Clock, Error, Event, Lease, Leasehold, Lock, LockMode, LockName, Observer, Token};
+use leasehold_core::QueuePolicy;
 use leasehold_history::{Happened, HistoryWriter, Record};
 
 use crate::Trouble;
@@ -189,8 +189,8 @@ impl Part {
     /// Acquires the lock once, holds it and releases it.
     async fn tenure(&self, lock: &Lock, diary: &Diary, clock: &Clock, until: BootTime) -> Result<(), Error> {
         diary.claim.fetch_add(1, Ordering::SeqCst);
-        let (name, share) = (LockName::parse(&self.name)?, Share::EXCLUSIVE);
-        let turn = if self.fair { Turn::Fifo } else { Turn::Any };
+        let (name, share) = (LockName::parse(&self.name)?, LockMode::EXCLUSIVE);
+        let turn = if self.fair { QueuePolicy::Fifo } else { QueuePolicy::Any };
         diary.write(Happened::Asked { name, attempt: 1, turn, share });
         let asked = tokio::select! {
             lease = lock.acquire() => lease.map(Some),

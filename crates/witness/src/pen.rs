@@ -3,8 +3,8 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold::{Clock, Event, Lease, LockName, Observer, Share, Token};
-use leasehold_core::{BootTime, Turn};
+use leasehold::{Clock, Event, Lease, LockMode, LockName, Observer, Token};
+use leasehold_core::{BootTime, QueuePolicy};
 use leasehold_history::{Happened, Record};
 
 /// The history recorder of a client that acquires one lock at a time.
@@ -59,11 +59,11 @@ impl Pen {
     pub fn asks(&self, name: &LockName) {
         let mut inner = self.lock();
         inner.claim += 1;
-        let (name, share) = (name.clone(), Share::EXCLUSIVE);
+        let (name, share) = (name.clone(), LockMode::EXCLUSIVE);
         inner.write(
             self.clock.now(),
             self.process,
-            Happened::Asked { name, attempt: 1, turn: Turn::Any, share },
+            Happened::Asked { name, attempt: 1, turn: QueuePolicy::Any, share },
         );
     }
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Aftermath, Claim, ClaimId, Closure, LockName, Note, fault};
+use leasehold_core::{Claim, ClaimId, Cooldown, LockDelay, LockName, Note, fault};
 use zookeeper_client::{CreateMode, Error, MultiWriteError};
 
 use crate::fail::Result;
@@ -19,7 +19,7 @@ impl ZooKeeperStore {
     /// Writes or refreshes a lease's deferred cooldown. Must be called before the grant or renewal is
     /// reported.
     pub(crate) async fn leaves(&self, session: &Session, claim: &Claim) -> Result<()> {
-        let Aftermath { delay, at_least } = claim.aftermath;
+        let LockDelay { delay, at_least } = claim.aftermath;
         // A minimum that ends before the lease needs no node. An unrenewed lease ends at its TTL even if its session lives on.
         let leaves = !delay.is_zero() || at_least > claim.ttl.min(session.life);
         if !leaves || fault!("zookeeper_leaves_nothing") {
@@ -81,8 +81,8 @@ impl ZooKeeperStore {
     }
 
     /// Returns the longest active cooldown and its path. Deletes expired ones.
-    pub(crate) async fn closed(&self, session: &Session, view: &View) -> Result<Option<(Closure, String)>> {
-        let mut longest: Option<(Closure, String)> = None;
+    pub(crate) async fn closed(&self, session: &Session, view: &View) -> Result<Option<(Cooldown, String)>> {
+        let mut longest: Option<(Cooldown, String)> = None;
         for shut in view.shut.iter().chain(&view.left) {
             let now = self.server_time(session).await?;
             let closure = match shut.ended(now) {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::{Either, TryFutureExt as _, join5};
 use leasehold_core::{
-    BootTime, Claim, ClaimId, Grant, LockName, Overruled, Standing, State, StoreErrorKind, TOMBSTONE_LIFE,
-    Turn, Verdict, Watch, admit, fault,
+    BootTime, Claim, ClaimId, ClaimStatus, Grant, LockName, QueuePolicy, Rejection, State, StoreErrorKind,
+    TOMBSTONE_TTL, Verdict, Watch, admit, fault,
 };
 use zookeeper_client::{CreateMode, Error, MultiWriteError};
 
@@ -25,19 +25,19 @@ const ROUNDS: usize = GIVES_WAY + 8;
 
 /// The result of one step of a claim.
 pub(crate) enum Next {
-    Stands(Standing),
-    Overruled(Overruled),
+    Stands(ClaimStatus),
+    Overruled(Rejection),
     /// The claim must be evaluated again, usually because its queue entry is gone.
     Anew,
 }
 
-pub(crate) fn stands(state: State, watch: Watch) -> Standing {
-    Standing { state, cursor: watch.cursor(), server_time: None }
+pub(crate) fn stands(state: State, watch: Watch) -> ClaimStatus {
+    ClaimStatus { state, cursor: watch.cursor(), server_time: None }
 }
 
 impl ZooKeeperStore {
     /// Submits or resubmits a claim and returns its status.
-    pub(crate) async fn stand(&self, claim: &Claim) -> Result<Result<Standing, Overruled>> {
+    pub(crate) async fn stand(&self, claim: &Claim) -> Result<Result<ClaimStatus, Rejection>> {
         let asked = self.0.clock.now();
         self.watch_over();
         for round in 0..ROUNDS {
@@ -79,7 +79,7 @@ impl ZooKeeperStore {
 
     /// Marks the claim's id as spent, so that this client never grants it again.
     fn end_here(&self, claim: &Claim) {
-        self.0.holds.end(claim.id, self.0.clock.now(), claim.ttl + TOMBSTONE_LIFE);
+        self.0.holds.end(claim.id, self.0.clock.now(), claim.ttl + TOMBSTONE_TTL);
         self.0.sessions.forget(claim.id);
     }
 
@@ -87,7 +87,7 @@ impl ZooKeeperStore {
     async fn enter(&self, claim: &Claim, round: usize, asked: BootTime) -> Result<Next> {
         let session = self.first_session(claim).await?;
         let mut number = None;
-        if claim.turn == Turn::Now {
+        if claim.turn == QueuePolicy::Now {
             // Check first, so that a non-waiting claim that cannot succeed never appears in the queue.
             let (view, next) = self.look_to_try(&session, &claim.name).await?;
             number = Some(next).filter(|_| round < GIVES_WAY && !fault!("zookeeper_try_stands_in_line"));
@@ -170,7 +170,7 @@ impl ZooKeeperStore {
         }
         let node = Node { path, token: token(stat.czxid)? };
         if let Some(next) = self.refused(session, claim, &view, ahead).await? {
-            if claim.turn == Turn::Now || matches!(next, Next::Overruled(_)) {
+            if claim.turn == QueuePolicy::Now || matches!(next, Next::Overruled(_)) {
                 self.take_away(session, &node.path).await?;
                 self.0.holds.note(claim.id, self.without_node(claim)?);
                 return Ok(next);
@@ -229,7 +229,7 @@ impl ZooKeeperStore {
             return self.again(claim);
         };
         if hold.share != claim.share {
-            return Ok(Next::Overruled(Overruled::OtherShare { stands: hold.share }));
+            return Ok(Next::Overruled(Rejection::OtherShare { stands: hold.share }));
         }
         if hold.granted.is_some() {
             return self.repeat(claim, session, node, asked).await;
@@ -242,7 +242,7 @@ impl ZooKeeperStore {
             return self.again(claim);
         };
         if let Some(next) = self.refused(session, claim, &view, ahead).await? {
-            if claim.turn == Turn::Now {
+            if claim.turn == QueuePolicy::Now {
                 self.take_away(session, &node.path).await?;
                 self.0.holds.note(claim.id, self.without_node(claim)?);
                 return Ok(next);
@@ -325,7 +325,7 @@ impl ZooKeeperStore {
     ) -> Result<Next> {
         let stands_as = view.members[place].share;
         if stands_as != claim.share {
-            return Ok(Next::Overruled(Overruled::OtherShare { stands: stands_as }));
+            return Ok(Next::Overruled(Rejection::OtherShare { stands: stands_as }));
         }
         if let Some(next) = self.refused(session, claim, view, place).await? {
             return Ok(next);

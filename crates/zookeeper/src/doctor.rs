@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::{Check, ClaimId, Code, Doctor, LockName, Op, Result, ServerTime, Share, StoreErrorKind};
+use leasehold_core::{
+    Check, ClaimId, Code, Doctor, LockMode, LockName, Op, Result, ServerTime, StoreErrorKind,
+};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use zookeeper_client::CreateMode;
@@ -75,7 +77,7 @@ impl Doctor for ZooKeeperStore {
             let container = CreateMode::Container.with_acls(session.acls());
             session.ask(session.client().mkdir(&line, &container)).await?;
             let mode = CreateMode::EphemeralSequential.with_acls(session.acls());
-            let path = format!("{line}/{}", stem(id, Share::EXCLUSIVE));
+            let path = format!("{line}/{}", stem(id, LockMode::EXCLUSIVE));
             let (_, number) = session.ask(session.client().create(&path, b"", &mode)).await?;
             let alone = self.look(&session, name).await?.place_of(id) == Some(0);
             self.take_away(&session, &format!("{path}{number}")).await?;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use leasehold_core::{
-    ClaimId, Leave, LockName, Note, Owner, Release, StoreErrorKind, TOMBSTONE_LIFE, Verdict, admit, fault,
+    ClaimId, LockName, Note, Owner, Release, ReleaseMode, StoreErrorKind, TOMBSTONE_TTL, Verdict, admit,
+    fault,
 };
 use zookeeper_client::{CreateMode, Error, MultiWriteError};
 
@@ -22,7 +23,7 @@ const SIGNS_KEPT: i64 = 3_600_000;
 const SWEPT: usize = 16;
 
 impl ZooKeeperStore {
-    pub(crate) async fn end(&self, name: &LockName, id: ClaimId, leave: &Leave) -> Result<Release> {
+    pub(crate) async fn end(&self, name: &LockName, id: ClaimId, leave: &ReleaseMode) -> Result<Release> {
         let hold = self.0.holds.get(id);
         let known = hold.as_ref().is_some_and(|hold| hold.node.is_some() && !hold.session.has_ended());
         // Prefer the claim's own session. It orders requests, so no earlier request of the claim can take
@@ -31,7 +32,7 @@ impl ZooKeeperStore {
             Some(hold) if !hold.session.has_ended() => hold.session.clone(),
             _ => self.0.sessions.any().await?,
         };
-        let ttl = session.life.max(TOMBSTONE_LIFE);
+        let ttl = session.life.max(TOMBSTONE_TTL);
         self.0.holds.end(id, self.0.clock.now(), ttl + REMEMBERED);
         let ended = match hold {
             Some(Hold { node: Some(node), granted, leaves, .. }) if known => {
@@ -58,7 +59,7 @@ impl ZooKeeperStore {
         name: &LockName,
         id: ClaimId,
         ours: bool,
-        leave: &Leave,
+        leave: &ReleaseMode,
     ) -> Result<Release> {
         if !ours && !fault!("zookeeper_no_tombstone") {
             // Write the tombstone before reading, so that a claim in flight either sees it or is seen.
@@ -94,13 +95,13 @@ impl ZooKeeperStore {
         path: &str,
         left: Option<&str>,
         held: bool,
-        leave: &Leave,
+        leave: &ReleaseMode,
     ) -> Result<bool> {
         match leave {
-            Leave::Closed { lasting, note } if held && !lasting.is_zero() => {
+            ReleaseMode::Closed { lasting, note } if held && !lasting.is_zero() => {
                 self.go_and_shut(session, name, path, left, *lasting, note).await
             }
-            Leave::Open | Leave::Closed { .. } => self.go_openly(session, path, left).await,
+            ReleaseMode::Open | ReleaseMode::Closed { .. } => self.go_openly(session, path, left).await,
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, ClaimId, PLACE_LIFE, Share, Token};
+use leasehold_core::{BootTime, ClaimId, LockMode, Token, WAITER_TTL};
 
 use crate::session::Session;
 use crate::value::Value;
@@ -20,7 +20,7 @@ pub(crate) struct Hold {
     pub(crate) from: Option<Arc<Session>>,
     /// The directory of the lock's queue.
     pub(crate) line: String,
-    pub(crate) share: Share,
+    pub(crate) share: LockMode,
     /// The node, once it is known to exist.
     pub(crate) node: Option<Node>,
     /// The node's data, if this client submitted the claim.
@@ -44,7 +44,7 @@ pub(crate) struct Hold {
 
 impl Hold {
     /// Creates the state of a claim for which nothing has been sent yet.
-    pub(crate) fn new(session: Arc<Session>, line: String, share: Share, stated: BootTime) -> Self {
+    pub(crate) fn new(session: Arc<Session>, line: String, share: LockMode, stated: BootTime) -> Self {
         let (from, node, value, granted, waits) = (None, None, None, None, Arc::default());
         Self {
             session,
@@ -67,7 +67,7 @@ impl Hold {
         match &self.granted {
             Some(granted) => granted.until <= now,
             // The map itself holds one reference.
-            None => Arc::strong_count(&self.waits) == 1 && now.since(self.stated) > PLACE_LIFE,
+            None => Arc::strong_count(&self.waits) == 1 && now.since(self.stated) > WAITER_TTL,
         }
     }
 }

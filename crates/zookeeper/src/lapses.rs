@@ -7,7 +7,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use leasehold_core::{ClaimId, TOMBSTONE_LIFE, fault};
+use leasehold_core::{ClaimId, TOMBSTONE_TTL, fault};
 use tokio::time::sleep;
 
 use crate::fail::Result;
@@ -66,7 +66,7 @@ impl ZooKeeperStore {
             return Ok(());
         }
         if granted.is_some() {
-            self.0.holds.end(id, self.0.clock.now(), life + TOMBSTONE_LIFE);
+            self.0.holds.end(id, self.0.clock.now(), life + TOMBSTONE_TTL);
         }
         self.0.holds.lapse_done(id);
         self.0.sessions.forget(id);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Ledger, LockName, Mark, MarkKind, MarkOutcome, Op, Record, RecordId, Result, StoreErrorKind,
+    Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId, Result, StoreErrorKind,
 };
 use zookeeper_client::{CreateMode, Error, Stat};
 
@@ -24,14 +24,14 @@ const AT_ONCE: usize = 64;
 type Found = (String, Vec<u8>, Stat);
 
 impl ZooKeeperStore {
-    async fn make(&self, mark: &Mark) -> fail::Result<MarkOutcome> {
-        let Mark { kind, name, key, .. } = mark;
+    async fn make(&self, mark: &Marker) -> fail::Result<MarkerOutcome> {
+        let Marker { kind, name, key, .. } = mark;
         let session = self.0.sessions.any().await?;
         let path = self.0.paths.mark(*kind, name, key);
         let data = mark.to_words();
         for _ in 0..ROUNDS {
             match self.try_create(&session, &path, &data).await? {
-                Ok(_) => return Ok(MarkOutcome::Made),
+                Ok(_) => return Ok(MarkerOutcome::Made),
                 Err(Error::NodeExists) => {}
                 // The parent directory was removed concurrently.
                 Err(Error::NoNode) => continue,
@@ -40,7 +40,7 @@ impl ZooKeeperStore {
             let Some((data, stat)) = session.read(&path).await? else { continue };
             let now = self.server_time(&session).await?;
             if let Some(stands) = mark_of(*kind, name, &data, &stat, now)? {
-                return Ok(MarkOutcome::Already(Box::new(stands)));
+                return Ok(MarkerOutcome::Already(Box::new(stands)));
             }
             // The marker has expired. Another client may delete it first.
             drop(session.try_ask(session.client().delete(&path, Some(stat.version))).await?);
@@ -48,7 +48,7 @@ impl ZooKeeperStore {
         Err(Fail::new(StoreErrorKind::Unavailable, "the marker changed on every attempt"))
     }
 
-    async fn standing(&self, kind: MarkKind, name: &LockName) -> fail::Result<Vec<Mark>> {
+    async fn standing(&self, kind: MarkerKind, name: &LockName) -> fail::Result<Vec<Marker>> {
         let session = self.0.sessions.any().await?;
         let all = self.0.paths.marks(kind, name);
         let nodes = self.children(&session, &all).await?;
@@ -65,7 +65,7 @@ impl ZooKeeperStore {
                 // Server times are whole milliseconds, so break ties to keep newer markers younger.
                 Some(mark) => {
                     let later = Duration::from_nanos(u64::try_from(order).unwrap_or(0));
-                    marks.push(Mark { age: mark.age + later, ..mark });
+                    marks.push(Marker { age: mark.age + later, ..mark });
                 }
                 None => {
                     let over = session.client().delete(&format!("{all}/{node}"), Some(stat.version));
@@ -76,7 +76,7 @@ impl ZooKeeperStore {
         Ok(marks)
     }
 
-    async fn take_mark(&self, kind: MarkKind, name: &LockName, key: &str) -> fail::Result<bool> {
+    async fn take_mark(&self, kind: MarkerKind, name: &LockName, key: &str) -> fail::Result<bool> {
         let session = self.0.sessions.any().await?;
         let path = self.0.paths.mark(kind, name, key);
         let Some((data, stat)) = session.read(&path).await? else { return Ok(false) };
@@ -176,15 +176,15 @@ impl ZooKeeperStore {
 
 #[async_trait]
 impl Ledger for ZooKeeperStore {
-    async fn mark(&self, mark: &Mark) -> Result<MarkOutcome> {
+    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
         self.make(mark).await.map_err(self.failed(Op::Ledger, Some(&mark.name)))
     }
 
-    async fn marks(&self, kind: MarkKind, name: &LockName) -> Result<Vec<Mark>> {
+    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         self.standing(kind, name).await.map_err(self.failed(Op::Ledger, Some(name)))
     }
 
-    async fn unmark(&self, kind: MarkKind, name: &LockName, key: &str) -> Result<bool> {
+    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         self.take_mark(kind, name, key).await.map_err(self.failed(Op::Ledger, Some(name)))
     }
 
@@ -212,14 +212,14 @@ fn age_of(stat: &Stat, now: i64) -> Duration {
 
 /// Parses a stored marker. Returns `None` if it has expired.
 fn mark_of(
-    kind: MarkKind,
+    kind: MarkerKind,
     name: &LockName,
     data: &[u8],
     stat: &Stat,
     now: i64,
-) -> fail::Result<Option<Mark>> {
-    let mark = Mark::from_words(kind, name, data).ok_or_else(Fail::unreadable_marker)?;
+) -> fail::Result<Option<Marker>> {
+    let mark = Marker::from_words(kind, name, data).ok_or_else(Fail::unreadable_marker)?;
     let age = age_of(stat, now);
     let left = mark.lasting.checked_sub(age).filter(|left| !left.is_zero());
-    Ok(left.map(|left| Mark { lasting: left, age, ..mark }))
+    Ok(left.map(|left| Marker { lasting: left, age, ..mark }))
 }

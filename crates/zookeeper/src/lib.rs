@@ -39,6 +39,9 @@ mod config;
 mod doctor;
 mod ends;
 mod fail;
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub mod fuzz;
 mod holds;
 mod lapses;
 mod ledger;
@@ -46,9 +49,6 @@ mod line;
 mod moves;
 mod names;
 mod node;
-#[cfg(any(test, fuzzing))]
-#[doc(hidden)]
-pub mod properties;
 mod renewals;
 mod session;
 mod store;

@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use futures_util::future::join3;
-use leasehold_core::{ClaimId, Closure, LockName, Note, Overruled, Owner, Share, Token, fault, words};
+use leasehold_core::{ClaimId, Cooldown, LockMode, LockName, Note, Owner, Rejection, Token, fault, words};
 use zookeeper_client::{Error, Stat};
 
 use crate::after::latest_end;
@@ -83,7 +83,7 @@ impl View {
     }
 
     /// Returns the longest cooldown that is active at server time `now`.
-    pub(crate) fn closure(&self, now: i64) -> Option<Closure> {
+    pub(crate) fn closure(&self, now: i64) -> Option<Cooldown> {
         let all = self.shut.iter().chain(&self.left);
         all.filter_map(|shut| shut.closure(now)).max_by_key(|closure| closure.left)
     }
@@ -93,13 +93,13 @@ impl View {
     }
 
     /// Returns the lock modes of the first `ahead` entries.
-    pub(crate) fn shares(&self, ahead: usize) -> Vec<Share> {
+    pub(crate) fn shares(&self, ahead: usize) -> Vec<LockMode> {
         self.members.iter().take(ahead).map(|member| member.share).collect()
     }
 
-    pub(crate) fn disagrees(&self, ahead: usize, mine: Share) -> Option<Overruled> {
+    pub(crate) fn disagrees(&self, ahead: usize, mine: LockMode) -> Option<Rejection> {
         let mut shares = self.members.iter().take(ahead).map(|member| member.share);
-        shares.find(|share| mine.disagrees(*share)).map(|theirs| Overruled::Disagrees { theirs })
+        shares.find(|share| mine.disagrees(*share)).map(|theirs| Rejection::Disagrees { theirs })
     }
 
     /// Returns a hash of the state that observers wait on.
@@ -121,7 +121,7 @@ impl Shut {
         let garbled = || Fail::garbled("invalid cooldown node");
         let told = words::read(data).ok_or_else(garbled)?;
         let (closure, more) = told.split_at_checked(CLOSURE).ok_or_else(garbled)?;
-        let Closure { left: lasting, by, note } = Closure::of_words(closure).ok_or_else(garbled)?;
+        let Cooldown { left: lasting, by, note } = Cooldown::of_words(closure).ok_or_else(garbled)?;
         let millis = |at: usize| more.get(at).and_then(|word| word.parse().ok()).map(Duration::from_millis);
         let (delay, life) = (millis(0).unwrap_or_default(), millis(1).unwrap_or_default());
         let Stat { ctime, mtime: written, mzxid: changed, version, .. } = *stat;
@@ -131,7 +131,7 @@ impl Shut {
     }
 
     pub(crate) fn data(lasting: Duration, by: &Owner, note: &Note) -> Vec<u8> {
-        Closure { left: lasting, by: by.clone(), note: note.clone() }.to_words()
+        Cooldown { left: lasting, by: by.clone(), note: note.clone() }.to_words()
     }
 
     /// Encodes the deferred cooldown of a lease whose session timeout is `life`.
@@ -160,13 +160,13 @@ impl Shut {
     }
 
     /// Returns the remaining cooldown at server time `now`, or `None` if it has expired.
-    pub(crate) fn closure(&self, now: i64) -> Option<Closure> {
+    pub(crate) fn closure(&self, now: i64) -> Option<Cooldown> {
         let passed =
             |since: i64| Duration::from_millis(u64::try_from(now.saturating_sub(since)).unwrap_or(0));
         let delayed = if self.delay.is_zero() { Duration::ZERO } else { latest_end(self.life) + self.delay };
         let left = self.lasting.saturating_sub(passed(self.since));
         let left = left.max(delayed.saturating_sub(passed(self.written)));
-        (!left.is_zero()).then(|| Closure { left, by: self.by.clone(), note: self.note.clone() })
+        (!left.is_zero()).then(|| Cooldown { left, by: self.by.clone(), note: self.note.clone() })
     }
 }
 

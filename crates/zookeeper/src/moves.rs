@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use leasehold_core::{BootTime, Claim, ClaimId, PLACE_LIFE, Turn, fault};
+use leasehold_core::{BootTime, Claim, ClaimId, QueuePolicy, WAITER_TTL, fault};
 use zookeeper_client::{CreateMode, Error, MultiWriteError};
 
 use crate::claims::Next;
@@ -27,7 +27,7 @@ impl ZooKeeperStore {
     /// waiter session, which saves a write if it does wait and costs one if it does not.
     pub(crate) async fn first_session(&self, claim: &Claim) -> Result<Arc<Session>> {
         let of_ttl = self.0.sessions.of(claim.id, claim.ttl).await?;
-        let waits = claim.turn != Turn::Now && self.0.waited.load(Ordering::Relaxed) >= IN_A_ROW;
+        let waits = claim.turn != QueuePolicy::Now && self.0.waited.load(Ordering::Relaxed) >= IN_A_ROW;
         let slow = self.0.slow_link.load(Ordering::Relaxed);
         let brief = (waits && !slow).then(|| self.0.sessions.brief_at_hand()).flatten();
         Ok(brief.filter(|brief| brief.life < of_ttl.life).unwrap_or(of_ttl))
@@ -71,7 +71,7 @@ impl ZooKeeperStore {
         };
         // A short session would time out between two round trips of a slow link.
         let slow = self.0.slow_link.load(Ordering::Relaxed);
-        if slow || from.brief || from.life <= PLACE_LIFE || fault!("zookeeper_waits_by_its_lease") {
+        if slow || from.brief || from.life <= WAITER_TTL || fault!("zookeeper_waits_by_its_lease") {
             return Ok(true);
         }
         // If another connection cannot be opened, wait in the current session.

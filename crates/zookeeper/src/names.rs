@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use leasehold_core::{ClaimId, Entry, LockName, Note, Owner, Share, Snapshot, Verdict, Watch, admit};
+use leasehold_core::{ClaimId, Entry, LockMode, LockName, Note, Owner, Snapshot, Verdict, Watch, admit};
 use zookeeper_client::{Error, Stat};
 
 use crate::fail::Result;
@@ -147,9 +147,10 @@ fn holds(view: &View, place: usize, stat: Option<&Stat>) -> bool {
     let share = view.members[place].share;
     // Only a holder can start a cooldown, so any remaining holder is shared and older than the cooldown.
     let before = |shut: &crate::line::Shut| {
-        share != Share::EXCLUSIVE && stat.is_some_and(|stat| stat.czxid < shut.changed)
+        share != LockMode::EXCLUSIVE && stat.is_some_and(|stat| stat.czxid < shut.changed)
     };
-    let open = view.shut.as_ref().is_none_or(before) && (view.left.is_empty() || share != Share::EXCLUSIVE);
+    let open =
+        view.shut.as_ref().is_none_or(before) && (view.left.is_empty() || share != LockMode::EXCLUSIVE);
     open && admit(&view.shares(place), share) == Verdict::Admit
 }
 

@@ -1,6 +1,6 @@
 //! Node names. Each lock has a directory of sequential nodes, named as in the standard lock recipes.
 
-use leasehold_core::{ClaimId, LockName, MarkKind, Share, fault};
+use leasehold_core::{ClaimId, LockMode, LockName, MarkerKind, fault};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 /// The characters to escape in a lock name. The most important is `/`, which would nest one lock inside
@@ -86,11 +86,11 @@ impl Paths {
     }
 
     /// Returns the directory of a lock's markers of one kind.
-    pub(crate) fn marks(&self, kind: MarkKind, name: &LockName) -> String {
+    pub(crate) fn marks(&self, kind: MarkerKind, name: &LockName) -> String {
         format!("{}/{}", self.ours(&format!("mark/{}", kind.word())), escape(name.as_str()))
     }
 
-    pub(crate) fn mark(&self, kind: MarkKind, name: &LockName, key: &str) -> String {
+    pub(crate) fn mark(&self, kind: MarkerKind, name: &LockName, key: &str) -> String {
         // The `k` prefix is needed because a key may be empty but a node name may not.
         format!("{}/k{}", self.marks(kind, name), escape(key))
     }
@@ -146,10 +146,10 @@ pub(crate) fn id_of(text: &str) -> Option<ClaimId> {
 }
 
 /// Returns the name of a claim's node without the sequence number.
-pub(crate) fn stem(id: ClaimId, share: Share) -> String {
+pub(crate) fn stem(id: ClaimId, share: LockMode) -> String {
     let how = match share {
-        Share::EXCLUSIVE => String::new(),
-        Share::SHARED => "-s".to_owned(),
+        LockMode::EXCLUSIVE => String::new(),
+        LockMode::SHARED => "-s".to_owned(),
         share => format!("-{}.{}", share.take(), share.of()),
     };
     format!("{PROTECTED}{}{how}{LOCK}", guid(id))
@@ -170,7 +170,7 @@ pub(crate) struct Member {
     pub(crate) node: String,
     pub(crate) number: i32,
     /// The lock mode. Third-party nodes are exclusive, unless they are marked as readers.
-    pub(crate) share: Share,
+    pub(crate) share: LockMode,
 }
 
 /// The error for a queue whose sequence numbers have overflowed or are about to.
@@ -195,9 +195,9 @@ impl Member {
         }
         let reads = READERS.iter().any(|mark| before.ends_with(mark));
         let share = if reads || (fault!("zookeeper_takes_writers_for_readers") && before.ends_with("__")) {
-            Share::SHARED
+            LockMode::SHARED
         } else {
-            share_of(before).unwrap_or(Share::EXCLUSIVE)
+            share_of(before).unwrap_or(LockMode::EXCLUSIVE)
         };
         Ok(Some(Self { node: node.to_owned(), number, share }))
     }
@@ -219,14 +219,14 @@ pub(crate) fn is_of(node: &str, id: ClaimId) -> bool {
 }
 
 /// Parses the lock mode from a node name written by [`stem`].
-fn share_of(stem: &str) -> Option<Share> {
+fn share_of(stem: &str) -> Option<LockMode> {
     let how = stem.strip_prefix(PROTECTED)?.get(36..)?.strip_suffix(LOCK)?;
     let how = how.split(MOVED).next()?;
     match how.strip_prefix('-') {
-        Some("s") => Some(Share::SHARED),
+        Some("s") => Some(LockMode::SHARED),
         Some(how) => {
             let (take, of) = how.split_once('.')?;
-            Share::from_parts(take.parse().ok()?, of.parse().ok()?).ok()
+            LockMode::from_parts(take.parse().ok()?, of.parse().ok()?).ok()
         }
         None => None,
     }
@@ -266,7 +266,7 @@ mod tests {
     #[test]
     fn nodes_of_ours_and_of_others_are_read() {
         let id = ClaimId::from_bytes([0xab; 16]);
-        for share in [Share::EXCLUSIVE, Share::SHARED, Share::permits(2, 5).unwrap()] {
+        for share in [LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::permits(2, 5).unwrap()] {
             let node = format!("{}{:010}", stem(id, share), 7);
             let member = Member::parse(&node).unwrap().unwrap();
             assert_eq!((member.number, member.share, member.id()), (7, share, Some(id)), "{node}");
@@ -281,11 +281,11 @@ mod tests {
             }
         }
         let share = |node: &str| Member::parse(node).unwrap().map(|member| member.share);
-        assert_eq!(share("_c_0f-lock-0000000001"), Some(Share::EXCLUSIVE));
-        assert_eq!(share("0a1b__lock__0000000003"), Some(Share::EXCLUSIVE));
-        assert_eq!(share("0a1b__rlock__0000000003"), Some(Share::SHARED));
-        assert_eq!(share("_c_8f-__READ__0000000003"), Some(Share::SHARED));
-        assert_eq!(share("lock-0000000003"), Some(Share::EXCLUSIVE));
+        assert_eq!(share("_c_0f-lock-0000000001"), Some(LockMode::EXCLUSIVE));
+        assert_eq!(share("0a1b__lock__0000000003"), Some(LockMode::EXCLUSIVE));
+        assert_eq!(share("0a1b__rlock__0000000003"), Some(LockMode::SHARED));
+        assert_eq!(share("_c_8f-__READ__0000000003"), Some(LockMode::SHARED));
+        assert_eq!(share("lock-0000000003"), Some(LockMode::EXCLUSIVE));
         // Third-party directories and semaphore nodes are not queue entries.
         assert_eq!(share("leases"), None);
         assert_eq!(share("b"), None);

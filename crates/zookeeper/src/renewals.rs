@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use leasehold_core::{
-    Aftermath, BootTime, Op, Renew, Renewal, Result as StoreResult, StoreErrorKind, TOMBSTONE_LIFE, Tenure,
+    BootTime, LockDelay, Op, Renew, Renewal, Result as StoreResult, StoreErrorKind, TOMBSTONE_TTL, Tenure,
     Verdict, admit, fault,
 };
 use zookeeper_client::Error;
@@ -92,7 +92,7 @@ impl ZooKeeperStore {
         let Renew { claim, .. } = renew;
         let taken = self.take_over(renew, asked, Some(old.number())).await?;
         if taken.is_none() {
-            self.0.holds.end(claim.id, self.0.clock.now(), claim.ttl + TOMBSTONE_LIFE);
+            self.0.holds.end(claim.id, self.0.clock.now(), claim.ttl + TOMBSTONE_TTL);
         }
         Ok(taken)
     }
@@ -139,7 +139,7 @@ impl ZooKeeperStore {
             let node = Node { path: next, token: first };
             let granted = Granted { until: asked.after(ttl), tenure: count, note };
             let hold = Hold::new(session.clone(), line, member.share, asked);
-            let leaves = claim.aftermath != Aftermath::NONE;
+            let leaves = claim.aftermath != LockDelay::NONE;
             let hold = Hold { node: Some(node), granted: Some(granted), sent: true, leaves, ..hold };
             self.0.holds.adopt(claim.id, hold);
             self.watch_over();

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, ClaimId, Clock, Doubt, RoundTrip};
+use leasehold_core::{BootTime, ClaimId, Clock, RoundTrip, SuspectedLoss};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use zookeeper_client::{Acls, Client, Connector, Error, SessionState, Stat};
@@ -216,13 +216,13 @@ impl Sessions {
         });
     }
 
-    /// Waits until a connection is lost. Returns `Doubt::Replaced`, which warns holders until their leases
+    /// Waits until a connection is lost. Returns `SuspectedLoss::Replaced`, which warns holders until their leases
     /// are verified, because reconnecting may take a long time.
-    pub(crate) async fn doubted(&self) -> Doubt {
+    pub(crate) async fn doubted(&self) -> SuspectedLoss {
         while !self.doubts.cut.swap(false, Ordering::AcqRel) {
             self.doubts.notify.notified().await;
         }
-        Doubt::Replaced
+        SuspectedLoss::Replaced
     }
 
     /// Closes all connections. The sessions expire later on the servers.

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Error, Expiry, Fencing, Leave, Ledger,
-    LockName, Minting, Op, Owner, Queueing, Reach, Release, Renew, Renewal, Result, Shares, Snapshot,
-    Standing, Store, StoreUrl, Together, Unsupported, Wake, Watch,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry, Fencing,
+    Ledger, LockModeSupport, LockName, Op, Owner, Queueing, Reach, Release, ReleaseMode, Renew, Renewal,
+    Result, Snapshot, Store, StoreUrl, SuspectedLoss, TokenSource, Unsupported, Wake, Watch,
 };
 
 use tokio::task::AbortHandle;
@@ -84,8 +84,8 @@ impl Store for ZooKeeperStore {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
             fencing: Fencing::Strong,
-            minting: Minting::Revision,
-            shares: Shares::Any,
+            minting: TokenSource::Revision,
+            shares: LockModeSupport::Any,
             queueing: Queueing::Always,
             expiry: Expiry::Session,
             wake: Wake::Push,
@@ -99,11 +99,11 @@ impl Store for ZooKeeperStore {
         }
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.claim_with_allowance(claim, Duration::ZERO).await
     }
 
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
         self.0.slow_link.store(!allowance.is_zero(), Ordering::Relaxed);
         let stood = self.stand(claim).await;
         // Restart the queue entry's timer, so that a slow request does not use up the caller's time to
@@ -113,7 +113,7 @@ impl Store for ZooKeeperStore {
         stood.map_err(|overruled| overruled.into_error(&self.0.label, claim))
     }
 
-    async fn claim_all(&self, _claims: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, _claims: &[Claim]) -> Result<BatchResult> {
         Err(Unsupported::here("claiming several names in one step").into())
     }
 
@@ -136,7 +136,7 @@ impl Store for ZooKeeperStore {
         futures_util::future::join_all(batch.iter().map(|renew| self.renew_one(renew))).await
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         self.end(name, id, &leave).await.map_err(self.failed(Op::Release, Some(name)))
     }
 
@@ -164,7 +164,7 @@ impl Store for ZooKeeperStore {
         Some(self)
     }
 
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         self.0.sessions.doubted().await
     }
 

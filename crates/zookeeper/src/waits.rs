@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use leasehold_core::{ClaimId, LockName, Share, Verdict, admit, fault};
+use leasehold_core::{ClaimId, LockMode, LockName, Verdict, admit, fault};
 use zookeeper_client::{Error, OneshotWatcher};
 
 use crate::fail::Result;
@@ -55,7 +55,7 @@ impl ZooKeeperStore {
                 Verdict::Admit if !near => near = true,
                 Verdict::Admit => {
                     let first =
-                        node.filter(|_| ahead == 0 && share == Share::EXCLUSIVE).map(|node| node.token);
+                        node.filter(|_| ahead == 0 && share == LockMode::EXCLUSIVE).map(|node| node.token);
                     let _ = self.0.holds.change(id, |hold| hold.first = first);
                     return Ok(());
                 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{ClaimId, PLACE_LIFE};
+use leasehold_core::{ClaimId, WAITER_TTL};
 
 use crate::touches::TOUCHES;
 
@@ -29,7 +29,7 @@ impl Whose {
                 // of it.
                 (ttl * TOUCHES / (TOUCHES - 1 - TOUCHES / 4)).min((ttl + late) * TOUCHES / (TOUCHES - 1))
             }
-            Self::Waiting => PLACE_LIFE,
+            Self::Waiting => WAITER_TTL,
         }
     }
 
@@ -66,6 +66,6 @@ mod tests {
             assert_eq!(whose.most(life, life * 2), life * 2);
             assert_eq!(whose.most(life, ttl / 2), ttl / 2);
         }
-        assert_eq!(Whose::Waiting.life(late), PLACE_LIFE);
+        assert_eq!(Whose::Waiting.life(late), WAITER_TTL);
     }
 }

@@ -7,7 +7,7 @@
 mod process;
 mod size;
 
-use leasehold_core::{Counter, Line, Moment, ServerTime, Token};
+use leasehold_core::{Counter, Moment, Queue, ServerTime, Token};
 use stateright::{Model, Property};
 
 pub use process::{Grant, Stranger, Task};
@@ -39,7 +39,7 @@ pub struct World {
     /// Elapsed time, in milliseconds.
     pub time: u32,
     /// The store's wait queue.
-    pub line: Line,
+    pub line: Queue,
     /// The token counter.
     pub counter: Counter,
     /// The process's tasks, in request order.
@@ -115,7 +115,7 @@ impl Model for Tasks {
     fn init_states(&self) -> Vec<World> {
         vec![World {
             time: 0,
-            line: Line::default(),
+            line: Queue::default(),
             counter: Counter::default(),
             tasks: vec![Task::Idle(self.wishes); self.tasks.into()],
             claim: 0,

@@ -7,7 +7,7 @@
 mod process;
 mod size;
 
-use leasehold_core::{BootTime, Timetable};
+use leasehold_core::{BootTime, StopDeadlines};
 use stateright::{Model, Property};
 
 pub use process::{Command, Process};
@@ -55,7 +55,7 @@ pub struct World {
     /// When the current store outage ends.
     pub silent: u32,
     /// The command's stop deadlines.
-    pub table: Timetable,
+    pub table: StopDeadlines,
     /// The `run` process, which renews the lease.
     pub run: Process,
     /// The guard process.

@@ -10,7 +10,7 @@ use leasehold_models::cohort::{self, Tasks};
 use leasehold_models::etcd::{self, Etcd};
 use leasehold_models::guard::{self, Guarded};
 use leasehold_models::once::{self, Once};
-use leasehold_models::queue::{self, Queue};
+use leasehold_models::queue::{self, QueueModel};
 use leasehold_models::quorum::{self, Quorum, WON_AGAIN, WON_HIGHER, WON_TWICE};
 use leasehold_models::search::Effort;
 use leasehold_models::table::{self, FOUND, HANDED_OVER, OUTLIVED, REFUSED, REWOUND, Table};
@@ -116,12 +116,13 @@ fn of_table(effort: &Effort) -> bool {
 }
 
 fn of_queue(effort: &Effort) -> bool {
-    let mut sound = effort.search("queue", "three clients, one of which may die", Queue::small(None));
+    let mut sound = effort.search("queue", "three clients, one of which may die", QueueModel::small(None));
     let must_see = [queue::SERVED, queue::SLIPPED_IN, queue::PASSED_OVER, queue::INHERITED];
-    sound &= effort.walk("queue", "four clients, at random", Queue::large(None), &must_see);
-    sound &= effort.walk("queue", "readers and writers, at random", Queue::of_readers(), &[queue::SHARED]);
+    sound &= effort.walk("queue", "four clients, at random", QueueModel::large(None), &must_see);
+    sound &=
+        effort.walk("queue", "readers and writers, at random", QueueModel::of_readers(), &[queue::SHARED]);
     for mutant in queue::Mutant::ALL {
-        sound &= effort.finds(mutant, Queue::for_mutant(mutant));
+        sound &= effort.finds(mutant, QueueModel::for_mutant(mutant));
     }
     sound
 }

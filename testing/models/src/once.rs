@@ -4,7 +4,7 @@
 mod size;
 mod worker;
 
-use leasehold_core::{Counter, Line, Moment, ServerTime};
+use leasehold_core::{Counter, Moment, Queue, ServerTime};
 use stateright::{Model, Property};
 
 pub use size::{Mutant, Once};
@@ -37,7 +37,7 @@ pub struct World {
     /// Elapsed time, in milliseconds.
     pub time: u32,
     /// The lock's wait queue.
-    pub line: Line,
+    pub line: Queue,
     /// The token counter.
     pub counter: Counter,
     /// The run that owns the stored marker.
@@ -95,7 +95,7 @@ impl Model for Once {
     fn init_states(&self) -> Vec<World> {
         vec![World {
             time: 0,
-            line: Line::default(),
+            line: Queue::default(),
             counter: Counter::default(),
             mark: None,
             sent: Vec::new(),

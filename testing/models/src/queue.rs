@@ -7,11 +7,11 @@
 mod client;
 mod size;
 
-use leasehold_core::{BootTime, Counter, Line, Moment, ServerTime, Share, Token, Verdict, admit};
+use leasehold_core::{BootTime, Counter, LockMode, Moment, Queue, ServerTime, Token, Verdict, admit};
 use stateright::{Model, Property};
 
 pub use client::{Client, Phase};
-pub use size::{Mutant, Queue};
+pub use size::{Mutant, QueueModel};
 
 use crate::clock::at_millis;
 
@@ -62,7 +62,7 @@ pub struct World {
     /// Elapsed time, in milliseconds.
     pub time: u32,
     /// The wait queue.
-    pub line: Line,
+    pub line: Queue,
     /// The token counter.
     pub counter: Counter,
     /// The clients.
@@ -122,10 +122,10 @@ impl World {
     }
 
     /// Returns whether all current holders have compatible lock modes.
-    fn is_held_by_one(&self, queue: &Queue) -> bool {
+    fn is_held_by_one(&self, queue: &QueueModel) -> bool {
         let now = at_millis(self.time);
         let holds = |(client, number): (&Client, u8)| client.holds(now).then(|| queue.share(number));
-        let shares: Vec<Share> = self.clients.iter().zip(0..).filter_map(holds).collect();
+        let shares: Vec<LockMode> = self.clients.iter().zip(0..).filter_map(holds).collect();
         (1..shares.len()).all(|index| admit(&shares[..index], shares[index]) == Verdict::Admit)
     }
 
@@ -139,7 +139,7 @@ impl World {
     }
 }
 
-impl Queue {
+impl QueueModel {
     /// Returns the time of the next due action.
     fn next(&self, world: &World) -> Option<u32> {
         let clients = world.clients.iter();
@@ -250,14 +250,14 @@ impl Queue {
     }
 }
 
-impl Model for Queue {
+impl Model for QueueModel {
     type State = World;
     type Action = Event;
 
     fn init_states(&self) -> Vec<World> {
         vec![World {
             time: 0,
-            line: Line::default(),
+            line: Queue::default(),
             counter: Counter::default(),
             clients: vec![Client::default(); self.clients.into()],
             left: self.trouble,

@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use leasehold_core::{Aftermath, Claim, ClaimId, LockName, Note, Share, Turn};
+use leasehold_core::{Claim, ClaimId, LockDelay, LockMode, LockName, Note, QueuePolicy};
 
 /// A claim id: client number and claim number.
 pub(crate) type Id = (u8, u8);
@@ -21,13 +21,13 @@ pub(crate) fn claim(id: Id, ttl: Duration) -> Claim {
         name: NAME.clone(),
         id: claim_id(id),
         owner: Arc::default(),
-        share: Share::EXCLUSIVE,
+        share: LockMode::EXCLUSIVE,
         reshape: 0,
-        turn: Turn::Any,
+        turn: QueuePolicy::Any,
         ttl,
         note: Note::NONE,
         anchored: false,
-        aftermath: Aftermath::NONE,
+        aftermath: LockDelay::NONE,
         succeeds: None,
         tokens: 1,
         seen: None,

@@ -15,8 +15,9 @@ use async_trait::async_trait;
 use fastrand::Rng;
 use futures_util::future::{Either, join_all, select};
 use leasehold_core::{
-    Capabilities, Claim, ClaimId, Cursor, Doctor, Doubt, Error, Leave, Ledger, LockName, Op, Release, Renew,
-    Renewal, Result, Snapshot, Standing, State, Store, StoreError, StoreErrorKind, Together,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Doctor, Error, Ledger, LockName, Op,
+    Release, ReleaseMode, Renew, Renewal, Result, Snapshot, State, Store, StoreError, StoreErrorKind,
+    SuspectedLoss,
 };
 use leasehold_redis::RedisStore;
 use serde::{Deserialize, Serialize};
@@ -136,7 +137,8 @@ impl Buggified {
             return call.await;
         }
         let name = LockName::parse("crowd")?;
-        let others = (0..3).map(|id| self.store.release(&name, ClaimId::from_bytes([id; 16]), Leave::Open));
+        let others =
+            (0..3).map(|id| self.store.release(&name, ClaimId::from_bytes([id; 16]), ReleaseMode::Open));
         match select(join_all(others), pin!(call)).await {
             Either::Left((_, call)) => call.await,
             Either::Right((answer, _)) => answer,
@@ -156,7 +158,7 @@ impl Store for Buggified {
         self.store.capabilities()
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         let mut standing = self.lingering(self.crowded(self.store.claim(claim))).await?;
         if self.points.fires(Point::StatedTwice) {
             standing = self.store.claim(claim).await.map_err(|_| self.unknown(Op::Claim))?;
@@ -170,11 +172,11 @@ impl Store for Buggified {
         if self.points.fires(Point::ClaimUnknown) { Err(self.unknown(Op::Claim)) } else { Ok(standing) }
     }
 
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
         self.lingering(self.crowded(self.store.claim_with_allowance(claim, allowance))).await
     }
 
-    async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         self.lingering(self.store.claim_all(claims)).await
     }
 
@@ -198,7 +200,7 @@ impl Store for Buggified {
         answers
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         let release = self.lingering(self.crowded(self.store.release(name, id, leave))).await?;
         if self.points.fires(Point::ReleaseUnknown) { Err(self.unknown(Op::Release)) } else { Ok(release) }
     }
@@ -227,11 +229,11 @@ impl Store for Buggified {
         self.store.ledger()
     }
 
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         while self.points.is_on(Point::DoubtInVain) {
             match tokio::time::timeout(self.ttl / 7, self.store.doubt()).await {
                 Ok(doubt) => return doubt,
-                Err(_) if self.points.fires(Point::DoubtInVain) => return Doubt::Cut,
+                Err(_) if self.points.fires(Point::DoubtInVain) => return SuspectedLoss::Cut,
                 Err(_) => {}
             }
         }

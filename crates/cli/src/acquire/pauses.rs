@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::config::Origin;
-use leasehold::{BootTime, Code, Leasehold, Mark};
+use leasehold::{BootTime, Code, Leasehold, Marker};
 
 use super::NOTHING_TAKEN;
 use crate::args::Global;
@@ -16,7 +16,7 @@ use crate::{books, exit, hold, human, pause, settings};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the pause that currently covers the lock. An unresponsive store costs one timeout.
-pub(super) async fn current(client: &Leasehold, plan: &Plan) -> leasehold::Result<Option<Mark>> {
+pub(super) async fn current(client: &Leasehold, plan: &Plan) -> leasehold::Result<Option<Marker>> {
     let look = books::look(client, &plan.name, None, false);
     Ok(hold::silence::within(plan, client.clock().now(), plan.store.timeout.value, look).await?.paused)
 }
@@ -25,7 +25,7 @@ pub(super) async fn current(client: &Leasehold, plan: &Plan) -> leasehold::Resul
 pub(super) async fn wait_out(
     client: &Leasehold,
     plan: &Plan,
-    first: Mark,
+    first: Marker,
     deadline: Option<BootTime>,
     global: &Global,
     talk: Talk,
@@ -55,7 +55,7 @@ fn rides_out_outages(plan: &Plan) -> bool {
     plan.store.timeout.origin == Origin::Default
 }
 
-fn refused(client: &Leasehold, plan: &Plan, mark: &Mark, global: &Global) -> Failure {
+fn refused(client: &Leasehold, plan: &Plan, mark: &Marker, global: &Global) -> Failure {
     let code = if plan.wait.is_some() { Code::TIMED_OUT } else { Code::BUSY };
     let message = format!("{} is {}", plan.name, pause::said(mark, client.clock()));
     let failure = Failure { retryable: true, ..Failure::new(code, exit::TEMPFAIL, message) };

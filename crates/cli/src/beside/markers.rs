@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leasehold::config::{OnFail, OnceAfter, exact};
-use leasehold::marks::{self, Marker, Written};
-use leasehold::{Error, Leasehold, Mark, Op, Period, Result, StoreError, StoreErrorKind, Token, Zone};
+use leasehold::marks::{self, SlotMarker, Written};
+use leasehold::{Error, Leasehold, Marker, Op, Period, Result, StoreError, StoreErrorKind, Token, Zone};
 
 use super::{Beside, host_of};
 use crate::account::Skipped;
@@ -36,7 +36,7 @@ impl Drop for IfInterrupted {
 }
 
 impl Beside<'_> {
-    pub(super) fn tell_done(&self, mark: &Mark) {
+    pub(super) fn tell_done(&self, mark: &Marker) {
         self.set_done(true);
         self.skip(Skipped::Done);
         let Some(slot) = &self.slot else { return };
@@ -80,7 +80,7 @@ impl Beside<'_> {
     /// Writes the marker before the command starts, retrying while the lease holds. Returns another run's marker.
     ///
     /// If this is cancelled, call [`unmark`](Self::unmark).
-    pub(super) async fn mark_start(&self, client: &Leasehold, lease: &Leases) -> Result<Option<Mark>> {
+    pub(super) async fn mark_start(&self, client: &Leasehold, lease: &Leases) -> Result<Option<Marker>> {
         let marked = self.mark(client, || lease.check().is_ok()).await;
         if marked.is_err() {
             self.unmark(client).await;
@@ -118,7 +118,7 @@ impl Beside<'_> {
     }
 
     /// Writes the marker, retrying for at most one TTL and while `may_retry` holds. Returns another run's marker.
-    async fn mark(&self, client: &Leasehold, may_retry: impl Fn() -> bool) -> Result<Option<Mark>> {
+    async fn mark(&self, client: &Leasehold, may_retry: impl Fn() -> bool) -> Result<Option<Marker>> {
         let token = self.account.borrow().token.and_then(Token::new);
         let (Some(once), Some(slot), Some(token)) = (self.once(), &self.slot, token) else { return Ok(None) };
         let (name, keep) = (books::full(client, &self.plan.name)?, once.keep.unwrap_or_else(|| slot.keep()));
@@ -164,7 +164,7 @@ impl Beside<'_> {
     }
 
     async fn withdraw(&self, client: &Leasehold, limit: Duration) {
-        let marker: Option<Marker> = self.marker.take();
+        let marker: Option<SlotMarker> = self.marker.take();
         let Some(marker) = marker else { return };
         let warning = |why: &dyn std::fmt::Display| {
             let (name, again) = (&self.plan.name, self.forget_line());

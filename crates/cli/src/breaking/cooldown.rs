@@ -1,6 +1,6 @@
 //! `leasehold break` on a lock with no holder: ends its cooldown.
 
-use leasehold::{Closure, Code};
+use leasehold::{Code, Cooldown};
 use serde_json::json;
 
 use super::Breaking;
@@ -10,7 +10,7 @@ use crate::talk::print;
 use crate::{books, exit, hold};
 
 impl Breaking<'_> {
-    pub(super) async fn end_cooldown(&self, cooldown: &Closure, asks: bool) -> Result<u8, Failure> {
+    pub(super) async fn end_cooldown(&self, cooldown: &Cooldown, asks: bool) -> Result<u8, Failure> {
         let Self { client, name, talk, .. } = self;
         let (left, started_by) = (rough(cooldown.left), cooldown.by.id());
         if asks {

@@ -27,7 +27,7 @@ use super::kill_switch::KillSwitch;
 use super::link::{Deadline, Link, News, Order, Release};
 use super::tree::Roots;
 use crate::terminal::Placement;
-use crate::timetable::Timetable;
+use crate::timetable::StopDeadlines;
 use crate::{exit, sys};
 
 /// A healthy `run` sends SIGTERM itself. The guard sends it only this long after the deadline.
@@ -314,7 +314,7 @@ impl Guard {
         }
         if let (Some(carried), Some(Deadline { term, kill })) = (&self.carried, self.deadline) {
             let grace = term.map_or(Duration::ZERO, |term| kill.since(term));
-            let table = Timetable::new(now, carried.remaining(), grace);
+            let table = StopDeadlines::new(now, carried.remaining(), grace);
             self.deadline = Some(Deadline { term: term.map(|_| table.term), kill: table.kill });
         }
         let Some(Deadline { term, kill }) = self.deadline else { return Then::GoOn };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::config::{OnFail, Wait};
-use leasehold::{Leasehold, Lock, LockAll, LockName, Note, Result, Share};
+use leasehold::{Leasehold, Lock, LockAll, LockMode, LockName, Note, Result};
 
 use super::remaining;
 use crate::leases::Leases;
@@ -14,7 +14,7 @@ use crate::view::reserved;
 pub(crate) struct Asked<'a> {
     pub(crate) name: &'a LockName,
     pub(crate) also: &'a [LockName],
-    pub(crate) share: Share,
+    pub(crate) share: LockMode,
     pub(crate) ttl: Duration,
     pub(crate) grace: Duration,
     pub(crate) fair: bool,
@@ -58,8 +58,8 @@ impl<'a> Asked<'a> {
     fn lock(&self, client: &Leasehold) -> Lock {
         let Self { name, also: _, share, ttl, grace, fair, note, at_least } = self;
         let lock = match *share {
-            Share::EXCLUSIVE => client.lock(name),
-            Share::SHARED => client.rwlock(name).read(),
+            LockMode::EXCLUSIVE => client.lock(name),
+            LockMode::SHARED => client.rwlock(name).read(),
             slots => client.semaphore(name, slots.of()),
         };
         // Anchored: any surviving process of the command keeps the lock, even if `run` and its guard are

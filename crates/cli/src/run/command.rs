@@ -19,7 +19,7 @@ use crate::signals::Signals;
 use crate::sock::Door;
 use crate::supervise::{self, Watch};
 use crate::terminal::{Placement, Terminal};
-use crate::timetable::Timetable;
+use crate::timetable::StopDeadlines;
 
 use super::ends::{answer, bug, lost_failure, not_started, open_door, variables};
 use super::{Done, NOT_RUN, Run, Started, start_guard};
@@ -133,7 +133,7 @@ impl Run<'_> {
             let was_early = early.is_some();
             let guard = early.map_or_else(|| start_guard(plan), Ok)?;
             let now = clock.now();
-            let table = lease.map(|lease| Timetable::new(now, lease.remaining(), plan.grace));
+            let table = lease.map(|lease| StopDeadlines::new(now, lease.remaining(), plan.grace));
             let before: Option<BootTime> = lease.map(|lease| now.after(lease.remaining()));
             let deadline = table.and_then(|table| supervise::deadline(table, plan.on_lost));
             let release = carry.clone().map(|lease| self.release_on_death(lease, now));

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use leasehold::config::{Config, Overrides, Wait};
-use leasehold::{Leasehold, LockName, Note, Owner, Share};
+use leasehold::{Leasehold, LockMode, LockName, Note, Owner};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
@@ -103,7 +103,7 @@ async fn take_turns(client: &Leasehold, question: &Value, link: &mut UnixStream)
     let nanos = |key: &str| question[key].as_u64().map(Duration::from_nanos).ok_or_else(wrong);
     let part = |index: usize| question["share"][index].as_u64().and_then(|part| part.try_into().ok());
     let (take, of) = part(0).zip(part(1)).ok_or_else(wrong)?;
-    let share = Share::from_parts(take, of).map_err(io::Error::other)?;
+    let share = LockMode::from_parts(take, of).map_err(io::Error::other)?;
     let (ttl, grace, fair) = (nanos("ttl")?, nanos("grace")?, question["fair"] == true);
     let at_least = nanos("at_least")?;
     let asked = hold::Asked { name: &name, also: &also, share, ttl, grace, fair, note: &note, at_least };

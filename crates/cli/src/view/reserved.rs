@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Busy, Leasehold, LockName, Note, Share, Snapshot};
+use leasehold::{Busy, Leasehold, LockMode, LockName, Note, Snapshot};
 
 use crate::human::harmless;
 use crate::view;
@@ -55,7 +55,7 @@ fn note(names: &[LockName]) -> String {
 /// The lock that this lock's holder is still waiting for, if it has only reserved this one.
 pub(crate) async fn waiting_for(client: &Leasehold, snapshot: &Snapshot) -> Option<String> {
     let holder = snapshot.holders.first();
-    let holder = holder.filter(|entry| entry.share == Share::EXCLUSIVE && !view::is_foreign(entry))?;
+    let holder = holder.filter(|entry| entry.share == LockMode::EXCLUSIVE && !view::is_foreign(entry))?;
     missing(client, &holder.owner.id()).await
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_core::{
-    Aftermath, BootTime, Claim, Closure, Expiry, PLACE_LIFE, Release, SHORT_GRANT, Share, State,
+    BootTime, Claim, Cooldown, Expiry, LockDelay, LockMode, Release, SHORT_GRANT, State, WAITER_TTL,
 };
 
 use super::waits::ends_within;
@@ -31,12 +31,12 @@ super::cases! {
     c19_more_waits_for_it [Aftermath, Expiry, Shares, Reshaping],
 }
 
-fn delayed(delay: Duration) -> Aftermath {
-    Aftermath { delay, at_least: Duration::ZERO }
+fn delayed(delay: Duration) -> LockDelay {
+    LockDelay { delay, at_least: Duration::ZERO }
 }
 
 /// Acquires a lease that is never renewed or released. Returns its claim and the time of the request.
-async fn dies(bench: &Bench, text: &str, aftermath: Aftermath) -> Check<(Claim, BootTime)> {
+async fn dies(bench: &Bench, text: &str, aftermath: LockDelay) -> Check<(Claim, BootTime)> {
     let claim = Claim { ttl: bench.short(), aftermath, ..bench.claim(&name(text)?) };
     let asked = bench.clock().now();
     bench.one.granted(&claim).await?;
@@ -67,7 +67,7 @@ async fn opens(bench: &Bench, claim: &Claim, since: BootTime, expected: Duration
     Ok(bench.since(since))
 }
 
-async fn closure(bench: &Bench, claim: &Claim) -> Check<Closure> {
+async fn closure(bench: &Bench, claim: &Claim) -> Check<Cooldown> {
     let asking = Asking::new(bench, &bench.two, bench.attempt(&claim.name));
     let heard = || async {
         match asking.ask().await? {
@@ -97,7 +97,7 @@ async fn c19_a_lease_that_ran_out_leaves_the_name_shut(bench: &Bench) -> Check {
 }
 
 async fn c19_a_lease_that_was_given_back_leaves_it_open(bench: &Bench) -> Check {
-    let aftermath = Aftermath { delay: bench.long(), at_least: bench.long() };
+    let aftermath = LockDelay { delay: bench.long(), at_least: bench.long() };
     let (claim, _) = dies(bench, "clean", aftermath).await?;
     bench.one.give_back(&claim).await?;
     bench.two.granted(&bench.attempt(&claim.name)).await.map(drop)
@@ -112,7 +112,7 @@ async fn c19_a_lease_that_somebody_else_ended_leaves_it_open(bench: &Bench) -> C
 
 async fn c19_the_least_counts_from_the_grant(bench: &Bench) -> Check {
     let at_least = bench.short() + bench.cooldown();
-    let aftermath = Aftermath { delay: Duration::ZERO, at_least };
+    let aftermath = LockDelay { delay: Duration::ZERO, at_least };
     let (claim, asked) = dies(bench, "least", aftermath).await?;
     let round_trip = bench.since(asked);
     left_shut(bench, &claim).await?;
@@ -127,11 +127,11 @@ async fn c19_the_least_counts_from_the_grant(bench: &Bench) -> Check {
     // Just above the TTL, where a session that carries the lease may outlive both.
     let at_least = claim.ttl * 4 / 3;
     let (claim, asked) =
-        dies(bench, "a little longer", Aftermath { delay: Duration::ZERO, at_least }).await?;
+        dies(bench, "a little longer", LockDelay { delay: Duration::ZERO, at_least }).await?;
     let after = opens(bench, &claim, asked, at_least).await?;
     ensure!(after >= at_least, "shut for {at_least:?} from the grant, it opened after {after:?}");
     // A lease that outlasted `at_least` leaves no cooldown.
-    let aftermath = Aftermath { delay: Duration::ZERO, at_least: claim.ttl / 2 };
+    let aftermath = LockDelay { delay: Duration::ZERO, at_least: claim.ttl / 2 };
     let (claim, _) = dies(bench, "long enough", aftermath).await?;
     ran_out(bench, &claim).await?;
     bench.two.granted(&bench.attempt(&claim.name)).await.map(drop)
@@ -153,8 +153,8 @@ async fn c19_the_delay_counts_from_the_end(bench: &Bench) -> Check {
 async fn c19_the_longer_of_both_counts(bench: &Bench) -> Check {
     let long = bench.short() + 2 * bench.cooldown();
     for (text, aftermath) in [
-        ("delay", Aftermath { delay: 2 * bench.cooldown(), at_least: bench.short() + bench.cooldown() }),
-        ("least", Aftermath { delay: bench.cooldown(), at_least: long }),
+        ("delay", LockDelay { delay: 2 * bench.cooldown(), at_least: bench.short() + bench.cooldown() }),
+        ("least", LockDelay { delay: bench.cooldown(), at_least: long }),
     ] {
         let (claim, asked) = dies(bench, text, aftermath).await?;
         ran_out(bench, &claim).await?;
@@ -165,7 +165,7 @@ async fn c19_the_longer_of_both_counts(bench: &Bench) -> Check {
 }
 
 async fn c19_without_one_the_name_is_free_at_once(bench: &Bench) -> Check {
-    let (claim, _) = dies(bench, "free", Aftermath::NONE).await?;
+    let (claim, _) = dies(bench, "free", LockDelay::NONE).await?;
     ran_out(bench, &claim).await?;
     let seen = bench.two.is_deserted(&claim.name).await?;
     ensure!(seen.closed.is_none(), "it leaves nothing: {seen:?}");
@@ -208,7 +208,7 @@ async fn c19_who_waits_goes_when_it_opens(bench: &Bench) -> Check {
     };
     let left = bench.in_time("the start of the lock delay", claim.ttl, shut).await?;
     // The wait refreshes no queue entry, so it covers only the end of the delay.
-    let last = PLACE_LIFE / 4;
+    let last = WAITER_TTL / 4;
     bench.pass_asking(left.saturating_sub(last), &bench.two, &[&first, &second]).await?;
     let standing = bench.two.claim(&first).await?;
     if matches!(standing.state, State::Closed(_)) {
@@ -280,14 +280,14 @@ async fn c19_a_place_that_lapses_leaves_nothing(bench: &Bench) -> Check {
     bench.one.granted(&holder).await?;
     bench.two.waits(&Claim { aftermath: delayed(bench.long()), ..bench.fifo(&name) }).await?;
     let gone = || async { Ok(bench.two.inspect(&name).await?.waiters.is_empty().then_some(())) };
-    bench.in_time("the lapse of a place", PLACE_LIFE, gone).await?;
+    bench.in_time("the lapse of a place", WAITER_TTL, gone).await?;
     bench.one.end(&holder).await?;
     bench.two.granted(&bench.attempt(&name)).await.map(drop)
 }
 
 async fn c19_readers_who_live_go_on(bench: &Bench) -> Check {
     let name = name("readers")?;
-    let lives = Claim { share: Share::SHARED, ttl: 2 * bench.short(), ..bench.claim(&name) };
+    let lives = Claim { share: LockMode::SHARED, ttl: 2 * bench.short(), ..bench.claim(&name) };
     let dies = Claim {
         ttl: bench.short(),
         aftermath: delayed(bench.long()),
@@ -302,13 +302,13 @@ async fn c19_readers_who_live_go_on(bench: &Bench) -> Check {
     };
     bench.in_time("the end of a lease that nobody renews", dies.ttl, gone).await?;
     bench.one.kept(&lives, token).await?;
-    bench.two.shut(&Claim { share: Share::SHARED, ..bench.attempt(&name) }).await?;
+    bench.two.shut(&Claim { share: LockMode::SHARED, ..bench.attempt(&name) }).await?;
     bench.one.give_back(&lives).await
 }
 
 async fn c19_a_shorter_one_opens_nothing_early(bench: &Bench) -> Check {
     let name = name("longer")?;
-    let share = Share::SHARED;
+    let share = LockMode::SHARED;
     let dies =
         Claim { share, ttl: bench.short(), aftermath: delayed(bench.cooldown() / 4), ..bench.claim(&name) };
     let closes = Claim { share, ..bench.claim(&name) };
@@ -328,7 +328,7 @@ async fn c19_a_lease_that_went_to_another_owner_leaves_nothing(bench: &Bench) ->
     bench.two.give_back(&heir).await?;
     bench.one.granted(&bench.attempt(&old.name)).await?;
     // The successor's own lock delay applies.
-    let (old, asked) = dies(bench, "own", Aftermath::NONE).await?;
+    let (old, asked) = dies(bench, "own", LockDelay::NONE).await?;
     let aftermath = delayed(bench.cooldown());
     let heir = Claim { succeeds: Some(old.id), aftermath, ttl: old.ttl, ..bench.attempt(&old.name) };
     bench.two.granted(&heir).await?;
@@ -352,16 +352,16 @@ async fn c19_the_name_is_shut_for_several_at_once_too(bench: &Bench) -> Check {
 async fn c19_more_waits_for_it(bench: &Bench) -> Check {
     let name = name("more")?;
     let dies = Claim {
-        share: Share::SHARED,
+        share: LockMode::SHARED,
         ttl: bench.short(),
         aftermath: delayed(bench.cooldown()),
         ..bench.claim(&name)
     };
-    let mine = Claim { share: Share::UPGRADEABLE, ttl: 5 * bench.short(), ..bench.claim(&name) };
+    let mine = Claim { share: LockMode::UPGRADEABLE, ttl: 5 * bench.short(), ..bench.claim(&name) };
     let asked = bench.clock().now();
     bench.one.granted(&dies).await?;
     bench.two.granted(&mine).await?;
-    let writer = super::reshaping::changed(&mine, Share::EXCLUSIVE);
+    let writer = super::reshaping::changed(&mine, LockMode::EXCLUSIVE);
     let granted = || async {
         let state = bench.two.claim(&writer).await?.state;
         Ok(matches!(state, State::Granted(_)).then_some(()))

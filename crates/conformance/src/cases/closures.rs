@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Leave, Note, Release, Share, State};
+use leasehold_core::{Claim, LockMode, Note, Release, ReleaseMode, State};
 
 use crate::asking::Asking;
 use crate::fixture::{Bench, name};
@@ -38,8 +38,8 @@ async fn c13_a_shut_name_lets_nobody_in(bench: &Bench) -> Check {
     if may.queueing != leasehold_core::Queueing::Never {
         claims.push(bench.fifo(&shut.name));
     }
-    if may.shares == leasehold_core::Shares::Any {
-        claims.push(Claim { share: Share::SHARED, ..bench.attempt(&shut.name) });
+    if may.shares == leasehold_core::LockModeSupport::Any {
+        claims.push(Claim { share: LockMode::SHARED, ..bench.attempt(&shut.name) });
     }
     for claim in &claims {
         for client in [&bench.one, &bench.two] {
@@ -117,7 +117,7 @@ async fn c13_a_closure_is_shown(bench: &Bench) -> Check {
 
 async fn c13_only_a_holder_shuts(bench: &Bench) -> Check {
     let name = name("shut")?;
-    let leave = || Leave::Closed { lasting: bench.long(), note: Note::NONE };
+    let leave = || ReleaseMode::Closed { lasting: bench.long(), note: Note::NONE };
     let never = bench.claim(&name);
     let ended = bench.one.release(&name, never.id, leave()).await?;
     ensure!(ended == Release::NotHeld, "it never held: {ended:?}");
@@ -137,7 +137,7 @@ async fn c13_a_closure_for_no_time_is_none(bench: &Bench) -> Check {
 
 async fn c13_a_shorter_closure_opens_nothing_early(bench: &Bench) -> Check {
     let name = name("shut")?;
-    let reader = || Claim { share: Share::SHARED, ..bench.attempt(&name) };
+    let reader = || Claim { share: LockMode::SHARED, ..bench.attempt(&name) };
     let (long, short) = (reader(), reader());
     bench.one.granted(&long).await?;
     bench.one.granted(&short).await?;
@@ -150,7 +150,7 @@ async fn c13_a_shorter_closure_opens_nothing_early(bench: &Bench) -> Check {
 }
 
 fn permits(bench: &Bench, text: &str, take: u32, of: u32) -> Check<Claim> {
-    Ok(Claim { share: Share::permits(take, of)?, ..bench.claim(&name(text)?) })
+    Ok(Claim { share: LockMode::permits(take, of)?, ..bench.claim(&name(text)?) })
 }
 
 async fn refused(bench: &Bench, claim: &Claim) -> Check {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use leasehold_core::{
-    Claim, Effect, Error, Leave, LockName, Note, Op, Release, Renew, Renewal, State, Store,
+    Claim, Effect, Error, LockName, Note, Op, Release, ReleaseMode, Renew, Renewal, State, Store,
 };
 
 use crate::chaos::{Chaos, Mishap};
@@ -133,7 +133,7 @@ async fn c11_a_closing_release_dropped_at_any_poll_can_be_repeated(bench: &Bench
         round += 1;
         let claim = bench.claim(&name(&format!("drop:{round}"))?);
         bench.one.granted(&claim).await?;
-        let leave = || Leave::Closed { lasting: bench.long(), note: Note::NONE };
+        let leave = || ReleaseMode::Closed { lasting: bench.long(), note: Note::NONE };
         let release = bench.one.release(&claim.name, claim.id, leave());
         let finished = drop_after(polls, release).await.transpose()?.is_some();
         bench.one.release(&claim.name, claim.id, leave()).await?;
@@ -199,7 +199,7 @@ async fn c11_a_lost_reply_to_a_release_is_cured_by_asking_again(bench: &Bench) -
         let claim = bench.claim(&name);
         client.granted(&claim).await?;
         chaos.order(Op::Release, mishap);
-        unknown(client.release(&name, claim.id, Leave::Open).await)?;
+        unknown(client.release(&name, claim.id, ReleaseMode::Open).await)?;
         let ended = client.end(&claim).await?;
         ensure!(ended == then, "after {mishap:?} the second release says {ended:?}");
         bench.two.is_deserted(&name).await?;

@@ -1,6 +1,6 @@
 //! Clause 3: conflicting claims are never held together, and no waiter overtakes an earlier one.
 
-use leasehold_core::{Claim, LONG_WAIT, Share};
+use leasehold_core::{Claim, LONG_WAIT, LockMode};
 
 use crate::fixture::{Bench, name};
 use crate::{Check, ensure};
@@ -49,7 +49,7 @@ async fn c03_names_do_not_exclude_each_other(bench: &Bench) -> Check {
 
 async fn c03_readers_together_writers_alone(bench: &Bench) -> Check {
     let name = name("rw")?;
-    let reader = || Claim { share: Share::SHARED, ..bench.attempt(&name) };
+    let reader = || Claim { share: LockMode::SHARED, ..bench.attempt(&name) };
     let (first, second) = (reader(), reader());
     bench.one.granted(&first).await?;
     bench.two.granted(&second).await?;
@@ -68,7 +68,7 @@ async fn c03_readers_together_writers_alone(bench: &Bench) -> Check {
 async fn c03_permits_up_to_their_number(bench: &Bench) -> Check {
     let name = name("permits")?;
     let take =
-        |take| Ok::<_, crate::Failure>(Claim { share: Share::permits(take, 5)?, ..bench.attempt(&name) });
+        |take| Ok::<_, crate::Failure>(Claim { share: LockMode::permits(take, 5)?, ..bench.attempt(&name) });
     let (two, three) = (take(2)?, take(3)?);
     bench.one.granted(&two).await?;
     bench.two.waits(&take(4)?).await?;
@@ -84,11 +84,11 @@ async fn c03_permits_up_to_their_number(bench: &Bench) -> Check {
 
 async fn c03_permits_and_readers_exclude_a_writer(bench: &Bench) -> Check {
     let name = name("mixed")?;
-    let permit = Claim { share: Share::permits(1, 3)?, ..bench.attempt(&name) };
+    let permit = Claim { share: LockMode::permits(1, 3)?, ..bench.attempt(&name) };
     bench.one.granted(&permit).await?;
     bench.two.waits(&bench.attempt(&name)).await?;
     // While a permit is held, a reader counts as one of the three, because the tightest limit applies.
-    let reader = || Claim { share: Share::SHARED, ..bench.attempt(&name) };
+    let reader = || Claim { share: LockMode::SHARED, ..bench.attempt(&name) };
     bench.two.granted(&reader()).await?;
     bench.two.granted(&reader()).await?;
     bench.one.waits(&reader()).await?;
@@ -99,7 +99,7 @@ async fn c03_permits_and_readers_exclude_a_writer(bench: &Bench) -> Check {
 
 async fn c03_no_reader_passes_a_waiting_writer(bench: &Bench) -> Check {
     let name = name("rw")?;
-    let reader = || Claim { share: Share::SHARED, ..bench.fifo(&name) };
+    let reader = || Claim { share: LockMode::SHARED, ..bench.fifo(&name) };
     let (first, writer, second) = (reader(), bench.fifo(&name), reader());
     bench.one.granted(&first).await?;
     bench.one.waits(&writer).await?;
@@ -117,7 +117,8 @@ async fn c03_no_reader_passes_a_waiting_writer(bench: &Bench) -> Check {
 
 async fn c03_nobody_passes_who_needs_many_permits(bench: &Bench) -> Check {
     let name = name("permits")?;
-    let take = |take| Ok::<_, crate::Failure>(Claim { share: Share::permits(take, 3)?, ..bench.fifo(&name) });
+    let take =
+        |take| Ok::<_, crate::Failure>(Claim { share: LockMode::permits(take, 3)?, ..bench.fifo(&name) });
     let (small, all, late) = (take(1)?, take(3)?, take(1)?);
     bench.one.granted(&small).await?;
     bench.one.waits(&all).await?;
@@ -182,7 +183,7 @@ async fn c03_no_newcomer_passes_who_has_waited_long(bench: &Bench) -> Check {
 
 async fn c03_a_reader_behind_a_writer_goes_when_the_writer_withdraws(bench: &Bench) -> Check {
     let name = name("rw")?;
-    let reader = || Claim { share: Share::SHARED, ..bench.fifo(&name) };
+    let reader = || Claim { share: LockMode::SHARED, ..bench.fifo(&name) };
     let (first, writer, second) = (reader(), bench.fifo(&name), reader());
     bench.one.granted(&first).await?;
     bench.one.waits(&writer).await?;

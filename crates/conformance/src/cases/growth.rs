@@ -1,7 +1,7 @@
 //! Clause 17, upgrades: an upgrade waits for the other holders, goes ahead of all waiters, and keeps its
 //! lease meanwhile.
 
-use leasehold_core::{Claim, PLACE_LIFE, Share, State, Turn};
+use leasehold_core::{Claim, LockMode, QueuePolicy, State, WAITER_TTL};
 
 use super::reshaping::{changed, holds, reader};
 use super::waits::{ends_within, wakes};
@@ -35,17 +35,17 @@ struct InTheWay {
 }
 
 async fn in_the_way(bench: &Bench, text: &str) -> Check<InTheWay> {
-    let plain = holds(&bench.one, bench, text, Share::SHARED).await?;
-    let upgradeable = holds(&bench.two, bench, text, Share::UPGRADEABLE).await?;
-    let writer = changed(&upgradeable, Share::EXCLUSIVE);
+    let plain = holds(&bench.one, bench, text, LockMode::SHARED).await?;
+    let upgradeable = holds(&bench.two, bench, text, LockMode::UPGRADEABLE).await?;
+    let writer = changed(&upgradeable, LockMode::EXCLUSIVE);
     Ok(InTheWay { plain, upgradeable, writer })
 }
 
 async fn c17_more_gets_a_new_token_and_no_more_time(bench: &Bench) -> Check {
-    let upgradeable = Claim { share: Share::UPGRADEABLE, tokens: 3, ..bench.claim(&name("rw")?) };
+    let upgradeable = Claim { share: LockMode::UPGRADEABLE, tokens: 3, ..bench.claim(&name("rw")?) };
     let before = bench.one.granted(&upgradeable).await?;
     bench.pass(std::time::Duration::from_millis(20)).await;
-    let writer = changed(&upgradeable, Share::EXCLUSIVE);
+    let writer = changed(&upgradeable, LockMode::EXCLUSIVE);
     let grant = bench.one.granted(&writer).await?;
     let run = before.token.get() + u64::from(before.tokens);
     ensure!(
@@ -62,21 +62,22 @@ async fn c17_more_gets_a_new_token_and_no_more_time(bench: &Bench) -> Check {
 }
 
 async fn c17_a_renewal_under_way_knows_the_old_token_only(bench: &Bench) -> Check {
-    let upgradeable = holds(&bench.one, bench, "rw", Share::UPGRADEABLE).await?;
+    let upgradeable = holds(&bench.one, bench, "rw", LockMode::UPGRADEABLE).await?;
     let old = bench.one.granted(&upgradeable).await?.token;
-    let writer = changed(&upgradeable, Share::EXCLUSIVE);
+    let writer = changed(&upgradeable, LockMode::EXCLUSIVE);
     let token = bench.one.granted(&writer).await?.token;
     bench.one.kept(&upgradeable, old).await?;
     let holders = bench.two.inspect(&writer.name).await?.holders;
-    let shown = holders.len() == 1 && holders[0].token == Some(token) && holders[0].share == Share::EXCLUSIVE;
+    let shown =
+        holders.len() == 1 && holders[0].token == Some(token) && holders[0].share == LockMode::EXCLUSIVE;
     ensure!(shown, "a renewal gives neither token nor share back: {holders:?}");
     ensure!(bench.one.granted(&writer).await?.token == token, "it has the token that it got");
     Ok(())
 }
 
 async fn c17_more_asked_again_repeats_its_grant(bench: &Bench) -> Check {
-    let upgradeable = holds(&bench.one, bench, "rw", Share::UPGRADEABLE).await?;
-    let writer = changed(&upgradeable, Share::EXCLUSIVE);
+    let upgradeable = holds(&bench.one, bench, "rw", LockMode::UPGRADEABLE).await?;
+    let writer = changed(&upgradeable, LockMode::EXCLUSIVE);
     let first = bench.one.granted(&writer).await?;
     for client in [&bench.one, &bench.two] {
         let again = client.granted(&writer).await?;
@@ -127,7 +128,7 @@ async fn c17_the_wait_for_more_ends_with_a_release(bench: &Bench) -> Check {
 }
 
 async fn c17_the_wait_for_more_ends_with_a_step_down(bench: &Bench) -> Check {
-    let permits = |take| Share::permits(take, 5);
+    let permits = |take| LockMode::permits(take, 5);
     let other = holds(&bench.one, bench, "permits", permits(2)?).await?;
     let mine = holds(&bench.two, bench, "permits", permits(3)?).await?;
     let four = changed(&mine, permits(4)?);
@@ -138,11 +139,11 @@ async fn c17_the_wait_for_more_ends_with_a_step_down(bench: &Bench) -> Check {
 }
 
 async fn c17_the_wait_for_more_ends_when_the_lease_in_the_way_runs_out(bench: &Bench) -> Check {
-    let ttl = bench.short().min(PLACE_LIFE * 3 / 4).max(*bench.offer.capabilities.ttl.start());
+    let ttl = bench.short().min(WAITER_TTL * 3 / 4).max(*bench.offer.capabilities.ttl.start());
     let name = name("expiry")?;
-    bench.one.granted(&Claim { share: Share::SHARED, ttl, ..bench.claim(&name) }).await?;
-    let upgradeable = holds(&bench.two, bench, "expiry", Share::UPGRADEABLE).await?;
-    let writer = changed(&upgradeable, Share::EXCLUSIVE);
+    bench.one.granted(&Claim { share: LockMode::SHARED, ttl, ..bench.claim(&name) }).await?;
+    let upgradeable = holds(&bench.two, bench, "expiry", LockMode::UPGRADEABLE).await?;
+    let writer = changed(&upgradeable, LockMode::EXCLUSIVE);
     let cursor = bench.two.waits(&writer).await?;
     let wait = bench.two.changed(&name, &cursor);
     ends_within(bench, "the end of a wait for more behind a dead reader", ttl, wait).await?;
@@ -167,7 +168,7 @@ async fn c17_a_newcomer_stands_back_for_a_wish(bench: &Bench) -> Check {
 async fn c17_a_wish_goes_before_the_line(bench: &Bench) -> Check {
     let InTheWay { plain, writer, .. } = in_the_way(bench, "rw").await?;
     let (first, second) =
-        (bench.fifo(&plain.name), Claim { share: Share::SHARED, ..bench.fifo(&plain.name) });
+        (bench.fifo(&plain.name), Claim { share: LockMode::SHARED, ..bench.fifo(&plain.name) });
     bench.one.waits(&first).await?;
     bench.one.waits(&second).await?;
     bench.two.waits(&writer).await?;
@@ -183,7 +184,7 @@ async fn c17_a_wish_goes_before_the_line(bench: &Bench) -> Check {
 async fn c17_a_wish_given_up_lets_the_others_go(bench: &Bench) -> Check {
     let InTheWay { plain, writer, .. } = in_the_way(bench, "rw").await?;
     bench.one.waits(&writer).await?;
-    let waiter = Claim { share: Share::SHARED, ..bench.fifo(&plain.name) };
+    let waiter = Claim { share: LockMode::SHARED, ..bench.fifo(&plain.name) };
     let cursor = bench.two.waits(&waiter).await?;
     let token = bench
         .one
@@ -193,7 +194,7 @@ async fn c17_a_wish_given_up_lets_the_others_go(bench: &Bench) -> Check {
         .iter()
         .find(|e| e.id == writer.id)
         .and_then(|e| e.token);
-    let given_up = changed(&writer, Share::UPGRADEABLE);
+    let given_up = changed(&writer, LockMode::UPGRADEABLE);
     let gives_up = async {
         let grant = bench.one.granted(&given_up).await?;
         ensure!(Some(grant.token) == token, "it holds what it held: {grant:?}");
@@ -202,14 +203,14 @@ async fn c17_a_wish_given_up_lets_the_others_go(bench: &Bench) -> Check {
     wakes(bench, &waiter, &cursor, gives_up).await?;
     bench.two.granted(&waiter).await?;
     // Requesting the upgrade again makes it pending again.
-    bench.one.waits(&changed(&given_up, Share::EXCLUSIVE)).await?;
+    bench.one.waits(&changed(&given_up, LockMode::EXCLUSIVE)).await?;
     bench.two.waits(&reader(bench, "rw")?).await.map(drop)
 }
 
 async fn c17_a_wish_ends_with_its_lease(bench: &Bench) -> Check {
     let InTheWay { plain, writer, .. } = in_the_way(bench, "rw").await?;
     bench.one.waits(&writer).await?;
-    let waiter = Claim { share: Share::SHARED, ..bench.fifo(&plain.name) };
+    let waiter = Claim { share: LockMode::SHARED, ..bench.fifo(&plain.name) };
     let cursor = bench.two.waits(&waiter).await?;
     wakes(bench, &waiter, &cursor, async { bench.one.give_back(&writer).await }).await?;
     bench.two.granted(&waiter).await?;
@@ -221,22 +222,22 @@ async fn c17_a_wish_is_shown(bench: &Bench) -> Check {
     let cursor = bench.one.inspect(&plain.name).await?.cursor;
     let wishes = async { bench.two.waits(&writer).await.map(drop) };
     wakes(bench, &plain, &cursor, wishes).await?;
-    let shown = async || -> Check<Vec<(Share, Option<Share>)>> {
+    let shown = async || -> Check<Vec<(LockMode, Option<LockMode>)>> {
         let snapshot = bench.one.inspect(&plain.name).await?;
         ensure!(snapshot.waiters.is_empty(), "it holds, and waits in no line: {snapshot:?}");
         Ok(snapshot.holders.iter().map(|entry| (entry.share, entry.wanted)).collect())
     };
-    let wants = [(Share::SHARED, None), (Share::UPGRADEABLE, Some(Share::EXCLUSIVE))];
+    let wants = [(LockMode::SHARED, None), (LockMode::UPGRADEABLE, Some(LockMode::EXCLUSIVE))];
     ensure!(shown().await? == wants, "what it wants is shown: {:?}", shown().await?);
-    bench.two.granted(&changed(&writer, Share::UPGRADEABLE)).await?;
-    let rests = [(Share::SHARED, None), (upgradeable.share, None)];
+    bench.two.granted(&changed(&writer, LockMode::UPGRADEABLE)).await?;
+    let rests = [(LockMode::SHARED, None), (upgradeable.share, None)];
     ensure!(shown().await? == rests, "and gone when it is given up: {:?}", shown().await?);
     Ok(())
 }
 
 async fn c17_a_try_for_more_leaves_no_wish(bench: &Bench) -> Check {
     let InTheWay { plain, writer, .. } = in_the_way(bench, "rw").await?;
-    let attempt = Claim { turn: Turn::Now, ..writer.clone() };
+    let attempt = Claim { turn: QueuePolicy::Now, ..writer.clone() };
     let cursor = bench.two.waits(&attempt).await?;
     let other = reader(bench, "rw")?;
     bench.one.granted(&other).await?;
@@ -244,9 +245,9 @@ async fn c17_a_try_for_more_leaves_no_wish(bench: &Bench) -> Check {
     // The cursor of a failed try can still be waited on.
     bench.soon("a wait on what had changed before", bench.two.changed(&plain.name, &cursor)).await??;
     // The latest request wins, so a try cancels a pending upgrade.
-    let wish = changed(&writer, Share::EXCLUSIVE);
+    let wish = changed(&writer, LockMode::EXCLUSIVE);
     bench.two.waits(&wish).await?;
-    let last = Claim { turn: Turn::Now, ..changed(&wish, Share::EXCLUSIVE) };
+    let last = Claim { turn: QueuePolicy::Now, ..changed(&wish, LockMode::EXCLUSIVE) };
     bench.two.waits(&last).await?;
     bench.one.granted(&reader(bench, "rw")?).await?;
     Ok(())

@@ -1,6 +1,6 @@
 //! Clause 1: claims are idempotent in their id.
 
-use leasehold_core::{Claim, PLACE_LIFE, Release, SHORT_GRANT};
+use leasehold_core::{Claim, Release, SHORT_GRANT, WAITER_TTL};
 
 use crate::fixture::{Bench, name};
 use crate::{Check, ensure};
@@ -113,7 +113,7 @@ async fn c01_a_waiter_whose_place_is_gone_takes_a_new_one_at_the_end(bench: &Ben
         let waiters = bench.two.inspect(&name).await?.waiters;
         Ok(waiters.iter().all(|entry| entry.id != early.id).then_some(()))
     };
-    bench.in_time("the expiry of a queue entry", PLACE_LIFE, lapsed).await?;
+    bench.in_time("the expiry of a queue entry", WAITER_TTL, lapsed).await?;
     bench.one.waits(&early).await?;
     let waiters = bench.one.inspect(&name).await?.waiters;
     let order: Vec<_> = waiters.iter().map(|entry| entry.id).collect();

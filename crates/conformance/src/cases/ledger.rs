@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Ledger, LockName, Mark, MarkKind, MarkOutcome, Record, RecordId, RecordKind};
+use leasehold_core::{Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
 
 use crate::fixture::{Bench, name};
 use crate::{Check, Failure, ensure};
@@ -30,9 +30,9 @@ fn ledger(bench: &Bench) -> Check<(&dyn Ledger, &dyn Ledger)> {
     }
 }
 
-fn mark(bench: &Bench, name: &LockName, key: &str) -> Mark {
-    Mark {
-        kind: MarkKind::Once,
+fn mark(bench: &Bench, name: &LockName, key: &str) -> Marker {
+    Marker {
+        kind: MarkerKind::Once,
         name: name.clone(),
         key: key.to_owned(),
         by: "bench/1/c1".to_owned(),
@@ -45,10 +45,10 @@ fn mark(bench: &Bench, name: &LockName, key: &str) -> Mark {
 async fn ledger_a_mark_is_made_once(bench: &Bench) -> Check {
     let (one, two) = ledger(bench)?;
     let first = mark(bench, &name("report")?, "2025-06-03");
-    ensure!(one.mark(&first).await? == MarkOutcome::Made, "nothing stands yet");
-    let second = Mark { by: "bench/2/c2".to_owned(), text: String::new(), ..first.clone() };
+    ensure!(one.mark(&first).await? == MarkerOutcome::Made, "nothing stands yet");
+    let second = Marker { by: "bench/2/c2".to_owned(), text: String::new(), ..first.clone() };
     for ledger in [one, two] {
-        let MarkOutcome::Already(stands) = ledger.mark(&second).await? else {
+        let MarkerOutcome::Already(stands) = ledger.mark(&second).await? else {
             return Err(Failure::new("a mark was made although one stands"));
         };
         ensure!(stands.by == first.by && stands.text == first.text, "the first one stands: {stands:?}");
@@ -61,26 +61,26 @@ async fn ledger_marks_differ_by_kind_name_and_key(bench: &Bench) -> Check {
     let (one, two) = ledger(bench)?;
     let first = mark(bench, &name("report")?, "k");
     let others = [
-        Mark { kind: MarkKind::Pause, ..first.clone() },
-        Mark { kind: MarkKind::Overdue, ..first.clone() },
-        Mark { name: name("report2")?, ..first.clone() },
-        Mark { key: "K".to_owned(), ..first.clone() },
-        Mark { key: String::new(), ..first.clone() },
+        Marker { kind: MarkerKind::Pause, ..first.clone() },
+        Marker { kind: MarkerKind::Overdue, ..first.clone() },
+        Marker { name: name("report2")?, ..first.clone() },
+        Marker { key: "K".to_owned(), ..first.clone() },
+        Marker { key: String::new(), ..first.clone() },
     ];
     one.mark(&first).await?;
     for other in &others {
-        ensure!(two.mark(other).await? == MarkOutcome::Made, "{other:?} is another mark than {first:?}");
+        ensure!(two.mark(other).await? == MarkerOutcome::Made, "{other:?} is another mark than {first:?}");
     }
-    ensure!(two.marks(MarkKind::Pause, &first.name).await?.len() == 1, "one of that kind");
-    ensure!(two.marks(MarkKind::Once, &first.name).await?.len() == 3, "three keys of that kind");
+    ensure!(two.marks(MarkerKind::Pause, &first.name).await?.len() == 1, "one of that kind");
+    ensure!(two.marks(MarkerKind::Once, &first.name).await?.len() == 3, "three keys of that kind");
     Ok(())
 }
 
 async fn ledger_a_mark_ends_by_itself(bench: &Bench) -> Check {
     let (one, two) = ledger(bench)?;
-    let short = Mark { lasting: Duration::from_secs(1), ..mark(bench, &name("report")?, "k") };
+    let short = Marker { lasting: Duration::from_secs(1), ..mark(bench, &name("report")?, "k") };
     one.mark(&short).await?;
-    let again = || async { Ok((two.mark(&short).await? == MarkOutcome::Made).then_some(())) };
+    let again = || async { Ok((two.mark(&short).await? == MarkerOutcome::Made).then_some(())) };
     bench.in_time("the end of a mark", short.lasting, again).await
 }
 
@@ -91,7 +91,7 @@ async fn ledger_a_mark_can_be_taken_away(bench: &Bench) -> Check {
     ensure!(two.unmark(mark.kind, &mark.name, &mark.key).await?, "one stood");
     ensure!(!one.unmark(mark.kind, &mark.name, &mark.key).await?, "none stands any more");
     ensure!(one.marks(mark.kind, &mark.name).await?.is_empty(), "none stands any more");
-    ensure!(two.mark(&mark).await? == MarkOutcome::Made, "it may be made anew");
+    ensure!(two.mark(&mark).await? == MarkerOutcome::Made, "it may be made anew");
     Ok(())
 }
 
@@ -103,7 +103,7 @@ async fn ledger_no_mark_is_taken_away_unheard(bench: &Bench) -> Check {
     let makes = async {
         let mut made = 0;
         for _ in 0..TRIES * crate::seed::scale() {
-            made += u32::from(one.mark(&wanted).await? == MarkOutcome::Made);
+            made += u32::from(one.mark(&wanted).await? == MarkerOutcome::Made);
         }
         Ok::<_, Failure>(made)
     };
@@ -128,7 +128,7 @@ async fn ledger_marks_are_read_newest_first(bench: &Bench) -> Check {
         one.mark(&mark(bench, &name, key)).await?;
         bench.pass(Duration::from_millis(20)).await;
     }
-    let marks = two.marks(MarkKind::Once, &name).await?;
+    let marks = two.marks(MarkerKind::Once, &name).await?;
     let keys: Vec<_> = marks.iter().map(|mark| mark.key.as_str()).collect();
     ensure!(keys == ["c", "a", "b"], "newest first: {marks:?}");
     ensure!(marks[0].age < marks[2].age, "ages are told: {marks:?}");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Expiry, LockName, Note, PLACE_LIFE, Renew, Renewal, Tenure};
+use leasehold_core::{Claim, Expiry, LockName, Note, Renew, Renewal, Tenure, WAITER_TTL};
 
 use crate::fixture::{Bench, name};
 use crate::{Check, Failure, ensure};
@@ -44,7 +44,7 @@ async fn c15_looking_refreshes_no_place(bench: &Bench) -> Check {
     bench.one.granted(&holder).await?;
     bench.one.waits(&waiter).await?;
     let gone = || async { Ok(bench.two.inspect(&name).await?.waiters.is_empty().then_some(())) };
-    bench.in_time("the lapse of a place that is only looked at", PLACE_LIFE, gone).await
+    bench.in_time("the lapse of a place that is only looked at", WAITER_TTL, gone).await
 }
 
 async fn c15_holders_and_waiters_are_shown_as_they_are(bench: &Bench) -> Check {
@@ -67,7 +67,7 @@ async fn c15_holders_and_waiters_are_shown_as_they_are(bench: &Bench) -> Check {
     ensure!(shown.token == Some(token) && waits.token.is_none(), "{snapshot:?}");
     ensure!((shown.tenure, waits.tenure) == (1, 0), "the first tenure, and none: {snapshot:?}");
     // A queue entry that is tied to a session lasts as long as the session.
-    let place = if bench.offer.capabilities.expiry == Expiry::Session { waiter.ttl } else { PLACE_LIFE };
+    let place = if bench.offer.capabilities.expiry == Expiry::Session { waiter.ttl } else { WAITER_TTL };
     ensure!(shown.left <= holder.ttl && waits.left <= place, "{snapshot:?}");
     Ok(())
 }

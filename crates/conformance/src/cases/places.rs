@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, PLACE_LIFE, SHORT_GRANT, State};
+use leasehold_core::{Claim, SHORT_GRANT, State, WAITER_TTL};
 
 use crate::fixture::{Bench, name};
 use crate::{Check, ensure};
@@ -30,8 +30,8 @@ async fn c09_an_unrefreshed_place_lapses(bench: &Bench) -> Check {
         let gone = bench.two.inspect(&name).await?.waiters.is_empty();
         Ok(gone.then(|| bench.since(asked)))
     };
-    let after = bench.in_time("the lapse of a place", PLACE_LIFE, gone).await?;
-    ensure!(after >= PLACE_LIFE, "a place lives {PLACE_LIFE:?}, this one lapsed after {after:?}");
+    let after = bench.in_time("the lapse of a place", WAITER_TTL, gone).await?;
+    ensure!(after >= WAITER_TTL, "a place lives {WAITER_TTL:?}, this one lapsed after {after:?}");
     Ok(())
 }
 
@@ -41,7 +41,7 @@ async fn c09_a_refreshed_place_stays(bench: &Bench) -> Check {
     bench.one.granted(&holder).await?;
     let late = bench.fifo(&name);
     bench.one.waits(&waiter).await?;
-    bench.pass_asking(3 * PLACE_LIFE, &bench.one, &[&waiter, &late]).await?;
+    bench.pass_asking(3 * WAITER_TTL, &bench.one, &[&waiter, &late]).await?;
     let waiters = bench.two.inspect(&name).await?.waiters;
     let order: Vec<_> = waiters.iter().map(|entry| entry.id).collect();
     ensure!(order == [waiter.id, late.id], "whoever asks keeps its place: {waiters:?}");
@@ -67,7 +67,7 @@ async fn c09_a_dead_waiter_costs_two_seconds(bench: &Bench) -> Check {
     bench.one.waits(&dead).await?;
     bench.two.waits(&next).await?;
     bench.one.give_back(&holder).await?;
-    turn_comes(bench, &next, PLACE_LIFE).await
+    turn_comes(bench, &next, WAITER_TTL).await
 }
 
 async fn c09_many_dead_waiters_cost_no_more_than_one(bench: &Bench) -> Check {
@@ -79,7 +79,7 @@ async fn c09_many_dead_waiters_cost_no_more_than_one(bench: &Bench) -> Check {
     }
     bench.two.waits(&next).await?;
     bench.one.give_back(&holder).await?;
-    turn_comes(bench, &next, PLACE_LIFE).await
+    turn_comes(bench, &next, WAITER_TTL).await
 }
 
 /// Returns a waiter that has just been granted the lock.
@@ -139,7 +139,7 @@ async fn c09_the_line_keeps_its_order_when_places_lapse(bench: &Bench) -> Check 
         }
         Ok((bench.one.inspect(&name).await?.waiters.len() <= alive.len()).then_some(()))
     };
-    bench.in_time("the expiry of the dead waiters' entries", PLACE_LIFE, lapsed).await?;
+    bench.in_time("the expiry of the dead waiters' entries", WAITER_TTL, lapsed).await?;
     let waiters = bench.one.inspect(&name).await?.waiters;
     let order: Vec<_> = waiters.iter().map(|entry| entry.id).collect();
     ensure!(order == alive.map(|claim| claim.id), "the others keep their order: {waiters:?}");

@@ -1,7 +1,7 @@
 //! Clauses 7, 8 and 12: how long a grant lasts, what a renewal guarantees, and that only a claim's own id
 //! affects it.
 
-use leasehold_core::{Claim, Leave, Release, Renew, Renewal, Token};
+use leasehold_core::{Claim, Release, ReleaseMode, Renew, Renewal, Token};
 
 use crate::asking::Asking;
 use crate::fixture::{Bench, name};
@@ -207,7 +207,7 @@ async fn c12_nobody_else_releases_a_lease(bench: &Bench) -> Check {
     // Use the same owner, because only the id may count.
     let stranger = Claim { owner: holder.owner.clone(), ..bench.claim(&holder.name) };
     for client in [&bench.one, &bench.two] {
-        let ended = client.release(&holder.name, stranger.id, Leave::Open).await?;
+        let ended = client.release(&holder.name, stranger.id, ReleaseMode::Open).await?;
         ensure!(ended == Release::NotHeld, "a stranger's release should find nothing: {ended:?}");
     }
     bench.two.waits(&bench.attempt(&holder.name)).await?;

@@ -1,6 +1,6 @@
 //! Clause 18: a lease passes to a successor without the lock ever being free.
 
-use leasehold_core::{Claim, Op, Owner, Release, Renewal, Share, State, Turn};
+use leasehold_core::{Claim, LockMode, Op, Owner, QueuePolicy, Release, Renewal, State};
 
 use super::drops::{at_every_poll, chaos, unknown};
 use super::reshaping::{changed, holds, reader};
@@ -109,7 +109,7 @@ async fn c18_of_what_holds_nothing_there_is_nothing_to_take_over(bench: &Bench) 
     bench.two.is_deserted(&old.name).await?;
     let other = bench.claim(&old.name);
     bench.one.granted(&other).await?;
-    for turn in [Turn::Now, Turn::Any] {
+    for turn in [QueuePolicy::Now, QueuePolicy::Any] {
         bench.two.spent(&Claim { turn, ..heir(bench, &old) }).await?;
     }
     let seen = bench.two.inspect(&old.name).await?;
@@ -176,25 +176,25 @@ async fn c18_a_late_heir_takes_nothing_over(bench: &Bench) -> Check {
 }
 
 async fn c18_the_share_goes_over_as_it_is(bench: &Bench) -> Check {
-    let old = holds(&bench.one, bench, "heir", Share::SHARED).await?;
+    let old = holds(&bench.one, bench, "heir", LockMode::SHARED).await?;
     let other = reader(bench, "heir")?;
     bench.one.granted(&other).await?;
     // A successor cannot change the mode, because its retry after a lost response would look like a
     // conversion.
-    bench.two.refused(&Claim { share: Share::EXCLUSIVE, ..heir(bench, &old) }).await?;
+    bench.two.refused(&Claim { share: LockMode::EXCLUSIVE, ..heir(bench, &old) }).await?;
     let new = heir(bench, &old);
     bench.two.granted(&new).await?;
     bench.one.waits(&bench.attempt(&old.name)).await?;
     let holders = bench.one.inspect(&old.name).await?.holders;
-    ensure!(holders.len() == 2 && holders.iter().all(|e| e.share == Share::SHARED), "{holders:?}");
+    ensure!(holders.len() == 2 && holders.iter().all(|e| e.share == LockMode::SHARED), "{holders:?}");
     bench.two.give_back(&new).await?;
     bench.one.give_back(&other).await
 }
 
 async fn c18_a_wish_does_not_go_over(bench: &Bench) -> Check {
-    let plain = holds(&bench.one, bench, "heir", Share::SHARED).await?;
-    let old = holds(&bench.one, bench, "heir", Share::UPGRADEABLE).await?;
-    let wish = changed(&old, Share::EXCLUSIVE);
+    let plain = holds(&bench.one, bench, "heir", LockMode::SHARED).await?;
+    let old = holds(&bench.one, bench, "heir", LockMode::UPGRADEABLE).await?;
+    let wish = changed(&old, LockMode::EXCLUSIVE);
     bench.one.waits(&wish).await?;
     bench.two.waits(&reader(bench, "heir")?).await?;
     let new = heir(bench, &old);
@@ -203,10 +203,10 @@ async fn c18_a_wish_does_not_go_over(bench: &Bench) -> Check {
     bench.two.granted(&held_back).await?;
     bench.one.spent(&wish).await?;
     // The successor can request its own upgrade.
-    bench.one.waits(&changed(&new, Share::EXCLUSIVE)).await?;
+    bench.one.waits(&changed(&new, LockMode::EXCLUSIVE)).await?;
     bench.two.give_back(&held_back).await?;
     bench.one.give_back(&plain).await?;
-    bench.one.granted(&changed(&new, Share::EXCLUSIVE)).await.map(drop)
+    bench.one.granted(&changed(&new, LockMode::EXCLUSIVE)).await.map(drop)
 }
 
 async fn c18_a_lost_reply_is_cured_by_asking_again(bench: &Bench) -> Check {

@@ -1,6 +1,6 @@
 //! Clause 16: a batch of claims is granted atomically, or not at all and without leaving anything behind.
 
-use leasehold_core::{Claim, Code, LockName, Op, Share, Standing, State};
+use leasehold_core::{Claim, ClaimStatus, Code, LockMode, LockName, Op, State};
 
 use super::drops::{at_every_poll, chaos, unknown};
 use super::waits::wakes;
@@ -72,7 +72,7 @@ async fn c16_all_are_granted_in_one_step(bench: &Bench) -> Check {
 }
 
 /// Checks that the batch is blocked by the claim at index `at` and leaves no entry behind.
-async fn stopped_by(bench: &Bench, claims: &[Claim], at: usize) -> Check<Standing> {
+async fn stopped_by(bench: &Bench, claims: &[Claim], at: usize) -> Check<ClaimStatus> {
     let (index, standing) = bench.one.none(claims).await?;
     ensure!(index == at, "number {index} is told to be in the way, not {at}: {standing:?}");
     for (other, claim) in claims.iter().enumerate() {
@@ -179,9 +179,9 @@ async fn c16_two_claims_of_one_name_are_refused(bench: &Bench) -> Check {
     let mut names = vec!["a", "b", "a"];
     for _ in 0..2 {
         let mut claims = step(bench, &names)?;
-        if bench.offer.capabilities.shares == leasehold_core::Shares::Any {
+        if bench.offer.capabilities.shares == leasehold_core::LockModeSupport::Any {
             // Rejected even if the two modes are compatible, because a duplicate name is a caller's mistake.
-            claims.iter_mut().for_each(|claim| claim.share = Share::SHARED);
+            claims.iter_mut().for_each(|claim| claim.share = LockMode::SHARED);
         }
         let Err(error) = bench.one.claim_all(&claims).await else {
             return Err(Failure::new("a name was claimed twice in one step"));
@@ -212,8 +212,8 @@ async fn c16_a_late_one_ends_the_step(bench: &Bench) -> Check {
 
 async fn c16_another_number_of_permits_ends_the_step(bench: &Bench) -> Check {
     let mut claims = step(bench, &["a", "b"])?;
-    claims[1].share = Share::permits(1, 5)?;
-    let three = Claim { share: Share::permits(1, 3)?, ..bench.attempt(&claims[1].name) };
+    claims[1].share = LockMode::permits(1, 5)?;
+    let three = Claim { share: LockMode::permits(1, 3)?, ..bench.attempt(&claims[1].name) };
     bench.two.granted(&three).await?;
     let Err(error) = bench.one.claim_all(&claims).await else {
         return Err(Failure::new("permits of 3 and of 5 on one name went together"));
@@ -256,7 +256,7 @@ async fn c16_who_waits_for_one_of_them_is_woken(bench: &Bench) -> Check {
 async fn c16_readers_of_several_names_hold_together(bench: &Bench) -> Check {
     let readers = || -> Check<Vec<Claim>> {
         let claims = step(bench, &["a", "b"])?.into_iter();
-        Ok(claims.map(|claim| Claim { share: Share::SHARED, ..claim }).collect())
+        Ok(claims.map(|claim| Claim { share: LockMode::SHARED, ..claim }).collect())
     };
     let (first, second, writers) = (readers()?, readers()?, step(bench, &["b", "a"])?);
     bench.one.all(&first).await?;
@@ -272,7 +272,7 @@ async fn c16_two_in_opposite_order_never_hold_half_of_it(bench: &Bench) -> Check
     for round in 0..50 * crate::seed::scale() {
         let (first, second) = (step(bench, &["a", "m", "b"])?, step(bench, &["b", "m", "a"])?);
         let (one, two) = tokio::join!(bench.one.claim_all(&first), bench.two.claim_all(&second));
-        let all = |answer| matches!(answer, leasehold_core::Together::All(_));
+        let all = |answer| matches!(answer, leasehold_core::BatchResult::All(_));
         let (winner, loser) = match (all(one?), all(two?)) {
             (true, false) => (first, second),
             (false, true) => (second, first),

@@ -1,6 +1,6 @@
 //! Clause 4: a lock's tokens strictly increase with each grant.
 
-use leasehold_core::{Claim, Share, State, Token};
+use leasehold_core::{Claim, LockMode, State, Token};
 
 use crate::asking::Asking;
 use crate::fixture::{Bench, name};
@@ -72,7 +72,7 @@ async fn c04_tokens_rise_among_holders_together(bench: &Bench) -> Check {
     let mut last = None;
     for round in 0..5 {
         let client = if round % 2 == 0 { &bench.one } else { &bench.two };
-        let reader = Claim { share: Share::SHARED, ..bench.attempt(&name) };
+        let reader = Claim { share: LockMode::SHARED, ..bench.attempt(&name) };
         let token = client.granted(&reader).await?.token;
         last = Some(last.map_or(Ok(token), |last| rises(last, token))?);
     }

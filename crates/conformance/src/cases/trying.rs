@@ -56,7 +56,7 @@ async fn c02_a_try_may_be_tried_again(bench: &Bench) -> Check {
     bench.one.give_back(&holder).await?;
     // Reuse the id. It was never granted, so it is not spent.
     let grant = Asking::new(bench, &bench.two, attempt).gets().await?;
-    let other = Claim { turn: leasehold_core::Turn::Now, ..bench.claim(&name) };
+    let other = Claim { turn: leasehold_core::QueuePolicy::Now, ..bench.claim(&name) };
     let state = bench.one.claim(&other).await?.state;
     ensure!(matches!(state, State::Waiting { .. }), "two tries hold one name: {grant:?} and {state:?}");
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Leave, PLACE_LIFE, Share, State};
+use leasehold_core::{Claim, LockMode, ReleaseMode, State, WAITER_TTL};
 
 use crate::asking::Asking;
 use crate::fixture::{Bench, name};
@@ -72,7 +72,7 @@ pub(super) async fn wakes(
 
 async fn c05_a_withdrawal_ahead_ends_the_wait(bench: &Bench) -> Check {
     let name = name("wake")?;
-    let reader = || Claim { share: Share::SHARED, ..bench.fifo(&name) };
+    let reader = || Claim { share: LockMode::SHARED, ..bench.fifo(&name) };
     let (first, writer, second) = (reader(), bench.fifo(&name), reader());
     bench.one.granted(&first).await?;
     bench.one.waits(&writer).await?;
@@ -86,7 +86,7 @@ async fn c05_a_withdrawal_ahead_ends_the_wait(bench: &Bench) -> Check {
 async fn c05_each_departure_from_a_crowd_may_end_the_wait(bench: &Bench) -> Check {
     for leaves in 0..3 {
         let name = name(&format!("crowd:{leaves}"))?;
-        let take = |take| Ok::<_, Failure>(Claim { share: Share::permits(take, 3)?, ..bench.fifo(&name) });
+        let take = |take| Ok::<_, Failure>(Claim { share: LockMode::permits(take, 3)?, ..bench.fifo(&name) });
         let crowd = [take(1)?, take(1)?, take(1)?];
         for claim in &crowd {
             bench.one.granted(claim).await?;
@@ -229,7 +229,7 @@ async fn c05_nobody_is_woken_for_nothing(bench: &Bench) -> Check {
     let asked: u32 = asked.into_iter().sum::<Check<u32>>()?;
     // Allow two requests per waiter, and two more for occasional spurious wake-ups. In real time, each waiter
     // also asks again whenever its queue entry is about to expire.
-    let refreshes = u32::try_from(bench.since(begun).as_millis() / PLACE_LIFE.as_millis())?;
+    let refreshes = u32::try_from(bench.since(begun).as_millis() / WAITER_TTL.as_millis())?;
     ensure!(
         asked <= (4 + refreshes) * WAITERS,
         "{WAITERS} waiters asked {asked} times: they are woken for nothing"
@@ -268,7 +268,7 @@ pub(super) async fn ends_within(
 async fn c06_a_wait_ends_when_the_lease_ahead_runs_out(bench: &Bench) -> Check {
     let name = name("expiry")?;
     // Shorter than the waiter TTL, so that it is the lease's expiry that ends the wait.
-    let ttl = bench.short().min(PLACE_LIFE * 3 / 4).max(*bench.offer.capabilities.ttl.start());
+    let ttl = bench.short().min(WAITER_TTL * 3 / 4).max(*bench.offer.capabilities.ttl.start());
     let holder = Claim { ttl, ..bench.claim(&name) };
     let waiter = bench.fifo(&name);
     bench.one.granted(&holder).await?;
@@ -296,15 +296,15 @@ async fn c06_a_try_hears_that_the_lease_ran_out(bench: &Bench) -> Check {
 
 async fn c06_a_wait_ends_when_the_place_ahead_lapses(bench: &Bench) -> Check {
     let name = name("places")?;
-    let reader = || Claim { share: Share::SHARED, ..bench.fifo(&name) };
+    let reader = || Claim { share: LockMode::SHARED, ..bench.fifo(&name) };
     let (first, writer, second) = (reader(), bench.fifo(&name), reader());
     bench.one.granted(&first).await?;
     bench.one.waits(&writer).await?;
-    bench.pass(PLACE_LIFE / 2).await;
+    bench.pass(WAITER_TTL / 2).await;
     let cursor = bench.two.waits(&second).await?;
     let wait = bench.two.changed(&name, &cursor);
-    ends_within(bench, "the end of a wait behind a dead waiter", PLACE_LIFE, wait).await?;
-    acquires_within(bench, &second, PLACE_LIFE).await
+    ends_within(bench, "the end of a wait behind a dead waiter", WAITER_TTL, wait).await?;
+    acquires_within(bench, &second, WAITER_TTL).await
 }
 
 async fn c06_a_holder_hears_that_its_lease_ran_out(bench: &Bench) -> Check {
@@ -345,7 +345,7 @@ async fn c06_a_wait_ends_when_the_own_place_lapses(bench: &Bench) -> Check {
     bench.one.granted(&holder).await?;
     let cursor = bench.two.waits(&waiter).await?;
     let wait = bench.two.changed(&name, &cursor);
-    ends_within(bench, "the end of a wait whose place lapsed", PLACE_LIFE, wait).await?;
-    bench.one.release(&name, holder.id, Leave::Open).await?;
+    ends_within(bench, "the end of a wait whose place lapsed", WAITER_TTL, wait).await?;
+    bench.one.release(&name, holder.id, ReleaseMode::Open).await?;
     Ok(())
 }

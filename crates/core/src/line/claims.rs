@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    Held, LONG_WAIT, Line, Member, Moment, Overruled, PLACE_LIFE, SHORT_GRANT, Shut, TOMBSTONE_LIFE,
+    Held, LONG_WAIT, Moment, Queue, QueueEntry, Rejection, SHORT_GRANT, StoredCooldown, TOMBSTONE_TTL,
+    WAITER_TTL,
 };
 use crate::{
-    Aftermath, BootTime, Claim, ClaimId, Counter, Grant, Leave, Owner, Release, Renewal, Share, State,
-    Tenure, Token, Turn, Verdict, admit,
+    BootTime, Claim, ClaimId, Counter, Grant, LockDelay, LockMode, Owner, QueuePolicy, Release, ReleaseMode,
+    Renewal, State, Tenure, Token, Verdict, admit,
 };
 
-impl Line {
+impl Queue {
     /// Grants, queues or refreshes a claim. The queue must have been [swept](Self::sweep) at the same time
     /// `at`.
     ///
@@ -24,9 +25,9 @@ impl Line {
         claim: &Claim,
         counter: &mut Counter,
         life: Option<Arc<str>>,
-    ) -> Result<State, Overruled> {
+    ) -> Result<State, Rejection> {
         if claim.not_after.is_some_and(|last| at.wall > last) {
-            return Err(Overruled::Late);
+            return Err(Rejection::Late);
         }
         if self.tombstones.contains(claim.id) {
             return Ok(State::Spent);
@@ -41,14 +42,14 @@ impl Line {
         if let Some(index) = mine {
             let stands = self.members[index].share;
             if stands != claim.share {
-                return Err(Overruled::OtherShare { stands });
+                return Err(Rejection::OtherShare { stands });
             }
-            self.members[index].until = at.boot.after(PLACE_LIFE);
+            self.members[index].until = at.boot.after(WAITER_TTL);
             self.members[index].renewed = at.boot;
         }
         if let Some(theirs) = self.members.iter().map(|m| m.share).find(|share| claim.share.disagrees(*share))
         {
-            return Err(Overruled::Disagrees { theirs });
+            return Err(Rejection::Disagrees { theirs });
         }
         if let Some(shut) = &self.shut {
             let closure = shut.closure(at.boot);
@@ -83,7 +84,7 @@ impl Line {
         allowance: Duration,
         counter: &mut Counter,
         life: Option<Arc<str>>,
-    ) -> Result<State, Overruled> {
+    ) -> Result<State, Rejection> {
         let held = self.members.iter().any(|member| member.id == claim.id && member.held.is_some());
         let mut state = self.claim(at, claim, counter, life)?;
         if let Some(member) = self.members.iter_mut().find(|member| member.id == claim.id && !held) {
@@ -106,7 +107,7 @@ impl Line {
         mine: Option<usize>,
         counter: &mut Counter,
         life: Option<Arc<str>>,
-    ) -> Result<State, Overruled> {
+    ) -> Result<State, Rejection> {
         let (token, tokens) = match mint(at, claim, claim.tokens, counter)? {
             Minted::Run(token, tokens) => (token, tokens),
             Minted::Refused(state) => return Ok(state),
@@ -144,7 +145,7 @@ impl Line {
     }
 
     fn join(&mut self, now: BootTime, claim: &Claim, life: Option<Arc<str>>) -> Option<usize> {
-        let joins = claim.turn != Turn::Now || crate::fault!("try_leaves_place");
+        let joins = claim.turn != QueuePolicy::Now || crate::fault!("try_leaves_place");
         joins.then(|| self.push(now, claim, life))
     }
 
@@ -167,7 +168,7 @@ impl Line {
             not_after: _,
         } = claim;
         let place = self.members.iter().map(|member| member.place + 1).max().unwrap_or(1);
-        self.members.push(Member {
+        self.members.push(QueueEntry {
             id: *id,
             owner: Owner::clone(owner),
             share: *share,
@@ -179,7 +180,7 @@ impl Line {
             note: note.clone(),
             place,
             since: now,
-            until: now.after(PLACE_LIFE),
+            until: now.after(WAITER_TTL),
             renewed: now,
             held: None,
             anchored: *anchored,
@@ -199,19 +200,19 @@ impl Line {
         other < index || (other > index && holds)
     }
 
-    fn ahead_of(&self, index: usize) -> Vec<Share> {
+    fn ahead_of(&self, index: usize) -> Vec<LockMode> {
         let members = self.members.iter().enumerate();
         members.filter(|(other, _)| self.is_ahead(*other, index)).map(|(_, member)| member.claims()).collect()
     }
 
     /// Returns the shares that a claim must leave room for if it is not yet queued.
-    fn ahead_of_newcomer(&self, now: BootTime, turn: Turn) -> Vec<Share> {
-        let counts = |member: &&Member| {
+    fn ahead_of_newcomer(&self, now: BootTime, turn: QueuePolicy) -> Vec<LockMode> {
+        let counts = |member: &&QueueEntry| {
             let long = now.since(member.since) >= LONG_WAIT;
-            let queued = turn == Turn::Fifo || member.turn == Turn::Fifo || long;
+            let queued = turn == QueuePolicy::Fifo || member.turn == QueuePolicy::Fifo || long;
             member.held.is_some() || (queued && !crate::fault!("rule_ignores_line"))
         };
-        self.members.iter().filter(counts).map(Member::claims).collect()
+        self.members.iter().filter(counts).map(QueueEntry::claims).collect()
     }
 
     /// Returns the earliest expiry among the entries ahead.
@@ -225,12 +226,12 @@ impl Line {
     pub fn renew(&mut self, at: Moment, id: ClaimId, tenure: &Tenure) -> Renewal {
         let now = at.boot;
         let member = self.members.iter_mut().find(|member| member.id == id);
-        let Some(Member { held: Some(held), until, renewed, ttl, note, .. }) = member else {
+        let Some(QueueEntry { held: Some(held), until, renewed, ttl, note, .. }) = member else {
             if crate::fault!("renew_creates") {
                 return self.forge(at, id, tenure);
             }
             if crate::fault!("renew_without_asking") {
-                return Renewal::Kept { ttl: TOMBSTONE_LIFE, server_time: Some(at.wall) };
+                return Renewal::Kept { ttl: TOMBSTONE_TTL, server_time: Some(at.wall) };
             }
             return Renewal::Lost;
         };
@@ -248,19 +249,19 @@ impl Line {
     /// [mutant](mod@crate::fault) calls this.
     fn forge(&mut self, at: Moment, id: ClaimId, tenure: &Tenure) -> Renewal {
         let now = at.boot;
-        self.members.push(Member {
+        self.members.push(QueueEntry {
             id,
             owner: Owner::default(),
-            share: Share::EXCLUSIVE,
+            share: LockMode::EXCLUSIVE,
             wanted: None,
             reshape: 0,
-            turn: Turn::Any,
-            ttl: TOMBSTONE_LIFE,
-            aftermath: Aftermath::NONE,
+            turn: QueuePolicy::Any,
+            ttl: TOMBSTONE_TTL,
+            aftermath: LockDelay::NONE,
             note: tenure.note.clone(),
             place: self.members.iter().map(|member| member.place + 1).max().unwrap_or(1),
             since: now,
-            until: now.after(TOMBSTONE_LIFE),
+            until: now.after(TOMBSTONE_TTL),
             renewed: now,
             anchored: false,
             held: Some(Held {
@@ -273,16 +274,16 @@ impl Line {
             }),
             life: None,
         });
-        Renewal::Kept { ttl: TOMBSTONE_LIFE, server_time: Some(at.wall) }
+        Renewal::Kept { ttl: TOMBSTONE_TTL, server_time: Some(at.wall) }
     }
 
     /// Ends a claim, whether it is held, waiting or unknown. The queue must have been [swept](Self::sweep).
-    pub fn release(&mut self, now: BootTime, id: ClaimId, leave: Leave) -> Release {
-        let mine = |member: &Member| {
+    pub fn release(&mut self, now: BootTime, id: ClaimId, leave: ReleaseMode) -> Release {
+        let mine = |member: &QueueEntry| {
             member.id == id || (crate::fault!("release_ignores_id") && member.held.is_some())
         };
         if !crate::fault!("release_without_tombstone") {
-            self.bury(id, now.after(TOMBSTONE_LIFE));
+            self.bury(id, now.after(TOMBSTONE_TTL));
         }
         let Some(index) = self.members.iter().position(mine) else { return Release::NotHeld };
         let member = self.members.remove(index);
@@ -290,10 +291,10 @@ impl Line {
         if member.held.is_none() {
             return Release::Withdrawn;
         }
-        if let Leave::Closed { lasting, note } = leave {
-            let shut = Shut { until: now.after(lasting), by: member.owner, note };
+        if let ReleaseMode::Closed { lasting, note } = leave {
+            let shut = StoredCooldown { until: now.after(lasting), by: member.owner, note };
             let shut = Some(shut).filter(|_| !lasting.is_zero());
-            self.shut = self.shut.take().into_iter().chain(shut).reduce(Shut::longer);
+            self.shut = self.shut.take().into_iter().chain(shut).reduce(StoredCooldown::longer);
         }
         Release::Released
     }
@@ -321,7 +322,7 @@ pub(super) fn mint(
     claim: &Claim,
     tokens: u32,
     counter: &mut Counter,
-) -> Result<Minted, Overruled> {
+) -> Result<Minted, Rejection> {
     let wall = at.wall.as_micros();
     if let Some(proposed) = claim.proposed {
         return Ok(if counter.accept(wall, proposed) {
@@ -335,6 +336,6 @@ pub(super) fn mint(
     } else {
         counter.take(wall, claim.seen, tokens)
     };
-    let (token, tokens) = taken.ok_or(Overruled::NoTokenLeft)?;
+    let (token, tokens) = taken.ok_or(Rejection::NoTokenLeft)?;
     Ok(Minted::Run(token, tokens))
 }

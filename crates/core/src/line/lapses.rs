@@ -1,9 +1,9 @@
 //! Expiry of leases, queue entries and cooldowns, whether or not the queue has been swept.
 
-use super::{Line, Member, Ruling, Shut, TOMBSTONE_LIFE};
+use super::{Queue, QueueEntry, Readiness, StoredCooldown, TOMBSTONE_TTL};
 use crate::{BootTime, Note};
 
-impl Line {
+impl Queue {
     /// Compensates for a backward step of the clock. Stores that use a wall clock call this before every
     /// operation, including reads.
     ///
@@ -20,7 +20,7 @@ impl Line {
         let Self { members, shut, tombstones: _, version: _ } = self;
         // Tombstones are not adjusted: keeping them longer is harmless, and there may be a hundred thousand.
         let by = members.iter().map(|member| member.renewed).fold(*written, BootTime::max).since(now);
-        for Member { since, until, renewed, held, .. } in members {
+        for QueueEntry { since, until, renewed, held, .. } in members {
             let held = held.iter_mut().map(|held| &mut held.since);
             for date in [since, until, renewed].into_iter().chain(held) {
                 *date = date.before(by);
@@ -34,7 +34,7 @@ impl Line {
 
     /// Removes what has expired, and the entries for which `is_dead` is true. Call this before every other
     /// operation.
-    pub fn sweep(&mut self, now: BootTime, is_dead: impl Fn(&Member) -> bool) {
+    pub fn sweep(&mut self, now: BootTime, is_dead: impl Fn(&QueueEntry) -> bool) {
         self.version = self.version_once_swept(now, &is_dead);
         self.shut = self.shut_once_swept(now, &is_dead);
         let mut ended = Vec::new();
@@ -44,7 +44,7 @@ impl Line {
                 // Keep the tombstone long enough for a client that retries within its TTL to learn that the
                 // id is spent. Count from the end of the lease, not from this sweep, because a store may drop
                 // expired data by itself.
-                ended.push((member.id, member.until.min(now).after(member.ttl + TOMBSTONE_LIFE)));
+                ended.push((member.id, member.until.min(now).after(member.ttl + TOMBSTONE_TTL)));
             }
             !goes
         });
@@ -61,13 +61,13 @@ impl Line {
     }
 
     /// Returns the cooldown that would be in effect after a sweep.
-    pub(super) fn shut_at(&self, now: BootTime) -> Option<Shut> {
+    pub(super) fn shut_at(&self, now: BootTime) -> Option<StoredCooldown> {
         self.shut_once_swept(now, &|_| false)
     }
 
     /// Adds one for each expired claim and each ended cooldown, including cooldowns that were never stored.
     /// The result only increases with time, and is the same before and after a sweep.
-    fn version_once_swept(&self, now: BootTime, is_dead: &impl Fn(&Member) -> bool) -> u64 {
+    fn version_once_swept(&self, now: BootTime, is_dead: &impl Fn(&QueueEntry) -> bool) -> u64 {
         let over = self.members.iter().filter(|member| member.is_over(now, is_dead));
         let left = over.clone().filter_map(|member| member.shuts_until(now, is_dead));
         let closures = self.shut.iter().map(|shut| shut.until).chain(left);
@@ -75,28 +75,32 @@ impl Line {
         self.version + u64::try_from(steps).unwrap_or(u64::MAX)
     }
 
-    fn shut_once_swept(&self, now: BootTime, is_dead: &impl Fn(&Member) -> bool) -> Option<Shut> {
+    fn shut_once_swept(
+        &self,
+        now: BootTime,
+        is_dead: &impl Fn(&QueueEntry) -> bool,
+    ) -> Option<StoredCooldown> {
         let over = self.members.iter().filter(|member| member.is_over(now, is_dead));
         let left = over.filter_map(|member| {
             let until = member.shuts_until(now, is_dead)?;
-            Some(Shut { until, by: member.owner.clone(), note: Note::NONE })
+            Some(StoredCooldown { until, by: member.owner.clone(), note: Note::NONE })
         });
         let closures = self.shut.iter().cloned().chain(left);
-        closures.filter(|shut| shut.until > now).reduce(Shut::longer)
+        closures.filter(|shut| shut.until > now).reduce(StoredCooldown::longer)
     }
 
     /// Returns the next time that a lease, queue entry or cooldown expires.
-    pub(super) fn next_lapse(&self, now: BootTime) -> Ruling {
-        let lapsed = |member: &&Member| member.until <= now;
+    pub(super) fn next_lapse(&self, now: BootTime) -> Readiness {
+        let lapsed = |member: &&QueueEntry| member.until <= now;
         let left =
             self.members.iter().filter(lapsed).filter_map(|member| member.shuts_until(now, &|_| false));
         let ends = self.members.iter().map(|member| member.until).chain(left);
         let ends = ends.chain(self.shut.iter().map(|shut| shut.until));
-        ends.filter(|until| *until > now).min().map_or(Ruling::NotYet, Ruling::NotBefore)
+        ends.filter(|until| *until > now).min().map_or(Readiness::NotYet, Readiness::NotBefore)
     }
 }
 
-impl Member {
+impl QueueEntry {
     fn is_over(&self, now: BootTime, is_dead: &impl Fn(&Self) -> bool) -> bool {
         let lapses = self.held.is_some() || !crate::fault!("place_never_lapses");
         (self.until <= now && lapses) || is_dead(self)
@@ -118,26 +122,26 @@ mod tests {
     use std::time::Duration;
 
     use crate::{
-        Aftermath, BootTime, Claim, ClaimId, Counter, Leave, Line, LockName, Moment, Note, ServerTime, Share,
-        Turn,
+        BootTime, Claim, ClaimId, Counter, LockDelay, LockMode, LockName, Moment, Note, Queue, QueuePolicy,
+        ReleaseMode, ServerTime,
     };
 
     const TTL: Duration = Duration::from_secs(60);
     const HOUR: Duration = Duration::from_secs(3600);
     const START: BootTime = BootTime::from_nanos(10_000_000_000_000);
 
-    fn claim(line: &mut Line, id: u8, now: BootTime) {
+    fn claim(line: &mut Queue, id: u8, now: BootTime) {
         let claim = Claim {
             name: LockName::parse("a").unwrap(),
             id: ClaimId::from_bytes([id; 16]),
             owner: Arc::default(),
-            share: Share::EXCLUSIVE,
+            share: LockMode::EXCLUSIVE,
             reshape: 0,
-            turn: Turn::Any,
+            turn: QueuePolicy::Any,
             ttl: TTL,
             note: Note::NONE,
             anchored: false,
-            aftermath: Aftermath::NONE,
+            aftermath: LockDelay::NONE,
             succeeds: None,
             tokens: 1,
             seen: None,
@@ -150,7 +154,7 @@ mod tests {
 
     #[test]
     fn no_lease_outlasts_its_ttl_by_the_width_of_a_step_back() {
-        let mut line = Line::default();
+        let mut line = Queue::default();
         claim(&mut line, 7, START);
         let mut untouched = line.clone();
         let mut written = START;
@@ -170,7 +174,7 @@ mod tests {
     /// write reveals the step.
     #[test]
     fn nor_by_a_small_step_while_somebody_waits() {
-        let mut line = Line::default();
+        let mut line = Queue::default();
         claim(&mut line, 1, START);
         let asked = START.after(TTL / 2);
         claim(&mut line, 2, asked);
@@ -183,9 +187,9 @@ mod tests {
 
     #[test]
     fn no_name_stays_shut_for_the_width_of_a_step_back() {
-        let mut line = Line::default();
+        let mut line = Queue::default();
         claim(&mut line, 7, START);
-        let leave = Leave::Closed { lasting: TTL, note: Note::NONE };
+        let leave = ReleaseMode::Closed { lasting: TTL, note: Note::NONE };
         line.release(START, ClaimId::from_bytes([7; 16]), leave);
         let hour_before = START.before(HOUR);
         let mut written = START;

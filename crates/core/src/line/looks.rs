@@ -1,9 +1,9 @@
 //! Snapshots of a queue.
 
-use super::{Line, Member, Moment, Shut, Watch};
-use crate::{BootTime, Closure, Entry, LockName, Snapshot};
+use super::{Moment, Queue, QueueEntry, StoredCooldown, Watch};
+use crate::{BootTime, Cooldown, Entry, LockName, Snapshot};
 
-impl Line {
+impl Queue {
     /// Returns a snapshot of the queue without its expired entries.
     #[must_use]
     pub fn snapshot(&self, at: Moment, name: &LockName) -> Snapshot {
@@ -22,13 +22,13 @@ impl Line {
     }
 }
 
-impl Shut {
-    pub(super) fn closure(&self, now: BootTime) -> Closure {
-        Closure { left: self.until.since(now), by: self.by.clone(), note: self.note.clone() }
+impl StoredCooldown {
+    pub(super) fn closure(&self, now: BootTime) -> Cooldown {
+        Cooldown { left: self.until.since(now), by: self.by.clone(), note: self.note.clone() }
     }
 }
 
-impl Member {
+impl QueueEntry {
     fn entry(&self, now: BootTime) -> Entry {
         let held = self.held.as_ref();
         Entry {

@@ -1,10 +1,10 @@
 //! Reasons for rejecting a claim, and their error messages.
 
-use crate::{Claim, Code, ConfigError, Error, LockName, Op, Share, StoreError, StoreErrorKind};
+use crate::{Claim, Code, ConfigError, Error, LockMode, LockName, Op, StoreError, StoreErrorKind};
 
 /// The reason why a claim was rejected instead of granted or queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Overruled {
+pub enum Rejection {
     /// The claim arrived after its deadline, so its client has abandoned it.
     Late,
     /// The owner has changed the claim's share since this request was sent.
@@ -12,22 +12,22 @@ pub enum Overruled {
     /// Another claim on the lock uses a different number of permits.
     Disagrees {
         /// The other claim's share.
-        theirs: Share,
+        theirs: LockMode,
     },
     /// The holder asked to upgrade a share that several claims can hold. Two such upgrades would deadlock.
     CannotGrow {
         /// The held share.
-        held: Share,
+        held: LockMode,
     },
     /// The holder asked for a share with a different limit. A mutex cannot become one of three permits.
     OtherKind {
         /// The held share.
-        held: Share,
+        held: LockMode,
     },
     /// A claim cannot change its share while it waits or takes over a lease.
     OtherShare {
         /// The share that the queue has for the claim.
-        stands: Share,
+        stands: LockMode,
     },
     /// Another claim in the same batch has the same name.
     NamedTwice,
@@ -35,7 +35,7 @@ pub enum Overruled {
     NoTokenLeft,
 }
 
-impl Overruled {
+impl Rejection {
     /// Converts the rejection into the error for the caller.
     #[must_use]
     pub fn into_error(self, store: &str, claim: &Claim) -> Error {

@@ -1,10 +1,10 @@
 //! Converting a held lease to another share: upgrades and downgrades.
 
 use super::claims::{Minted, mint};
-use super::{Line, Member, Moment, Overruled};
-use crate::{BootTime, Claim, Counter, Grant, Share, State, Turn, Verdict, admit};
+use super::{Moment, Queue, QueueEntry, Rejection};
+use crate::{BootTime, Claim, Counter, Grant, LockMode, QueuePolicy, State, Verdict, admit};
 
-impl Line {
+impl Queue {
     /// Handles a claim that already holds the lock: a repeat or a conversion.
     pub(super) fn restate(
         &mut self,
@@ -12,24 +12,24 @@ impl Line {
         index: usize,
         claim: &Claim,
         counter: &mut Counter,
-    ) -> Result<State, Overruled> {
+    ) -> Result<State, Rejection> {
         let member = &mut self.members[index];
         let held = member.share;
         // Otherwise a delayed earlier request could downgrade the current writer without its knowledge.
         if claim.reshape < member.reshape && !crate::fault!("old_statement_counts") {
-            return Err(Overruled::Outdated);
+            return Err(Rejection::Outdated);
         }
         if held.disagrees(claim.share) {
-            return Err(Overruled::Disagrees { theirs: held });
+            return Err(Rejection::Disagrees { theirs: held });
         }
         // A smaller amount under a different limit may still conflict, such as two of three permits alongside
         // five readers.
         if held.of() != claim.share.of() {
-            return Err(Overruled::OtherKind { held });
+            return Err(Rejection::OtherKind { held });
         }
         if claim.share.take() > held.take() {
             if !held.excludes(held) && !crate::fault!("readers_upgrade") {
-                return Err(Overruled::CannotGrow { held });
+                return Err(Rejection::CannotGrow { held });
             }
             return self.grow(at, index, claim, counter);
         }
@@ -51,7 +51,7 @@ impl Line {
         index: usize,
         claim: &Claim,
         counter: &mut Counter,
-    ) -> Result<State, Overruled> {
+    ) -> Result<State, Rejection> {
         let others = self.other_holders(index, |_| true);
         let in_the_way = if let Some(shut) = &self.shut {
             // A reader that is presumed dead may still be reading, so an upgrade waits like a new
@@ -65,7 +65,7 @@ impl Line {
         };
         if let Some(state) = in_the_way {
             // A try leaves no pending upgrade, and cancels an earlier one: the latest request wins.
-            let wanted = (claim.turn != Turn::Now).then_some(claim.share);
+            let wanted = (claim.turn != QueuePolicy::Now).then_some(claim.share);
             let member = &mut self.members[index];
             member.reshape = claim.reshape;
             if std::mem::replace(&mut member.wanted, wanted) != wanted {
@@ -89,7 +89,7 @@ impl Line {
     }
 
     /// Returns the shares of the other holders for which `counts` is true.
-    pub(super) fn other_holders(&self, index: usize, counts: impl Fn(&Member) -> bool) -> Vec<Share> {
+    pub(super) fn other_holders(&self, index: usize, counts: impl Fn(&QueueEntry) -> bool) -> Vec<LockMode> {
         let members = self.members.iter().enumerate();
         let others = members.filter(|(other, member)| *other != index && member.held.is_some());
         others.filter(|(_, member)| counts(member)).map(|(_, member)| member.share).collect()

@@ -3,23 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Line, Moment, Ruling, Watch};
+use super::{Moment, Queue, Readiness, Watch};
 use crate::{
-    Aftermath, BootTime, Claim, ClaimId, Counter, Leave, LockName, Note, ServerTime, Share, State, Token,
-    Turn, Verdict, admit,
+    BootTime, Claim, ClaimId, Counter, LockDelay, LockMode, LockName, Note, QueuePolicy, ReleaseMode,
+    ServerTime, State, Token, Verdict, admit,
 };
 
 const TTL: Duration = Duration::from_secs(5);
 const DELAY: Duration = Duration::from_secs(3);
-const SHARES: [Share; 3] = [Share::SHARED, Share::UPGRADEABLE, Share::EXCLUSIVE];
-const TURNS: [Turn; 3] = [Turn::Now, Turn::Any, Turn::Fifo];
+const SHARES: [LockMode; 3] = [LockMode::SHARED, LockMode::UPGRADEABLE, LockMode::EXCLUSIVE];
+const TURNS: [QueuePolicy; 3] = [QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo];
 /// The number of claims in a scenario. Claim 2 has a lock delay.
 const CLAIMS: usize = 3;
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
     /// Submits a claim with this share.
-    State(usize, Share, Turn),
+    State(usize, LockMode, QueuePolicy),
     /// Resends a claim as it was before its last share change.
     Old(usize),
     Release(usize),
@@ -43,13 +43,13 @@ fn claim(id: u128, number: usize) -> Claim {
         name: LockName::parse("a").unwrap(),
         id: ClaimId::from_bytes(id.to_be_bytes()),
         owner: Arc::default(),
-        share: Share::SHARED,
+        share: LockMode::SHARED,
         reshape: 0,
-        turn: Turn::Any,
+        turn: QueuePolicy::Any,
         ttl: TTL,
         note: Note::NONE,
         anchored: false,
-        aftermath: Aftermath { delay, at_least: Duration::ZERO },
+        aftermath: LockDelay { delay, at_least: Duration::ZERO },
         succeeds: None,
         tokens: 2,
         seen: None,
@@ -61,7 +61,7 @@ fn claim(id: u128, number: usize) -> Claim {
 /// A scenario: a queue and the state of its clients.
 #[derive(Clone)]
 struct Story {
-    line: Line,
+    line: Queue,
     counter: Counter,
     now: BootTime,
     claims: [Claim; CLAIMS],
@@ -74,7 +74,7 @@ impl Story {
     fn new() -> Self {
         let claims = [0, 1, 2].map(|number| claim(1 + number as u128, number));
         let now = BootTime::from_nanos(1_000_000_000);
-        let (line, counter, highest) = (Line::default(), Counter::default(), None);
+        let (line, counter, highest) = (Queue::default(), Counter::default(), None);
         Self { line, counter, now, claims, ids: 10, highest, told: Vec::new() }
     }
 
@@ -82,7 +82,7 @@ impl Story {
         Moment { boot: self.now, wall: ServerTime::from_micros(self.now.as_nanos() / 1000) }
     }
 
-    fn held(&self, claim: &Claim) -> Option<(Share, Token)> {
+    fn held(&self, claim: &Claim) -> Option<(LockMode, Token)> {
         let member = self.line.members.iter().find(|member| member.id == claim.id)?;
         Some((member.share, member.held.as_ref()?.first))
     }
@@ -104,7 +104,11 @@ impl Story {
             Step::Old(number) => {
                 let claim = &self.claims[number];
                 if let Some(reshape) = claim.reshape.checked_sub(1) {
-                    let share = if claim.share == Share::SHARED { Share::UPGRADEABLE } else { Share::SHARED };
+                    let share = if claim.share == LockMode::SHARED {
+                        LockMode::UPGRADEABLE
+                    } else {
+                        LockMode::SHARED
+                    };
                     let old = Claim { share, reshape, ..claim.clone() };
                     let before = self.held(&old);
                     self.state(&old);
@@ -115,7 +119,7 @@ impl Story {
             }
             Step::Release(number) => {
                 let id = self.claims[number].id;
-                self.line.release(self.now, id, Leave::Open);
+                self.line.release(self.now, id, ReleaseMode::Open);
                 assert!(self.line.members.iter().all(|member| member.id != id), "{:?}", self.told);
                 self.renew_id(number, None);
             }
@@ -155,7 +159,7 @@ impl Story {
                 let fits = claim.succeeds.is_some() || held.is_some() || {
                     let others =
                         self.line.members.iter().filter(|other| other.id != claim.id && other.held.is_some());
-                    let others: Vec<Share> = others.map(super::Member::claims).collect();
+                    let others: Vec<LockMode> = others.map(super::QueueEntry::claims).collect();
                     admit(&others, claim.share) == Verdict::Admit
                 };
                 assert!(fits, "a new claim must wait behind a pending upgrade: {told:?}");
@@ -172,7 +176,7 @@ impl Story {
                 let stood =
                     before.members.iter().any(|member| member.id == claim.id && member.held.is_none());
                 assert!(
-                    claim.turn != Turn::Now || !stands || stood,
+                    claim.turn != QueuePolicy::Now || !stands || stood,
                     "a failed try must leave no entry: {told:?}"
                 );
             }
@@ -202,7 +206,7 @@ impl Story {
         // A waiter is woken if and only if it is its turn.
         let woken: Vec<ClaimId> = line.ready().map(|member| member.id).collect();
         for member in line.members.iter().filter(|member| member.held.is_none() || member.wanted.is_some()) {
-            let ready = line.rule(self.now, Watch::Turn(member.id)) == Ruling::Ready;
+            let ready = line.rule(self.now, Watch::Turn(member.id)) == Readiness::Ready;
             assert_eq!(ready, woken.contains(&member.id), "{member:?} of {line:?}: {told:?}");
         }
         // Either a waiter can proceed, or it is blocked by something that will expire.
@@ -215,7 +219,7 @@ impl Story {
     fn pass(&mut self, by: Duration) {
         let name = LockName::parse("a").unwrap();
         let end = self.now.after(by);
-        let look = |line: &Line, at| {
+        let look = |line: &Queue, at| {
             let seen = line.snapshot(at, &name);
             (seen.holders, seen.waiters.len(), seen.closed.map(|closed| closed.by), seen.cursor)
         };

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::claims::{Minted, mint};
-use super::{Held, Line, Member, Moment, Overruled, TOMBSTONE_LIFE};
+use super::{Held, Moment, Queue, QueueEntry, Rejection, TOMBSTONE_TTL};
 use crate::{Claim, ClaimId, Counter, Grant, State};
 
-impl Line {
+impl Queue {
     /// Replaces the holder `old` with `claim`, which may have been waiting.
     pub(super) fn succeed(
         &mut self,
@@ -15,20 +15,20 @@ impl Line {
         claim: &Claim,
         counter: &mut Counter,
         life: Option<Arc<str>>,
-    ) -> Result<State, Overruled> {
-        let holds = |member: &Member| member.id == old && member.held.is_some();
+    ) -> Result<State, Rejection> {
+        let holds = |member: &QueueEntry| member.id == old && member.held.is_some();
         let held = self.members.iter().find(|member| holds(member));
         let Some((stands, place, old_ttl)) = held.map(|member| (member.share, member.place, member.ttl))
         else {
             // The result is final: a duplicate of this request must not take over a later grant to the old
             // id.
             self.withdraw(claim.id);
-            self.bury(claim.id, at.boot.after(TOMBSTONE_LIFE));
+            self.bury(claim.id, at.boot.after(TOMBSTONE_TTL));
             return Ok(State::Spent);
         };
         // Otherwise a retry after a lost response would change the share.
         if stands != claim.share {
-            return Err(Overruled::OtherShare { stands });
+            return Err(Rejection::OtherShare { stands });
         }
         let (token, tokens) = match mint(at, claim, claim.tokens, counter)? {
             Minted::Run(token, tokens) => (token, tokens),
@@ -54,7 +54,7 @@ impl Line {
         let held = Held { token, first: token, run: tokens, since: at.boot, renewals: 0, tenure: 1 };
         let (since, renewed, until) = (at.boot, at.boot, at.boot.after(ttl));
         let held = Some(held);
-        let heir = Member {
+        let heir = QueueEntry {
             id,
             owner: Arc::unwrap_or_clone(owner),
             share,
@@ -78,7 +78,7 @@ impl Line {
             self.members.insert(at_old + 1, heir);
         } else {
             self.members[at_old] = heir;
-            self.bury(old, at.boot.after(old_ttl + TOMBSTONE_LIFE));
+            self.bury(old, at.boot.after(old_ttl + TOMBSTONE_TTL));
         }
         self.version += 1;
         Ok(State::Granted(Grant { token, tokens, ttl }))

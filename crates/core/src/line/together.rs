@@ -3,12 +3,12 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use super::{Line, Member, Moment, Overruled, Shut};
-use crate::{BootTime, Claim, ClaimId, Counter, LockName, State, Turn};
+use super::{Moment, Queue, QueueEntry, Rejection, StoredCooldown};
+use crate::{BootTime, Claim, ClaimId, Counter, LockName, QueuePolicy, State};
 
 /// The result of a batch of claims.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Joint {
+pub enum BatchState {
     /// All claims are granted.
     All(Vec<State>),
     /// This request granted no claim, and the queues are unchanged.
@@ -20,7 +20,7 @@ pub enum Joint {
     },
 }
 
-impl Line {
+impl Queue {
     /// Grants all claims or none, each on the queue paired with it. The queues must have been
     /// [swept](Self::sweep) at the same time `at`.
     ///
@@ -32,9 +32,9 @@ impl Line {
         pairs: &mut [(Self, &Claim)],
         counter: &mut Counter,
         life: Option<&Arc<str>>,
-    ) -> Result<Joint, (usize, Overruled)> {
+    ) -> Result<BatchState, (usize, Rejection)> {
         if let Some(index) = named_twice(pairs.iter().map(|(_, claim)| &claim.name)) {
-            return Err((index, Overruled::NamedTwice));
+            return Err((index, Rejection::NamedTwice));
         }
         let before: Vec<Before> = pairs.iter().map(|(line, claim)| Before::of(line, claim)).collect();
         let counted = *counter;
@@ -42,17 +42,17 @@ impl Line {
         let mut failed = None;
         for (index, (line, claim)) in pairs.iter_mut().enumerate() {
             // Ignore the queue policy: an entry left in one queue would be a partial result.
-            let now = Claim { turn: Turn::Now, ..(*claim).clone() };
+            let now = Claim { turn: QueuePolicy::Now, ..(*claim).clone() };
             match line.claim(at, &now, counter, life.cloned()) {
                 Ok(state @ State::Granted(_)) => states.push(state),
-                Ok(state) => failed = Some(Ok(Joint::None { index, state })),
+                Ok(state) => failed = Some(Ok(BatchState::None { index, state })),
                 Err(overruled) => failed = Some(Err((index, overruled))),
             }
             if failed.is_some() {
                 break;
             }
         }
-        let Some(answer) = failed else { return Ok(Joint::All(states)) };
+        let Some(answer) = failed else { return Ok(BatchState::All(states)) };
         if !crate::fault!("half_of_all_stays") {
             for ((line, _), before) in pairs.iter_mut().zip(before) {
                 before.restore(line);
@@ -73,21 +73,21 @@ pub(crate) fn named_twice<'a>(names: impl Iterator<Item = &'a LockName>) -> Opti
 /// A queue's state for rollback. Includes only the tombstones that the claim can change: a busy lock has
 /// thousands.
 struct Before {
-    members: Vec<Member>,
-    shut: Option<Shut>,
+    members: Vec<QueueEntry>,
+    shut: Option<StoredCooldown>,
     version: u64,
     tombstones: Vec<(ClaimId, Option<BootTime>)>,
 }
 
 impl Before {
-    fn of(line: &Line, claim: &Claim) -> Self {
-        let Line { members, shut, tombstones, version } = line;
+    fn of(line: &Queue, claim: &Claim) -> Self {
+        let Queue { members, shut, tombstones, version } = line;
         let ids = [Some(claim.id), claim.succeeds].into_iter().flatten();
         let tombstones = ids.map(|id| (id, tombstones.until(id))).collect();
         Self { members: members.clone(), shut: shut.clone(), version: *version, tombstones }
     }
 
-    fn restore(self, line: &mut Line) {
+    fn restore(self, line: &mut Queue) {
         let Self { members, shut, version, tombstones } = self;
         (line.members, line.shut, line.version) = (members, shut, version);
         for (id, until) in tombstones {

@@ -1,7 +1,7 @@
 //! Decides which waiters can proceed, and when the others should check again.
 
-use super::{Line, Member};
-use crate::{BootTime, ClaimId, Cursor, Share, State, Verdict, admit};
+use super::{Queue, QueueEntry};
+use crate::{BootTime, ClaimId, Cursor, LockMode, State, Verdict, admit};
 
 /// The condition that a wait is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Watch {
 
 /// Whether a wait is over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ruling {
+pub enum Readiness {
     /// The wait is over: repeat the request.
     Ready,
     /// The wait is not over. Check again by this time, when a blocking entry or cooldown may expire.
@@ -53,17 +53,17 @@ pub enum Ruling {
     NotYet,
 }
 
-impl Line {
+impl Queue {
     /// Returns the waiters and pending upgrades that can now be granted, and so should be woken.
-    pub fn ready(&self) -> impl Iterator<Item = &Member> {
+    pub fn ready(&self) -> impl Iterator<Item = &QueueEntry> {
         let open = self.shut.is_none() && !crate::fault!("wake_nobody");
-        let mut ahead: Vec<Share> = Vec::new();
-        let mut waiters: Vec<&Member> = Vec::new();
+        let mut ahead: Vec<LockMode> = Vec::new();
+        let mut waiters: Vec<&QueueEntry> = Vec::new();
         for member in self.members.iter().filter(|_| open) {
             if member.held.is_some() { ahead.push(member.claims()) } else { waiters.push(member) }
         }
         // `ahead` only grows. Once it fills even the widest limit, no later waiter can be admitted.
-        let full = |ahead: &[Share]| admit(ahead, Share::SHARED) != Verdict::Admit;
+        let full = |ahead: &[LockMode]| admit(ahead, LockMode::SHARED) != Verdict::Admit;
         let growing = self.members.iter().enumerate().filter(move |(index, member)| {
             let fits = |wanted| admit(&self.other_holders(*index, |_| true), wanted) == Verdict::Admit;
             open && member.held.is_some() && member.wanted.is_some_and(fits)
@@ -84,61 +84,63 @@ impl Line {
 
     /// Decides whether a wait is over. The queue need not have been swept.
     #[must_use]
-    pub fn rule(&self, now: BootTime, watch: Watch) -> Ruling {
+    pub fn rule(&self, now: BootTime, watch: Watch) -> Readiness {
         let wakes = !crate::fault!("wake_nobody");
         match watch {
-            Watch::Any(version) if self.version_at(now) != version && wakes => Ruling::Ready,
+            Watch::Any(version) if self.version_at(now) != version && wakes => Readiness::Ready,
             Watch::Any(_) => self.next_lapse(now),
             Watch::Hold(id) => match self.members.iter().find(|member| member.id == id) {
                 Some(member) if member.held.is_some() && member.until > now => {
-                    Ruling::NotBefore(member.until)
+                    Readiness::NotBefore(member.until)
                 }
-                _ => Ruling::Ready,
+                _ => Readiness::Ready,
             },
             Watch::Turn(id) => self.rule_turn(now, id, wakes),
         }
     }
 
-    fn rule_turn(&self, now: BootTime, id: ClaimId, wakes: bool) -> Ruling {
+    fn rule_turn(&self, now: BootTime, id: ClaimId, wakes: bool) -> Readiness {
         let Some(index) = self.members.iter().position(|member| member.id == id) else {
-            return Ruling::Ready;
+            return Readiness::Ready;
         };
         let mine = &self.members[index];
         if mine.until <= now {
-            return Ruling::Ready;
+            return Readiness::Ready;
         }
         if mine.held.is_some() {
-            return mine.wanted.map_or(Ruling::Ready, |wanted| self.rule_growth(now, index, wanted, wakes));
+            return mine
+                .wanted
+                .map_or(Readiness::Ready, |wanted| self.rule_growth(now, index, wanted, wakes));
         }
         if let Some(shut) = self.shut_at(now) {
-            return Ruling::NotBefore(shut.until.min(mine.until));
+            return Readiness::NotBefore(shut.until.min(mine.until));
         }
         let members = self.members.iter().enumerate();
         let ahead = members.filter(|(other, _)| self.is_ahead(*other, index)).map(|(_, member)| member);
         let (lapsed, stand): (Vec<_>, Vec<_>) = ahead.partition(|member| member.until <= now);
-        let shares: Vec<Share> = stand.iter().map(|member| member.claims()).collect();
+        let shares: Vec<LockMode> = stand.iter().map(|member| member.claims()).collect();
         let admitted = admit(&shares, mine.share) == Verdict::Admit;
         if admitted && wakes && (lapsed.is_empty() || !crate::fault!("expiry_wakes_nobody")) {
-            return Ruling::Ready;
+            return Readiness::Ready;
         }
         if crate::fault!("expiry_wakes_nobody") || !wakes {
-            return Ruling::NotYet;
+            return Readiness::NotYet;
         }
         // Include the waiter's own entry, which is dropped unless it is refreshed in time.
         let until = stand.iter().map(|member| member.until).fold(mine.until, BootTime::min);
-        Ruling::NotBefore(until)
+        Readiness::NotBefore(until)
     }
 
-    fn rule_growth(&self, now: BootTime, index: usize, wanted: Share, wakes: bool) -> Ruling {
+    fn rule_growth(&self, now: BootTime, index: usize, wanted: LockMode, wakes: bool) -> Readiness {
         if let Some(shut) = self.shut_at(now) {
-            return Ruling::NotBefore(shut.until.min(self.members[index].until));
+            return Readiness::NotBefore(shut.until.min(self.members[index].until));
         }
         let stand = self.other_holders(index, |member| member.until > now);
         if admit(&stand, wanted) == Verdict::Admit && wakes {
-            return Ruling::Ready;
+            return Readiness::Ready;
         }
         let ends = self.members.iter().filter(|member| member.held.is_some()).map(|member| member.until);
-        ends.filter(|until| *until > now).min().map_or(Ruling::NotYet, Ruling::NotBefore)
+        ends.filter(|until| *until > now).min().map_or(Readiness::NotYet, Readiness::NotBefore)
     }
 
     /// Returns the condition that a claim should wait for after getting this response.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_conformance::by_hand::{PATIENCE, claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Aftermath, Claim, Clock, Doctor, Doubt, Health, Leave, LockName, Note, Release, Renewal, State, Store,
-    Token, Turn,
+    Claim, Clock, Doctor, Health, LockDelay, LockName, Note, QueuePolicy, Release, ReleaseMode, Renewal,
+    State, Store, SuspectedLoss, Token,
 };
 use leasehold_etcd::EtcdStore;
 use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
@@ -59,7 +59,7 @@ async fn a_lease_that_is_revoked_by_hand_is_doubted_at_once_and_lost() {
     let revoke = async { revoke(&server, "job", token) };
     let (heard, ()) = soon("word of the end", async { tokio::join!(change, revoke) }).await;
     heard.unwrap();
-    assert_eq!(soon("doubt", store.doubt()).await, Doubt::Cut);
+    assert_eq!(soon("doubt", store.doubt()).await, SuspectedLoss::Cut);
     assert_eq!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost);
     end(&store, &waiting).await;
 }
@@ -85,14 +85,14 @@ async fn an_unclean_end_leaves_the_name_shut_for_as_long_as_was_asked() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
     let (hour, minute) = (Duration::from_secs(3600), Duration::from_secs(60));
-    let at_least = Aftermath { at_least: hour, ..Aftermath::NONE };
-    let delay = Aftermath { delay: hour, ..Aftermath::NONE };
+    let at_least = LockDelay { at_least: hour, ..LockDelay::NONE };
+    let delay = LockDelay { delay: hour, ..LockDelay::NONE };
     for (name, aftermath) in [("least", at_least), ("delay", delay)] {
         let held = Claim { aftermath, ..claim(name) };
         let token = granted(&store, &held).await;
         assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
         revoke(&server, name, token);
-        let state = store.claim(&Claim { turn: Turn::Now, ..claim(name) }).await.unwrap().state;
+        let state = store.claim(&Claim { turn: QueuePolicy::Now, ..claim(name) }).await.unwrap().state;
         let State::Closed(closure) = state else {
             panic!("{name}: no cooldown after an unclean end: {state:?}")
         };
@@ -155,7 +155,7 @@ async fn names_that_start_alike_are_locks_of_their_own() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
     for name in ["ab", "a", "a/b", "a:b", "a%2Fb"] {
-        let state = store.claim(&Claim { turn: Turn::Now, ..claim(name) }).await.unwrap().state;
+        let state = store.claim(&Claim { turn: QueuePolicy::Now, ..claim(name) }).await.unwrap().state;
         assert!(
             matches!(state, State::Granted(_)),
             "{name} is blocked by a lock with another name: {state:?}"
@@ -169,7 +169,7 @@ async fn a_closure_keeps_out_whoever_knows_the_line_only() {
     let store = open(&url(&server));
     let held = claim("job");
     granted(&store, &held).await;
-    let leave = Leave::Closed { lasting: Duration::from_secs(30), note: Note::NONE };
+    let leave = ReleaseMode::Closed { lasting: Duration::from_secs(30), note: Note::NONE };
     store.release(&held.name, held.id, leave).await.unwrap();
     // Third-party mutexes wait for every key that precedes theirs.
     assert!(keys(&server, "lock/job/", "lock/job0").contains(&base64("lock/job/+shut")));
@@ -187,11 +187,11 @@ async fn what_is_given_up_leaves_no_key_and_no_lease() {
     let few = leases(&server).len();
     for round in 0..3 {
         let hour = Duration::from_secs(3600);
-        let aftermath = Aftermath { delay: hour, at_least: hour };
+        let aftermath = LockDelay { delay: hour, at_least: hour };
         let (held, waiting, tried) = (Claim { aftermath, ..claim("job") }, claim("job"), claim("job"));
         let token = granted(&store, &held).await;
         waits(&store, &waiting).await;
-        waits(&store, &Claim { turn: Turn::Now, ..tried }).await;
+        waits(&store, &Claim { turn: QueuePolicy::Now, ..tried }).await;
         renewed(&store, &held, token).await.unwrap();
         assert_eq!(end(&store, &waiting).await, Release::Withdrawn);
         assert_eq!(end(&store, &held).await, Release::Released);
@@ -222,7 +222,7 @@ async fn a_wait_goes_on_when_the_link_freezes_and_the_past_is_compacted() {
     let told = ask(&server, "/v3/kv/range", r#"{"key":"YQ=="}"#).unwrap();
     let revision = told.split("\"revision\":\"").nth(1).unwrap().split_once('"').unwrap().0.to_owned();
     ask(&server, "/v3/kv/compaction", &format!(r#"{{"revision":"{revision}"}}"#)).unwrap();
-    assert_eq!(soon("doubt", far.doubt()).await, Doubt::Cut);
+    assert_eq!(soon("doubt", far.doubt()).await, SuspectedLoss::Cut);
     proxy.set(Mode::Pass);
     let clock = Clock::system();
     let limit = clock.now().after(PATIENCE);
@@ -275,7 +275,7 @@ async fn a_cluster_that_forgot_is_noticed_and_grants_no_lower_token() {
     server.go_on().unwrap();
     // A client that has seen no token yet gets the new cluster's low tokens.
     assert!(granted(&other, &claim("other")).await < token);
-    soon("doubt", async { while store.doubt().await != Doubt::Replaced {} }).await;
+    soon("doubt", async { while store.doubt().await != SuspectedLoss::Replaced {} }).await;
     let lost = async {
         loop {
             if let Ok(renewed) = renewed(&store, &held, token).await {
@@ -304,7 +304,7 @@ async fn a_cluster_that_forgot_is_noticed_and_grants_no_lower_token() {
     let mut told = 0;
     let again = async {
         loop {
-            told += i32::from(store.doubt().await == Doubt::Replaced);
+            told += i32::from(store.doubt().await == SuspectedLoss::Replaced);
         }
     };
     tokio::time::timeout(Duration::from_millis(500), again).await.unwrap_err();
@@ -364,8 +364,8 @@ async fn the_doctor_tells_what_it_found_and_leaves_nothing() {
 async fn a_release_whose_reply_is_lost_is_not_reported_as_a_loss_and_keeps_its_cooldown() {
     let Some(server) = start(Etcd::default()) else { return };
     let observer = open(&url(&server));
-    let cooldown = Leave::Closed { lasting: Duration::from_secs(600), note: Note::NONE };
-    for (kind, leave) in [("open", Leave::Open), ("cooldown", cooldown)] {
+    let cooldown = ReleaseMode::Closed { lasting: Duration::from_secs(600), note: Note::NONE };
+    for (kind, leave) in [("open", ReleaseMode::Open), ("cooldown", cooldown)] {
         for request in 0.. {
             let proxy = Proxy::start(server.address(), 1).unwrap();
             let store = open(&format!("etcd://{}?timeout=10s", proxy.address()));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{LockName, Lost, Result, Share, Token};
+use leasehold_core::{LockMode, LockName, Lost, Result, Token};
 use tokio_util::sync::CancellationToken;
 
 use super::mirror::{both_ways, mirror};
@@ -43,7 +43,7 @@ impl Lease {
         look remaining() -> Duration;
         look state() -> LeaseState;
         look cancelled() -> CancellationToken;
-        look share() -> Share;
+        look share() -> LockMode;
         change upgrade() -> Result<Token>;
         change upgrade_within(most: Duration) -> Result<Token>;
         change try_upgrade() -> Result<Option<Token>>;

@@ -18,14 +18,14 @@
 mod choice;
 mod duration;
 mod file;
+#[cfg(any(test, fuzzing))]
+#[doc(hidden)]
+pub mod fuzz;
 mod lock;
 mod log_to;
 mod origin;
 mod pattern;
 mod places;
-#[cfg(any(test, fuzzing))]
-#[doc(hidden)]
-pub mod properties;
 mod store;
 
 use std::ffi::OsString;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{Error, Ledger, LockName, Mark, MarkKind, MarkOutcome, Result};
+use leasehold_core::{Error, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Result};
 
-use super::slot::{Marker, PeriodSlot, is_alias, is_old};
+use super::slot::{PeriodSlot, SlotMarker, is_alias, is_old};
 use crate::client::Leasehold;
 use crate::ledger::AsyncLedger;
 use crate::terms;
@@ -22,7 +22,7 @@ pub enum Written {
     /// The marker is stored, but its alias is not: an older version may repeat the job.
     WithoutAlias(Error),
     /// Another run's marker was there first.
-    Already(Box<Mark>),
+    Already(Box<Marker>),
 }
 
 /// Writes a marker. After each retryable error and a backoff, `retry` decides whether to try again.
@@ -36,7 +36,7 @@ pub enum Written {
 /// The marker may still be written.
 pub async fn write(
     client: &Leasehold,
-    marker: &Marker,
+    marker: &SlotMarker,
     mut retry: impl FnMut(&Error) -> bool,
 ) -> Result<Written> {
     if let Some(standing) = put(client, &marker.mark, is_alias, &mut retry).await? {
@@ -53,20 +53,20 @@ pub async fn write(
 /// Stores a marker, replacing an existing one if it is `replaceable`. Otherwise returns the existing marker.
 async fn put(
     client: &Leasehold,
-    mark: &Mark,
-    replaceable: fn(&Mark) -> bool,
+    mark: &Marker,
+    replaceable: fn(&Marker) -> bool,
     retry: &mut impl FnMut(&Error) -> bool,
-) -> Result<Option<Box<Mark>>> {
+) -> Result<Option<Box<Marker>>> {
     let mut replaced = false;
     loop {
         match persist(client, Put(mark.clone()), retry).await? {
-            MarkOutcome::Made => return Ok(None),
+            MarkerOutcome::Made => return Ok(None),
             // An earlier attempt stored it, and the reply was lost.
-            MarkOutcome::Already(standing) if standing.text == mark.text => return Ok(None),
-            MarkOutcome::Already(standing) if replaced || !replaceable(&standing) => {
+            MarkerOutcome::Already(standing) if standing.text == mark.text => return Ok(None),
+            MarkerOutcome::Already(standing) if replaced || !replaceable(&standing) => {
                 return Ok(Some(standing));
             }
-            MarkOutcome::Already(_) => {
+            MarkerOutcome::Already(_) => {
                 persist(client, Remove(mark.name.clone(), mark.key.clone()), retry).await?;
                 replaced = true;
             }
@@ -85,7 +85,7 @@ async fn put(
 /// The marker may still be removed.
 pub async fn withdraw(
     client: &Leasehold,
-    marker: &Marker,
+    marker: &SlotMarker,
     mut retry: impl FnMut(&Error) -> bool,
 ) -> Result<bool> {
     let mut found = false;
@@ -157,17 +157,17 @@ async fn persist<T: Send + 'static>(
 #[derive(Clone)]
 pub(super) struct List(pub(super) LockName);
 
-impl AsyncLedger<Vec<Mark>> for List {
-    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<Mark>>> {
-        Box::pin(async move { ledger.marks(MarkKind::Once, &self.0).await })
+impl AsyncLedger<Vec<Marker>> for List {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<Marker>>> {
+        Box::pin(async move { ledger.marks(MarkerKind::Once, &self.0).await })
     }
 }
 
 #[derive(Clone)]
-struct Put(Mark);
+struct Put(Marker);
 
-impl AsyncLedger<MarkOutcome> for Put {
-    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<MarkOutcome>> {
+impl AsyncLedger<MarkerOutcome> for Put {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<MarkerOutcome>> {
         Box::pin(async move { ledger.mark(&self.0).await })
     }
 }
@@ -177,18 +177,18 @@ struct Remove(LockName, String);
 
 impl AsyncLedger<bool> for Remove {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<bool>> {
-        Box::pin(async move { ledger.unmark(MarkKind::Once, &self.0, &self.1).await })
+        Box::pin(async move { ledger.unmark(MarkerKind::Once, &self.0, &self.1).await })
     }
 }
 
 /// Removes a marker, checking on every attempt that it is still this run's: a retry may outlast the lease.
 #[derive(Clone)]
-struct RemoveOwn(Mark);
+struct RemoveOwn(Marker);
 
 impl AsyncLedger<bool> for RemoveOwn {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move {
-            let Mark { kind, name, key, text, .. } = self.0;
+            let Marker { kind, name, key, text, .. } = self.0;
             let marks = ledger.marks(kind, &name).await?;
             let is_own = marks.iter().any(|mark| mark.key == key && mark.text == text);
             Ok(is_own && ledger.unmark(kind, &name, &key).await?)

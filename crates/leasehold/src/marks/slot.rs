@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use leasehold_core::{LockName, Mark, MarkKind, Token};
+use leasehold_core::{LockName, Marker, MarkerKind, Token};
 use serde_json::{Value, json};
 
 use super::OnceSpec;
@@ -31,23 +31,23 @@ pub struct PeriodSlot {
 
 /// What one run writes to record that its slot is done.
 #[derive(Debug, Clone)]
-pub struct Marker {
-    pub(super) mark: Mark,
-    pub(super) alias: Option<Mark>,
+pub struct SlotMarker {
+    pub(super) mark: Marker,
+    pub(super) alias: Option<Marker>,
 }
 
 /// Whether the marker only exists for older versions.
 #[must_use]
-pub fn is_alias(mark: &Mark) -> bool {
+pub fn is_alias(mark: &Marker) -> bool {
     fields(mark)["kind"] == ALIAS
 }
 
 /// Whether an older version wrote the marker.
-pub(super) fn is_old(mark: &Mark) -> bool {
+pub(super) fn is_old(mark: &Marker) -> bool {
     fields(mark)["kind"].is_null()
 }
 
-fn fields(mark: &Mark) -> Value {
+fn fields(mark: &Marker) -> Value {
     serde_json::from_str(&mark.text).unwrap_or(Value::Null)
 }
 
@@ -67,7 +67,7 @@ impl PeriodSlot {
 
     /// Returns the slot at `wall_micros`, using the period and zone recorded in `mark`.
     #[must_use]
-    pub fn like(mark: &Mark, wall_micros: u64) -> Option<Self> {
+    pub fn like(mark: &Marker, wall_micros: u64) -> Option<Self> {
         let fields = fields(mark);
         let period = fields["period"].as_str()?;
         let spec = if fields["kind"] == "key" { OnceSpec::key(period) } else { period.parse() };
@@ -101,11 +101,11 @@ impl PeriodSlot {
 
     /// Returns the marker that says that this slot is done. `now_micros` is when the markers were read.
     #[must_use]
-    pub fn find<'a>(&self, marks: &'a [Mark], now_micros: u64) -> Option<&'a Mark> {
+    pub fn find<'a>(&self, marks: &'a [Marker], now_micros: u64) -> Option<&'a Marker> {
         marks.iter().find(|mark| self.is_done_by(mark, now_micros))
     }
 
-    pub(super) fn is_done_by(&self, mark: &Mark, now_micros: u64) -> bool {
+    pub(super) fn is_done_by(&self, mark: &Marker, now_micros: u64) -> bool {
         if mark.key == self.key {
             return !is_alias(mark);
         }
@@ -114,7 +114,7 @@ impl PeriodSlot {
 
     /// Returns whether an older version's marker, under a different key, may belong to a run that began in
     /// this slot.
-    fn contains_old(&self, mark: &Mark, written: Timestamp) -> bool {
+    fn contains_old(&self, mark: &Marker, written: Timestamp) -> bool {
         let period = self.period();
         let same_period = |text: &str| text.parse::<Period>().is_ok_and(|theirs| theirs == *period);
         if matches!(period, Period::Text(_)) || !fields(mark)["period"].as_str().is_some_and(same_period) {
@@ -147,7 +147,7 @@ impl PeriodSlot {
     }
 
     /// Whether the marker would make an older version skip this slot.
-    pub(super) fn blocks_old_versions(&self, mark: &Mark) -> bool {
+    pub(super) fn blocks_old_versions(&self, mark: &Marker) -> bool {
         if is_alias(mark) && fields(mark)["slot"] == self.key.as_str() {
             return true;
         }
@@ -163,7 +163,7 @@ impl PeriodSlot {
         token: Token,
         lasting: Duration,
         remembered: Option<String>,
-    ) -> Marker {
+    ) -> SlotMarker {
         let mut text = json!({
             "v": 1, "period": self.period().to_string(), "tz": self.zone.to_string(), "token": token.get(),
             "kind": if self.spec.literal { "key" } else { "slot" }, "at_ms": self.at.as_millisecond(),
@@ -171,19 +171,19 @@ impl PeriodSlot {
         if let Some(remembered) = remembered {
             text["remembered"] = remembered.into();
         }
-        let (kind, key, age) = (MarkKind::Once, self.key.clone(), Duration::ZERO);
-        let mark = Mark { kind, name, key, by, text: text.to_string(), lasting, age };
+        let (kind, key, age) = (MarkerKind::Once, self.key.clone(), Duration::ZERO);
+        let mark = Marker { kind, name, key, by, text: text.to_string(), lasting, age };
         let alias = self.old_key().map(|key| {
             text["kind"] = ALIAS.into();
             text["slot"] = self.key.as_str().into();
-            Mark { key, text: text.to_string(), ..mark.clone() }
+            Marker { key, text: text.to_string(), ..mark.clone() }
         });
-        Marker { mark, alias }
+        SlotMarker { mark, alias }
     }
 
     /// Returns a warning if this slot is done only because the host's UTC offset changed since the marker's run.
     #[must_use]
-    pub fn offset_warning(&self, mark: &Mark, now_micros: u64) -> Option<String> {
+    pub fn offset_warning(&self, mark: &Marker, now_micros: u64) -> Option<String> {
         let period = self.period();
         if matches!(period, Period::Text(_)) {
             return None;

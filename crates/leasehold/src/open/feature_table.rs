@@ -3,7 +3,9 @@
 use std::net::TcpListener;
 use std::path::Path;
 
-use leasehold_core::{Capabilities, Clock, Expiry, Fencing, Minting, Queueing, Reach, Shares, Store, Wake};
+use leasehold_core::{
+    Capabilities, Clock, Expiry, Fencing, LockModeSupport, Queueing, Reach, Store, TokenSource, Wake,
+};
 
 const PAGE: &str = "../../docs/stores/README.md";
 const BEGIN: &str =
@@ -37,7 +39,7 @@ fn features(store: &dyn Store) -> Vec<(&'static str, &'static str)> {
     };
     vec![
         ("locks cover", reach),
-        ("shared locks and semaphores", yes(shares == Shares::Any)),
+        ("shared locks and semaphores", yes(shares == LockModeSupport::Any)),
         ("waiting in strict order", yes(queueing != Queueing::Never)),
         ("several locks in one atomic step", yes(together)),
         ("upgrade and downgrade", yes(reshaping)),
@@ -45,7 +47,7 @@ fn features(store: &dyn Store) -> Vec<(&'static str, &'static str)> {
         ("cooldown after a release", yes(closing)),
         ("lock delay after a crash", yes(aftermath)),
         ("`--once`, pauses and history", yes(store.ledger().is_some())),
-        ("reserved token ranges", yes(minting == Minting::Counter)),
+        ("reserved token ranges", yes(minting == TokenSource::Counter)),
         ("fencing tokens", if fencing == Fencing::Strong { "strong" } else { "best effort" }),
         ("waiters", if wake == Wake::Push { "notified" } else { "poll" }),
         ("a dead holder's lease ends with its", if expiry == Expiry::Session { "session" } else { "TTL" }),

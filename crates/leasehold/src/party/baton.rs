@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Cohort, HAND_ON_FOR, LostReason, Tenure};
+use leasehold_core::{BootTime, Cohort, LostReason, MAX_HANDOFF_TIME, Tenure};
 
 use super::{Party, State, Waiter};
 use crate::event::Event;
@@ -106,7 +106,7 @@ impl Party {
         let next = state.baton.as_ref().and_then(|baton| match &baton.handed {
             Some((_, at)) if !baton.hold.is_taken() => Some(at.after(TAKE_WITHIN)),
             // The time for handoffs is over.
-            _ if now.since(baton.cohort.since) >= HAND_ON_FOR => None,
+            _ if now.since(baton.cohort.since) >= MAX_HANDOFF_TIME => None,
             _ => Some(now.after(TAKE_WITHIN)),
         });
         state.ushered = next.is_some();

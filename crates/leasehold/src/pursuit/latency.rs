@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::PLACE_LIFE;
+use leasehold_core::WAITER_TTL;
 
 /// A link is slow if two claims in a row took this long.
 const SLOW: Duration = Duration::from_millis(250);
@@ -36,7 +36,7 @@ impl Latency {
             Some(previous) => (self.last.min(previous), SLOW),
             None => (self.last, SLOW_FIRST),
         };
-        (took >= threshold).then(|| (PLACE_LIFE + took.saturating_mul(ALLOWANCE)).min(MAX_ALLOWANCE))
+        (took >= threshold).then(|| (WAITER_TTL + took.saturating_mul(ALLOWANCE)).min(MAX_ALLOWANCE))
     }
 
     /// Returns whether a grant with this much time left can safely wait for its first renewal.

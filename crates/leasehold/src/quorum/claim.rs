@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use leasehold_core::quorum::{Tally, Verdict, Vote, proposal};
 use leasehold_core::{
-    Claim, ClaimId, Closure, Cursor, Entry, Error, Grant, Leave, LockName, Op, Release, Result, ServerTime,
-    Standing, State, TOMBSTONE_LIFE, Token, Turn, fault,
+    Claim, ClaimId, ClaimStatus, Cooldown, Cursor, Entry, Error, Grant, LockName, Op, QueuePolicy, Release,
+    ReleaseMode, Result, ServerTime, State, TOMBSTONE_TTL, Token, fault,
 };
 use tokio::sync::mpsc;
 
@@ -40,19 +40,19 @@ struct Round {
     spent: bool,
     /// The cursor from which to watch each node for changes.
     cursors: Vec<(usize, Cursor)>,
-    closed: Vec<Closure>,
+    closed: Vec<Cooldown>,
     heard: Heard,
     /// The number of nodes whose request failed.
     silent: usize,
     /// The nodes that may hold this claim, judging by their responses.
     involved: Vec<usize>,
     /// The responses that have not been read yet.
-    rest: Answers<Standing>,
+    rest: Answers<ClaimStatus>,
 }
 
 impl Quorum {
     /// Runs one claim, making up to `ROUNDS` proposals.
-    pub(super) async fn propose(&self, claim: &Claim) -> Result<Standing> {
+    pub(super) async fn propose(&self, claim: &Claim) -> Result<ClaimStatus> {
         let name = &claim.name;
         if self.0.spent.has(claim.id, &self.0.clock).await {
             return Ok(self.standing(State::Spent, Vec::new()));
@@ -157,7 +157,7 @@ impl Quorum {
     /// Makes claims idempotent: if this client was already granted the claim and still holds it, returns that
     /// grant with its remaining TTL. A new proposal would change the token. If the lease has ended, the nodes
     /// reject its ID as spent.
-    async fn repeat(&self, claim: &Claim) -> Result<Option<Standing>> {
+    async fn repeat(&self, claim: &Claim) -> Result<Option<ClaimStatus>> {
         if !self.was_granted(claim.id) {
             return Ok(None);
         }
@@ -165,7 +165,7 @@ impl Quorum {
         Ok(match seen.holders.iter().find(|holder| holder.id == claim.id) {
             Some(Entry { token: Some(token), left, .. }) => {
                 let state = State::Granted(Grant { token: *token, tokens: 1, ttl: *left });
-                Some(Standing { state, cursor: seen.cursor, server_time: None })
+                Some(ClaimStatus { state, cursor: seen.cursor, server_time: None })
             }
             _ => None,
         })
@@ -174,7 +174,7 @@ impl Quorum {
     /// Backs off randomly after a conflict, so that one contender reaches a majority first.
     async fn stand_back(&self, claim: &Claim) {
         let conflicts = self.known().get(&claim.name).map_or(0, |known| known.conflicts);
-        if conflicts == 0 || claim.turn == Turn::Now {
+        if conflicts == 0 || claim.turn == QueuePolicy::Now {
             return;
         }
         self.back_off(conflicts).await;
@@ -186,9 +186,9 @@ impl Quorum {
         self.0.clock.sleep_until(self.0.clock.now().after(spread.mul_f64(fastrand::f64()))).await;
     }
 
-    fn standing(&self, state: State, cursors: Vec<(usize, Cursor)>) -> Standing {
+    fn standing(&self, state: State, cursors: Vec<(usize, Cursor)>) -> ClaimStatus {
         // No server time: each node has its own clock.
-        Standing { state, cursor: view::pack(&cursors), server_time: None }
+        ClaimStatus { state, cursor: view::pack(&cursors), server_time: None }
     }
 
     fn proposal(&self, above: Option<Token>) -> Option<Token> {
@@ -241,7 +241,13 @@ impl Quorum {
             while let Some(answer) = rest.next().await {
                 if !has_nothing(&answer.said, first, unheard.contains(&answer.index)) {
                     quorum.gives_up(&late);
-                    drop(quorum.give_back_on(&[answer.index], &late.name, late.id, &Leave::Open, late.ttl));
+                    drop(quorum.give_back_on(
+                        &[answer.index],
+                        &late.name,
+                        late.id,
+                        &ReleaseMode::Open,
+                        late.ttl,
+                    ));
                 }
             }
             quorum.0.spent.close(late.id);
@@ -250,7 +256,7 @@ impl Quorum {
         if !involved.is_empty() {
             self.gives_up(claim);
         }
-        let mut answers = self.give_back_on(&involved, &claim.name, claim.id, &Leave::Open, claim.ttl);
+        let mut answers = self.give_back_on(&involved, &claim.name, claim.id, &ReleaseMode::Open, claim.ttl);
         while answers.recv().await.is_some() {}
         cursors
     }
@@ -263,7 +269,7 @@ impl Quorum {
     /// Like [`withdraw`](Self::withdraw), but on every node. Used when all proposals have failed.
     async fn take_back(&self, claim: &Claim) {
         self.gives_up(claim);
-        let mut answers = self.give_back(&claim.name, claim.id, &Leave::Open, claim.ttl);
+        let mut answers = self.give_back(&claim.name, claim.id, &ReleaseMode::Open, claim.ttl);
         while answers.recv().await.is_some() {}
     }
 
@@ -274,7 +280,7 @@ impl Quorum {
         &self,
         name: &LockName,
         id: ClaimId,
-        leave: &Leave,
+        leave: &ReleaseMode,
         ttl: Duration,
     ) -> mpsc::UnboundedReceiver<Answer<Release>> {
         let all: Vec<usize> = (0..self.0.nodes.len()).collect();
@@ -287,7 +293,7 @@ impl Quorum {
         on: &[usize],
         name: &LockName,
         id: ClaimId,
-        leave: &Leave,
+        leave: &ReleaseMode,
         ttl: Duration,
     ) -> mpsc::UnboundedReceiver<Answer<Release>> {
         let (tell, hear) = mpsc::unbounded_channel();
@@ -328,7 +334,7 @@ impl Quorum {
 }
 
 impl Round {
-    fn hear(&mut self, answer: Answer<Standing>) -> Vote {
+    fn hear(&mut self, answer: Answer<ClaimStatus>) -> Vote {
         let Answer { node, index, sent, said } = answer;
         if !has_nothing(&said, self.first, self.unheard.contains(&index)) {
             self.involved.push(index);
@@ -336,7 +342,7 @@ impl Round {
         if said.as_ref().map_or_else(|error| !error.outcome_unknown(), |_| true) {
             self.answered.push(index);
         }
-        let Standing { state, cursor, server_time } = match said {
+        let ClaimStatus { state, cursor, server_time } = match said {
             Ok(standing) => standing,
             Err(error) => {
                 self.heard.failed(&node, &error);
@@ -366,17 +372,17 @@ impl Round {
 
 /// Returns how long to remember a granted or withdrawn ID. The nodes forget it no later than this.
 pub(super) fn remembered(ttl: Duration) -> Duration {
-    ttl * 2 + TOMBSTONE_LIFE
+    ttl * 2 + TOMBSTONE_TTL
 }
 
 /// Returns whether a response proves that the node does not hold the claim.
 ///
 /// A node that rejected the token, or failed a later proposal, may still hold an earlier one. If an earlier
 /// proposal got no response (`unheard`), it may still be in flight on an abandoned connection.
-fn has_nothing(said: &Result<Standing>, first: bool, unheard: bool) -> bool {
+fn has_nothing(said: &Result<ClaimStatus>, first: bool, unheard: bool) -> bool {
     match said {
-        Ok(Standing { state: State::Waiting { .. } | State::Closed(_), .. }) => !unheard,
-        Ok(Standing { state, .. }) => *state == State::Spent,
+        Ok(ClaimStatus { state: State::Waiting { .. } | State::Closed(_), .. }) => !unheard,
+        Ok(ClaimStatus { state, .. }) => *state == State::Spent,
         Err(error) => first && !error.outcome_unknown(),
     }
 }
@@ -384,7 +390,7 @@ fn has_nothing(said: &Result<Standing>, first: bool, unheard: bool) -> bool {
 /// Builds the claim for one node: a single attempt with a proposed token that the node must accept or reject.
 pub(super) fn to_node(claim: &Claim, proposal: Token, node: &Arc<Node>) -> Claim {
     Claim {
-        turn: Turn::Now,
+        turn: QueuePolicy::Now,
         tokens: 1,
         seen: None,
         proposed: Some(proposal),

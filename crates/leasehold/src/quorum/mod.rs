@@ -22,9 +22,9 @@ use async_trait::async_trait;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use leasehold_core::quorum::majority;
 use leasehold_core::{
-    BootTime, Capabilities, Claim, ClaimId, Clock, ConfigError, Cursor, Doctor, Doubt, Expiry, Fencing,
-    Leave, Ledger, LockName, Minting, Op, Owner, Queueing, Reach, Release, Renew, Renewal, Result, Shares,
-    Snapshot, Standing, Store, Together, Unsupported, Wake,
+    BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, ConfigError, Cursor, Doctor,
+    Expiry, Fencing, Ledger, LockModeSupport, LockName, Op, Owner, Queueing, Reach, Release, ReleaseMode,
+    Renew, Renewal, Result, Snapshot, Store, SuspectedLoss, TokenSource, Unsupported, Wake,
 };
 use tokio::sync::watch;
 
@@ -162,8 +162,8 @@ fn common(nodes: &[Arc<dyn Store>], longest_ttl: Duration) -> Result<Capabilitie
     let mut may = Capabilities {
         fencing: Fencing::Strong,
         // The quorum issues one token per grant and does not itself accept proposed tokens.
-        minting: Minting::Revision,
-        shares: Shares::Exclusive,
+        minting: TokenSource::Revision,
+        shares: LockModeSupport::Exclusive,
         queueing: Queueing::Never,
         expiry: Expiry::PerClaim,
         wake: Wake::Poll,
@@ -177,7 +177,7 @@ fn common(nodes: &[Arc<dyn Store>], longest_ttl: Duration) -> Result<Capabilitie
     };
     for node in nodes {
         let Capabilities { fencing, minting, closing, aftermath, reach, ttl, .. } = node.capabilities();
-        if minting != Minting::Counter {
+        if minting != TokenSource::Counter {
             let message = format!("{node} does not accept proposed tokens, so it cannot be a quorum node");
             return Err(ConfigError::new(message).into());
         }
@@ -259,17 +259,17 @@ impl Store for Quorum {
         self.0.may.clone()
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.0.may.check(claim)?;
         self.propose(claim).await
     }
 
-    async fn claim_with_allowance(&self, claim: &Claim, _: Duration) -> Result<Standing> {
+    async fn claim_with_allowance(&self, claim: &Claim, _: Duration) -> Result<ClaimStatus> {
         // A quorum keeps no queue.
         self.claim(claim).await
     }
 
-    async fn claim_all(&self, _: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, _: &[Claim]) -> Result<BatchResult> {
         Err(Unsupported::here("acquiring several locks atomically").into())
     }
 
@@ -281,7 +281,7 @@ impl Store for Quorum {
         self.prolong(batch).await
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         let mut answers = self.give_back(name, id, &leave, *self.0.may.ttl.end());
         let (mut had, mut had_not, mut what, mut heard) = (0, 0, Release::NotHeld, Heard::default());
         while let Some(answer) = answers.recv().await {
@@ -346,11 +346,11 @@ impl Store for Quorum {
         None
     }
 
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         let mut doubts: FuturesUnordered<_> = self.0.nodes.iter().map(|node| node.store.doubt()).collect();
         // One replaced node does not endanger a lease: the next renewal restores the lease on it.
         match doubts.next().await {
-            Some(Doubt::Cut | Doubt::Replaced) => Doubt::Cut,
+            Some(SuspectedLoss::Cut | SuspectedLoss::Replaced) => SuspectedLoss::Cut,
             None => std::future::pending().await,
         }
     }

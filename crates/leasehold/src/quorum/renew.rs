@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use leasehold_core::quorum::{Upshot, Word, upshot};
-use leasehold_core::{Leave, Op, Renew, Renewal, Result, Standing, State, fault};
+use leasehold_core::quorum::{RenewalVote, Upshot, upshot};
+use leasehold_core::{ClaimStatus, Op, ReleaseMode, Renew, Renewal, Result, State, fault};
 
 use super::Quorum;
 use super::claim::{ROUNDS, to_node};
@@ -11,18 +11,22 @@ use super::round::{Answer, Heard, request};
 
 /// The renewal results for one lease, by node index.
 #[derive(Debug, Clone, Default)]
-struct Words(Vec<(usize, Word)>);
+struct Words(Vec<(usize, RenewalVote)>);
 
 impl Words {
     fn upshot(&self, nodes: usize) -> Upshot {
-        let words: Vec<Word> = self.0.iter().map(|(_, word)| *word).collect();
+        let words: Vec<RenewalVote> = self.0.iter().map(|(_, word)| *word).collect();
         upshot(nodes, &words)
     }
 
     /// Returns the nodes that reported the lease as lost if `lost` is true, and the other responding nodes
     /// otherwise.
     fn nodes(&self, lost: bool) -> Vec<usize> {
-        self.0.iter().filter(|(_, word)| (*word == Word::Lost) == lost).map(|(index, _)| *index).collect()
+        self.0
+            .iter()
+            .filter(|(_, word)| (*word == RenewalVote::Lost) == lost)
+            .map(|(index, _)| *index)
+            .collect()
     }
 }
 
@@ -54,7 +58,7 @@ impl Quorum {
         tokio::spawn(async move {
             while let Some(answer) = answers.next().await {
                 for ((word, renew), kept) in words_of(&answer, all.len()).into_iter().zip(&*all).zip(&kept) {
-                    if *kept && word == Word::Lost {
+                    if *kept && word == RenewalVote::Lost {
                         quorum.mend(renew, answer.index);
                     }
                 }
@@ -67,7 +71,7 @@ impl Quorum {
                     // A minority may still hold the claim and would block other clients needlessly.
                     let claim = &renew.claim;
                     let involved = words.nodes(false);
-                    drop(self.give_back_on(&involved, &claim.name, claim.id, &Leave::Open, claim.ttl));
+                    drop(self.give_back_on(&involved, &claim.name, claim.id, &ReleaseMode::Open, claim.ttl));
                     Ok(Renewal::Lost)
                 }
                 Upshot::Open | Upshot::Unknown => {
@@ -92,7 +96,7 @@ impl Quorum {
                 let claim = to_node(&claim, proposal, &node);
                 let ask = node.store.claim(&claim);
                 let said = node.ask(Op::Claim, Some(&claim.name), limit, ask).await;
-                let Ok(Standing { state: State::Refused { counter }, .. }) = said else { return };
+                let Ok(ClaimStatus { state: State::Refused { counter }, .. }) = said else { return };
                 let Some(higher) = counter.max(proposal).after(1) else { return };
                 proposal = higher;
             }
@@ -117,16 +121,16 @@ fn heard(answers: &[Answer<Vec<Result<Renewal>>>], index: usize) -> Heard {
 }
 
 /// Converts a node's response into one vote for each of the `count` leases.
-fn words_of(answer: &Answer<Vec<Result<Renewal>>>, count: usize) -> Vec<Word> {
+fn words_of(answer: &Answer<Vec<Result<Renewal>>>, count: usize) -> Vec<RenewalVote> {
     let mute = answer.node.mute().is_some();
     let said = answer.said.as_deref().unwrap_or_default();
     let word = |index: usize| match said.get(index) {
         Some(Ok(Renewal::Kept { ttl, server_time })) => {
             answer.node.tell_time(answer.sent, *server_time);
-            if mute { Word::Silent } else { Word::Kept(*ttl) }
+            if mute { RenewalVote::Silent } else { RenewalVote::Kept(*ttl) }
         }
-        Some(Ok(Renewal::Lost)) => Word::Lost,
-        Some(Err(_)) | None => Word::Silent,
+        Some(Ok(Renewal::Lost)) => RenewalVote::Lost,
+        Some(Err(_)) | None => RenewalVote::Silent,
     };
     (0..count).map(word).collect()
 }

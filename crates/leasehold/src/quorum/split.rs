@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use leasehold_core::{Claim, ClaimId, Code, Op, Result, Snapshot, State, StoreError, StoreErrorKind, Turn};
+use leasehold_core::{
+    Claim, ClaimId, Code, Op, QueuePolicy, Result, Snapshot, State, StoreError, StoreErrorKind,
+};
 
 use super::Quorum;
 use super::view;
@@ -43,7 +45,7 @@ impl Quorum {
             return Ok(State::Spent);
         }
         // A waiter retries anyway, so it needs no error.
-        if claim.turn != Turn::Now || matches!(obstacle?, Obstacle::Holder) {
+        if claim.turn != QueuePolicy::Now || matches!(obstacle?, Obstacle::Holder) {
             return Ok(State::Waiting { ahead: None, retry_after: None });
         }
         Err(StoreError::new(StoreErrorKind::Unavailable, Op::Claim, self)
@@ -57,7 +59,7 @@ impl Quorum {
     /// Whether this is a waiter that has already found a holder.
     pub(super) fn waits_behind_holder(&self, claim: &Claim) -> bool {
         let behind = self.known().get(&claim.name).and_then(|known| known.behind_holder);
-        claim.turn != Turn::Now && behind == Some(claim.id)
+        claim.turn != QueuePolicy::Now && behind == Some(claim.id)
     }
 
     async fn obstacle(&self, claim: &Claim, silent: usize) -> Result<Obstacle> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use leasehold_core::{Closure, Cursor, Entry, LockName, Op, Result, Snapshot};
+use leasehold_core::{Cooldown, Cursor, Entry, LockName, Op, Result, Snapshot};
 
 use super::Quorum;
 use super::round::{Heard, request};
@@ -112,8 +112,8 @@ impl Quorum {
         agreed.collect()
     }
 
-    fn shut(&self, seen: &[(usize, Snapshot)]) -> Option<Closure> {
-        let mut shut: Vec<&Closure> =
+    fn shut(&self, seen: &[(usize, Snapshot)]) -> Option<Cooldown> {
+        let mut shut: Vec<&Cooldown> =
             seen.iter().filter_map(|(_, snapshot)| snapshot.closed.as_ref()).collect();
         shut.sort_unstable_by_key(|closure| std::cmp::Reverse(closure.left));
         shut.get(self.needed() - 1).map(|closure| (*closure).clone())

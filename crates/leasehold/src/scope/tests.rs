@@ -4,7 +4,7 @@ use leasehold_core::{Error, Note};
 
 use super::*;
 
-async fn take(scope: &Scope, name: &str, share: Share) -> Result<Lease> {
+async fn take(scope: &Scope, name: &str, share: LockMode) -> Result<Lease> {
     scope.lock(name).sharing(Ok(share)).acquire().await
 }
 
@@ -13,14 +13,14 @@ fn who_holds_it_exclusively_has_it_shared_too_and_not_the_other_way_round() {
     smol::block_on(async {
         let client = Leasehold::memory();
         let me = client.scope("me");
-        let two = Share::permits(2, 5).unwrap();
-        let one = Share::permits(1, 5).unwrap();
+        let two = LockMode::permits(2, 5).unwrap();
+        let one = LockMode::permits(1, 5).unwrap();
         let fits = [
-            (Share::EXCLUSIVE, Share::SHARED),
-            (Share::EXCLUSIVE, Share::UPGRADEABLE),
-            (Share::EXCLUSIVE, one),
-            (Share::UPGRADEABLE, Share::SHARED),
-            (Share::SHARED, Share::SHARED),
+            (LockMode::EXCLUSIVE, LockMode::SHARED),
+            (LockMode::EXCLUSIVE, LockMode::UPGRADEABLE),
+            (LockMode::EXCLUSIVE, one),
+            (LockMode::UPGRADEABLE, LockMode::SHARED),
+            (LockMode::SHARED, LockMode::SHARED),
             (two, one),
             (two, two),
         ];
@@ -35,11 +35,11 @@ fn who_holds_it_exclusively_has_it_shared_too_and_not_the_other_way_round() {
             second.release().await.unwrap();
         }
         let grows = [
-            (Share::SHARED, Share::EXCLUSIVE, "upgradeable"),
-            (Share::SHARED, Share::UPGRADEABLE, "upgradeable"),
-            (Share::UPGRADEABLE, Share::EXCLUSIVE, "upgrade the lease"),
+            (LockMode::SHARED, LockMode::EXCLUSIVE, "upgradeable"),
+            (LockMode::SHARED, LockMode::UPGRADEABLE, "upgradeable"),
+            (LockMode::UPGRADEABLE, LockMode::EXCLUSIVE, "upgrade the lease"),
             (one, two, "in full"),
-            (one, Share::EXCLUSIVE, "in full"),
+            (one, LockMode::EXCLUSIVE, "in full"),
         ];
         for (held, wanted, help) in grows {
             let first = take(&me, "y", held).await.unwrap();
@@ -57,7 +57,7 @@ fn readers_of_one_scope_that_are_granted_at_once_hold_it_once() {
     smol::block_on(async {
         let client = Leasehold::memory();
         let me = client.scope("me");
-        let lock = me.lock("x").sharing(Ok(Share::SHARED));
+        let lock = me.lock("x").sharing(Ok(LockMode::SHARED));
         let (one, other) = futures_util::future::join(lock.acquire(), lock.acquire()).await;
         let (one, other) = (one.unwrap(), other.unwrap());
         assert_eq!(one.token(), other.token());
@@ -87,9 +87,9 @@ fn a_scope_forgets_what_nobody_holds_or_asks_for() {
 fn what_shuts_for_longer_stands_and_kept_over_both() {
     let note = |text| Note::parse(text).unwrap();
     let shut = |seconds, text| {
-        End::GiveBack(Leave::Closed { lasting: Duration::from_secs(seconds), note: note(text) })
+        End::GiveBack(ReleaseMode::Closed { lasting: Duration::from_secs(seconds), note: note(text) })
     };
-    let open = End::GiveBack(Leave::Open);
+    let open = End::GiveBack(ReleaseMode::Open);
     assert_eq!(open.clone().and(shut(1, "a")), shut(1, "a"));
     assert_eq!(shut(2, "a").and(shut(1, "b")), shut(2, "a"));
     assert_eq!(shut(1, "a").and(shut(2, "b")), shut(2, "b"));

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Capabilities, Claim, ClaimId, Clock, Cursor, Doctor, Doubt, Leave, Ledger, LockName, Op, Owner, Release,
-    Renew, Renewal, Result, Snapshot, Standing, Store, StoreError, StoreErrorKind, Together, Token,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Ledger, LockName, Op,
+    Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, StoreError, StoreErrorKind,
+    SuspectedLoss, Token,
 };
 use tokio::sync::watch;
 
@@ -67,7 +68,7 @@ struct State {
     /// The locks whose renewals fail.
     unrenewed: BTreeSet<LockName>,
     delay: Duration,
-    doubts: VecDeque<Doubt>,
+    doubts: VecDeque<SuspectedLoss>,
     asked: HashMap<Op, usize>,
 }
 
@@ -141,7 +142,7 @@ impl Wire {
     }
 
     /// Signals to the client that the store may have lost its leases.
-    pub fn doubts(&self, doubt: Doubt) {
+    pub fn doubts(&self, doubt: SuspectedLoss) {
         self.change(|state| state.doubts.push_back(doubt));
     }
 
@@ -180,7 +181,7 @@ impl Wire {
     pub(super) async fn end(&self, name: &LockName, token: Token) -> Result<()> {
         let snapshot = self.inner.inspect(name).await?;
         if let Some(holder) = snapshot.holders.iter().find(|holder| holder.token == Some(token)) {
-            self.inner.release(name, holder.id, Leave::Open).await?;
+            self.inner.release(name, holder.id, ReleaseMode::Open).await?;
         }
         Ok(())
     }
@@ -253,15 +254,15 @@ impl Store for Wire {
         self.inner.capabilities()
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         self.go(Op::Claim, self.inner.claim(claim)).await
     }
 
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<Standing> {
+    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
         self.go(Op::Claim, self.inner.claim_with_allowance(claim, allowance)).await
     }
 
-    async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         self.go(Op::Claim, self.inner.claim_all(claims)).await
     }
 
@@ -284,7 +285,7 @@ impl Store for Wire {
         batch.iter().map(&mut answer).collect()
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         self.go(Op::Release, self.inner.release(name, id, leave)).await
     }
 
@@ -312,7 +313,7 @@ impl Store for Wire {
         self.inner.ledger()
     }
 
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         let mut moved = self.moved.subscribe();
         let told = async {
             loop {

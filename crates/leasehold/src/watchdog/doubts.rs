@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use leasehold_core::{BootTime, Doubt, Op, fault};
+use leasehold_core::{BootTime, Op, SuspectedLoss, fault};
 
 use super::Watchdog;
 use crate::engine::Engine;
@@ -21,7 +21,7 @@ pub(crate) async fn doubts(engine: Rc<Engine>) {
             continue;
         }
         let now = engine.clock.now();
-        let warned = engine.watchdog.ask_at_once(now, doubt == Doubt::Replaced);
+        let warned = engine.watchdog.ask_at_once(now, doubt == SuspectedLoss::Replaced);
         for hold in warned {
             let (name, token, remaining) = (hold.name.clone(), hold.token(), hold.remaining());
             engine.emit(&Event::Endangered { name, token, remaining });

@@ -272,7 +272,7 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Compiles only if the marker operations can move between threads.
-const _: fn(&Leasehold, &leasehold::marks::Marker) = |client, marker| {
+const _: fn(&Leasehold, &leasehold::marks::SlotMarker) = |client, marker| {
     drop(send(leasehold::marks::write(client, marker, |_| false)));
     drop(send(leasehold::marks::withdraw(client, marker, |_| false)));
     drop(send(leasehold::marks::eviction_warning(client, "marker")));

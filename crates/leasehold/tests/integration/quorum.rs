@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold::sim::{Mishap, Wire};
 use leasehold::{Clock, Code, Error, LeaseState, Leasehold, LockName, MemoryStore, Op, Quorum, Store, Token};
-use leasehold_core::{Aftermath, Claim, ClaimId, Note, Share, State, Turn};
+use leasehold_core::{Claim, ClaimId, LockDelay, LockMode, Note, QueuePolicy, State};
 
 const TTL: Duration = Duration::from_secs(3);
 const NODE_TIMEOUT: Duration = Duration::from_millis(300);
@@ -117,14 +117,14 @@ async fn a_claim_that_is_not_won_is_given_back_by_the_quorum_itself() {
         name: leasehold::LockName::parse("x").unwrap(),
         id: ClaimId::random().unwrap(),
         owner: Arc::default(),
-        share: Share::EXCLUSIVE,
+        share: LockMode::EXCLUSIVE,
         reshape: 0,
-        turn: Turn::Now,
+        turn: QueuePolicy::Now,
         // Longer than any wait below, so expiry cannot be what clears the nodes.
         ttl: TTL * 20,
         note: Note::NONE,
         anchored: false,
-        aftermath: Aftermath::NONE,
+        aftermath: LockDelay::NONE,
         succeeds: None,
         tokens: 1,
         seen: None,
@@ -264,13 +264,13 @@ async fn what_a_late_node_will_have_to_give_back_is_not_claimed_again() {
         name: LockName::parse("x").unwrap(),
         id: ClaimId::random().unwrap(),
         owner: Arc::default(),
-        share: leasehold::Share::EXCLUSIVE,
+        share: leasehold::LockMode::EXCLUSIVE,
         reshape: 0,
-        turn: Turn::Any,
+        turn: QueuePolicy::Any,
         ttl: TTL * 10,
         note: leasehold::Note::default(),
         anchored: false,
-        aftermath: Aftermath::default(),
+        aftermath: LockDelay::default(),
         succeeds: None,
         tokens: 1,
         seen: None,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_conformance::by_hand::{claim, end, granted, renewed, soon, waits};
-use leasehold_core::{Claim, Leave, Release, Renewal, State, Store as _};
+use leasehold_core::{Claim, Release, ReleaseMode, Renewal, State, Store as _};
 use leasehold_harness::servers::mysql::{Flavor, Mysqld, ask, url};
 use leasehold_harness::servers::{Server, there};
 use leasehold_mysql::MySqlStore;
@@ -93,7 +93,7 @@ async fn what_it_holds_we_wait_for_and_show(flavor: Flavor) {
     end(&store, &waiting).await;
     granted(&store, &ours("JOB")).await;
     assert!(!shed.locks().await);
-    let tried = store.release(&waiting.name, waiting.id, Leave::Open).await.unwrap();
+    let tried = store.release(&waiting.name, waiting.id, ReleaseMode::Open).await.unwrap();
     assert_eq!(tried, Release::NotHeld);
     assert!(!shed.locks().await, "nor has that set the other one free");
     assert_eq!(ask(&server, "SELECT count(*) FROM shedlock").unwrap(), "1");

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_conformance::by_hand::{PATIENCE, claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Claim, Clock, Doctor, Doubt, Health, LockName, Mark, MarkKind, MarkOutcome, Note, Owner, Release,
-    Renewal, State, Store,
+    Claim, Clock, Doctor, Health, LockName, Marker, MarkerKind, MarkerOutcome, Note, Owner, Release, Renewal,
+    State, Store, SuspectedLoss,
 };
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::mysql::{Flavor, Mysqld, ask, kill_connections, url};
@@ -69,8 +69,8 @@ async fn no_text_becomes_sql_and_no_two_names_become_one(flavor: Flavor) {
         let owner = Owner { host: text.into(), program: text.into(), user: text.into(), ..Owner::default() };
         let held = Claim { owner: owner.clone().into(), note: Note::parse(text).unwrap(), ..claim(text) };
         granted(&store, &held).await;
-        let mark = Mark {
-            kind: MarkKind::Once,
+        let mark = Marker {
+            kind: MarkerKind::Once,
             name: held.name.clone(),
             key: text.into(),
             by: text.into(),
@@ -78,11 +78,11 @@ async fn no_text_becomes_sql_and_no_two_names_become_one(flavor: Flavor) {
             lasting: Duration::from_secs(60),
             age: Duration::ZERO,
         };
-        assert_eq!(store.ledger().unwrap().mark(&mark).await.unwrap(), MarkOutcome::Made, "{text}");
+        assert_eq!(store.ledger().unwrap().mark(&mark).await.unwrap(), MarkerOutcome::Made, "{text}");
         let seen = store.inspect(&held.name).await.unwrap();
         let holder = seen.holders.first().unwrap();
         assert_eq!((&holder.owner, holder.note.text()), (&owner, Some(text)));
-        let marks = store.ledger().unwrap().marks(MarkKind::Once, &held.name).await.unwrap();
+        let marks = store.ledger().unwrap().marks(MarkerKind::Once, &held.name).await.unwrap();
         assert_eq!(marks.iter().map(|mark| &*mark.key).collect::<Vec<_>>(), [text]);
     }
     let mut names: Vec<_> = texts.iter().map(|text| LockName::parse(text).unwrap()).collect();
@@ -141,7 +141,7 @@ async fn connections_that_are_killed_are_doubted_and_replaced(flavor: Flavor) {
         futures_util::future::try_join_all((0..4).map(|_| other.inspect(&held.name))).await.unwrap();
         kill_connections(&server).unwrap();
         let _ = other.inspect(&held.name).await;
-        assert_eq!(soon("doubt", other.doubt()).await, Doubt::Cut);
+        assert_eq!(soon("doubt", other.doubt()).await, SuspectedLoss::Cut);
         assert!(matches!(renewed(&store, &held, token).await, Ok(Renewal::Kept { .. })));
         assert_eq!(end(&store, &held).await, Release::Released);
     };

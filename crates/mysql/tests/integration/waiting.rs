@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_conformance::by_hand::{claim, end};
-use leasehold_core::{BootTime, Clock, PLACE_LIFE, State, Store};
+use leasehold_core::{BootTime, Clock, State, Store, WAITER_TTL};
 use leasehold_harness::servers::mysql::{Mysqld, ask, url};
 use leasehold_harness::servers::{Server, there};
 use leasehold_mysql::MySqlStore;
@@ -73,7 +73,7 @@ async fn play(store: &MySqlStore, name: &str, every: Option<Duration>, meeting: 
             match every {
                 Some(every) => tokio::time::sleep(every.mul_f64(0.5 + fastrand::f64())).await,
                 None => {
-                    let _ = tokio::time::timeout(PLACE_LIFE / 3, store.changed(&mine.name, &standing.cursor))
+                    let _ = tokio::time::timeout(WAITER_TTL / 3, store.changed(&mine.name, &standing.cursor))
                         .await;
                 }
             }

@@ -1,7 +1,7 @@
 //! Request counts: each acquisition takes two claim requests, regardless of the number of waiters.
 
 use leasehold_conformance::by_hand::asked_by_a_line;
-use leasehold_core::{Clock, PLACE_LIFE, Share};
+use leasehold_core::{Clock, LockMode, WAITER_TTL};
 use leasehold_harness::servers::pgbouncer::{self, PgBouncer};
 use leasehold_harness::servers::postgres::{Postgres, url};
 use leasehold_harness::servers::there;
@@ -10,26 +10,26 @@ use leasehold_sql::{Connection as _, Database as _};
 
 const WAITERS: usize = 32;
 
-async fn two_for_each(share: Share) {
+async fn two_for_each(share: LockMode) {
     let Some(server) = there(Postgres::default().start()) else { return };
     let stores: Vec<_> =
         (0..2).map(|_| PostgresStore::open(&url(&server).parse().unwrap()).unwrap()).collect();
     let began = Clock::system().now();
     let asked = asked_by_a_line([&stores[0], &stores[1]], WAITERS, share, || {}).await.turns.into_inner();
     println!("{asked} claims for {WAITERS} tenures of {share}");
-    // On a busy machine each waiter may lose its position once per `PLACE_LIFE`, and then asks again.
-    let lapses = Clock::system().now().since(began).div_duration_f64(PLACE_LIFE) as usize;
+    // On a busy machine each waiter may lose its position once per `WAITER_TTL`, and then asks again.
+    let lapses = Clock::system().now().since(began).div_duration_f64(WAITER_TTL) as usize;
     assert!(asked <= (2 + lapses) * WAITERS + WAITERS / 8, "{asked} claims for {WAITERS} tenures of {share}");
 }
 
 #[tokio::test]
 async fn whoever_waits_for_a_mutex_asks_twice() {
-    two_for_each(Share::EXCLUSIVE).await;
+    two_for_each(LockMode::EXCLUSIVE).await;
 }
 
 #[tokio::test]
 async fn whoever_waits_for_a_permit_asks_twice() {
-    two_for_each(Share::permits(1, 3).unwrap()).await;
+    two_for_each(LockMode::permits(1, 3).unwrap()).await;
 }
 
 /// Runs one statement repeatedly and returns the session's peak number of prepared statements.

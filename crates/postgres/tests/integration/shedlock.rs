@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_conformance::by_hand::{claim, end, granted, renewed, soon, waits};
-use leasehold_core::{Claim, Leave, Note, Release, Renewal, Share, State, Store as _, Turn};
+use leasehold_core::{Claim, LockMode, Note, QueuePolicy, Release, ReleaseMode, Renewal, State, Store as _};
 use leasehold_harness::servers::postgres::{Postgres, ask, url};
 use leasehold_harness::servers::{Server, there};
 use leasehold_postgres::PostgresStore;
@@ -64,13 +64,13 @@ async fn what_we_hold_it_finds_locked_until_we_let_go() {
     assert_eq!(end(&store, &held).await, Release::Released);
     assert!(shed.does(LOCK).await && shed.does(UNLOCK).await);
     let (one, two) = (ours(), ours());
-    let [one, two] = [one, two].map(|claim| Claim { share: Share::SHARED, ..claim });
+    let [one, two] = [one, two].map(|claim| Claim { share: LockMode::SHARED, ..claim });
     granted(&store, &one).await;
     granted(&store, &two).await;
     end(&store, &one).await;
     assert!(!shed.does(LOCK).await, "one still reads");
     let note = Note::NONE;
-    let shut = Leave::Closed { lasting: Duration::from_secs(1), note };
+    let shut = ReleaseMode::Closed { lasting: Duration::from_secs(1), note };
     store.release(&two.name, two.id, shut).await.unwrap();
     assert!(!shed.does(LOCK).await, "it is kept shut");
     soon("it opens", async { while !shed.does(LOCK).await {} }).await;
@@ -95,7 +95,7 @@ async fn what_it_holds_we_wait_for_show_and_can_end() {
     assert_eq!((&*seen.holders[0].owner.host, &*seen.holders[0].owner.program), ("here", "ShedLock"));
     assert!(seen.holders[0].left > Duration::from_secs(15));
     assert!(shed.does(EXTEND).await, "our wait has not touched it");
-    let tried = store.claim(&Claim { turn: Turn::Now, ..ours() }).await.unwrap();
+    let tried = store.claim(&Claim { turn: QueuePolicy::Now, ..ours() }).await.unwrap();
     assert!(matches!(tried.state, State::Waiting { .. }));
     let turn = async {
         loop {
@@ -112,7 +112,7 @@ async fn what_it_holds_we_wait_for_show_and_can_end() {
     end(&store, &waiting).await;
     assert!(shed.does(LOCK).await);
     let stuck = store.inspect(&waiting.name).await.unwrap().holders.remove(0);
-    assert_eq!(store.release(&waiting.name, stuck.id, Leave::Open).await.unwrap(), Release::Released);
+    assert_eq!(store.release(&waiting.name, stuck.id, ReleaseMode::Open).await.unwrap(), Release::Released);
     granted(&store, &ours()).await;
     assert_eq!(ask(&server, "SELECT count(*) FROM shedlock").unwrap(), "1");
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use leasehold_conformance::by_hand::{claim, end, granted, soon};
-use leasehold_core::{Claim, Release, State, Store as _, Token, Turn};
+use leasehold_core::{Claim, QueuePolicy, Release, State, Store as _, Token};
 use leasehold_fence::postgres::KEEP_LEASE;
 use leasehold_harness::servers::postgres::{Postgres, ask, url};
 use leasehold_harness::servers::{Server, there};
@@ -50,7 +50,7 @@ async fn a_lease_that_runs_out_under_a_transaction_is_nobody_elses_before_that_e
         tell(&db, &format!("BEGIN ISOLATION LEVEL {level}")).await;
         assert!(keeps(&db, "job", token).await);
         // While the lease is valid, a non-blocking claim returns without waiting for the transaction.
-        let tried = other.claim(&Claim { turn: Turn::Now, ..claim("job") }).await.unwrap();
+        let tried = other.claim(&Claim { turn: QueuePolicy::Now, ..claim("job") }).await.unwrap();
         assert!(matches!(tried.state, State::Waiting { .. }), "{tried:?}");
         let next = claim("job");
         let (wanted, store) = (next.clone(), other.clone());

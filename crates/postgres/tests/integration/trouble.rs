@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_conformance::by_hand::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Claim, Clock, Doubt, Leave, Note, Record, RecordId, RecordKind, Release, Renewal, State, Store, Token,
-    Turn,
+    Claim, Clock, Note, QueuePolicy, Record, RecordId, RecordKind, Release, ReleaseMode, Renewal, State,
+    Store, SuspectedLoss, Token,
 };
 use leasehold_harness::faults::proxy::{Fault, Mode, Proxy};
 use leasehold_harness::servers::clock::{self, ToldClock};
@@ -53,7 +53,7 @@ async fn neither_an_ended_session_nor_a_restart_costs_a_lease() {
     let token = granted(&store, &held).await;
     assert!(terminate_backends(&server).unwrap() > 0);
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
-    assert_eq!(soon("doubt", store.doubt()).await, Doubt::Cut);
+    assert_eq!(soon("doubt", store.doubt()).await, SuspectedLoss::Cut);
     restart(&mut server).unwrap();
     assert!(
         matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }),
@@ -130,7 +130,10 @@ async fn no_lease_and_no_closure_outlasts_its_time_by_a_step_of_the_clock() {
     let token = granted(&store, &held).await;
     let shut = claim("shut");
     granted(&store, &shut).await;
-    store.release(&shut.name, shut.id, Leave::Closed { lasting: SHORT, note: Note::NONE }).await.unwrap();
+    store
+        .release(&shut.name, shut.id, ReleaseMode::Closed { lasting: SHORT, note: Note::NONE })
+        .await
+        .unwrap();
     clock.step(-HOUR).unwrap();
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }), "it lives on");
     for name in ["held", "shut"] {
@@ -157,7 +160,7 @@ async fn who_holds_what_a_stand_by_never_had_is_told_when_it_takes_over() {
     primary.kill();
     standby.promote().unwrap();
     assert!(matches!(renewed(&store, &kept, kept_token).await.unwrap(), Renewal::Kept { .. }));
-    assert_eq!(soon("doubt", store.doubt()).await, Doubt::Replaced);
+    assert_eq!(soon("doubt", store.doubt()).await, SuspectedLoss::Replaced);
     assert_eq!(renewed(&store, &lost, lost_token).await.unwrap(), Renewal::Lost);
     let next = granted(&store, &claim("lost")).await;
     assert!(next > lost_token, "{next} after {lost_token}: tokens rise by the clock");
@@ -194,7 +197,7 @@ async fn behind_a_pooler_that_starts_again_turns_are_taken_all_the_same() {
 async fn ten_who_start_at_once_find_one_set_of_tables() {
     let Some(server) = start(Postgres::default()) else { return };
     let stores: Vec<_> = (0..10).map(|_| open(&url(&server))).collect();
-    let claims: Vec<_> = (0..10).map(|_| Claim { turn: Turn::Now, ..claim("job") }).collect();
+    let claims: Vec<_> = (0..10).map(|_| Claim { turn: QueuePolicy::Now, ..claim("job") }).collect();
     let asked = stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim));
     let answers = futures_util::future::join_all(asked).await;
     let granted =
@@ -231,7 +234,7 @@ async fn of_ten_who_ask_at_the_same_moment_one_is_let_in() {
     }
     for round in 0..20 {
         let claims: Vec<_> =
-            (0..10).map(|_| Claim { turn: Turn::Now, ..claim(&format!("job{round}")) }).collect();
+            (0..10).map(|_| Claim { turn: QueuePolicy::Now, ..claim(&format!("job{round}")) }).collect();
         let asked = stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim));
         let answers = futures_util::future::join_all(asked).await;
         // Two claims that both read a free lock are both granted, or collide on the primary key.

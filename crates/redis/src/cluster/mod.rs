@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use leasehold_core::{Clock, Doubt, StoreErrorKind, fault};
+use leasehold_core::{Clock, StoreErrorKind, SuspectedLoss, fault};
 
 use crate::config::{Place, Settings, Site, Tls};
 use crate::fail::{Fail, Result};
@@ -122,7 +122,7 @@ impl Cluster {
     fn moved(self: &Arc<Self>, slot: u16, to: Address) {
         let change = self.known().slots.moved(slot, to);
         if change == Change::Promoted && !fault!("cluster_doubts_nothing") {
-            self.doubts.raise(Doubt::Replaced);
+            self.doubts.raise(SuspectedLoss::Replaced);
         }
         if change != Change::None {
             self.relearn(None);
@@ -188,8 +188,8 @@ impl Cluster {
             _ if fault!("cluster_doubts_nothing") => {}
             Change::None => {}
             // A migration keeps the slot's keys, but holders verify their leases anyway.
-            Change::Moved => self.doubts.raise(Doubt::Cut),
-            Change::Promoted => self.doubts.raise(Doubt::Replaced),
+            Change::Moved => self.doubts.raise(SuspectedLoss::Cut),
+            Change::Promoted => self.doubts.raise(SuspectedLoss::Replaced),
         }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use leasehold_core::{BootTime, Clock, Doubt};
+use leasehold_core::{BootTime, Clock, SuspectedLoss};
 use redis::aio::MultiplexedConnection;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -25,19 +25,19 @@ pub(crate) struct Doubts {
 
 impl Doubts {
     /// Signals suspected data loss.
-    pub(crate) fn raise(&self, doubt: Doubt) {
+    pub(crate) fn raise(&self, doubt: SuspectedLoss) {
         match doubt {
-            Doubt::Cut => self.cut.notify_one(),
-            Doubt::Replaced => self.replaced.notify_one(),
+            SuspectedLoss::Cut => self.cut.notify_one(),
+            SuspectedLoss::Replaced => self.replaced.notify_one(),
         }
     }
 
     /// Waits for the next signal.
-    pub(crate) async fn next(&self) -> Doubt {
+    pub(crate) async fn next(&self) -> SuspectedLoss {
         tokio::select! {
             biased;
-            () = self.replaced.notified() => Doubt::Replaced,
-            () = self.cut.notified() => Doubt::Cut,
+            () = self.replaced.notified() => SuspectedLoss::Replaced,
+            () = self.cut.notified() => SuspectedLoss::Cut,
         }
     }
 }

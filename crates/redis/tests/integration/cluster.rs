@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use leasehold_core::{
-    Claim, Clock, Cursor, Doubt, Error, Leave, Release, Renew, Renewal, State, Store, Together, Token, Turn,
+    BatchResult, Claim, Clock, Cursor, Error, QueuePolicy, Release, ReleaseMode, Renew, Renewal, State,
+    Store, SuspectedLoss, Token,
 };
 use leasehold_harness::servers::cluster::{Cluster, Shape};
 use leasehold_harness::servers::redis::ask;
@@ -50,7 +51,7 @@ async fn notified(store: &RedisStore, claim: &Claim, cursor: &Cursor) {
 }
 
 fn claim(text: &str) -> Claim {
-    crate::support::claims::claim(text, Turn::Any)
+    crate::support::claims::claim(text, QueuePolicy::Any)
 }
 
 async fn granted(store: &RedisStore, claim: &Claim) -> Token {
@@ -70,7 +71,7 @@ async fn is_kept(store: &RedisStore, claim: &Claim, token: Token) {
 }
 
 async fn end(store: &RedisStore, claim: &Claim) -> Release {
-    store.release(&claim.name, claim.id, Leave::Open).await.unwrap()
+    store.release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap()
 }
 
 /// Returns the lock's slot, the node that owns it, and another node.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use leasehold_conformance::by_hand::{end, granted};
-use leasehold_core::{Claim, Clock, Leave, Release, Renew, State, Store, Turn};
+use leasehold_core::{Claim, Clock, QueuePolicy, Release, ReleaseMode, Renew, State, Store};
 use leasehold_redis::RedisStore;
 
 use crate::support::claims::claim;
@@ -61,12 +61,12 @@ async fn warm(clients: usize) -> Option<(Server, Vec<Arc<RedisStore>>)> {
     let open = || Arc::new(RedisStore::open_with(&server.url().parse().unwrap(), clock.clone()).unwrap());
     let stores: Vec<_> = (0..clients).map(|_| open()).collect();
     for store in &stores {
-        let (holder, waiter) = (claim("warm", Turn::Any), claim("warm", Turn::Fifo));
+        let (holder, waiter) = (claim("warm", QueuePolicy::Any), claim("warm", QueuePolicy::Fifo));
         store.claim(&holder).await.unwrap();
         store.claim(&waiter).await.unwrap();
         store.renew(&[renewal(&holder)]).await.pop().unwrap().unwrap();
         for claim in [&waiter, &holder] {
-            store.release(&claim.name, claim.id, Leave::Open).await.unwrap();
+            store.release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap();
         }
     }
     Some((server, stores))
@@ -81,7 +81,7 @@ async fn a_lock_that_nobody_wants_costs_two_scripts_of_few_commands() {
     let Some((server, stores)) = warm(1).await else { return };
     let mut counts = Counts::new(&server);
     for at in 0..100 {
-        let claim = claim(&format!("free:{at}"), Turn::Any);
+        let claim = claim(&format!("free:{at}"), QueuePolicy::Any);
         let state = stores[0].claim(&claim).await.unwrap().state;
         assert!(matches!(state, State::Granted(_)));
     }
@@ -89,13 +89,13 @@ async fn a_lock_that_nobody_wants_costs_two_scripts_of_few_commands() {
     assert_eq!((scripts(&acquired), all(&acquired)), (100, 600), "{acquired:?}");
     assert_eq!(acquired.get("publish"), None);
 
-    let held = claim("held", Turn::Any);
+    let held = claim("held", QueuePolicy::Any);
     stores[0].claim(&held).await.unwrap();
     counts.since();
-    stores[0].claim(&claim("held", Turn::Now)).await.unwrap();
+    stores[0].claim(&claim("held", QueuePolicy::Now)).await.unwrap();
     let tried = counts.since();
     assert_eq!((scripts(&tried), all(&tried)), (1, 5), "{tried:?}");
-    assert_eq!(stores[0].release(&held.name, held.id, Leave::Open).await.unwrap(), Release::Released);
+    assert_eq!(stores[0].release(&held.name, held.id, ReleaseMode::Open).await.unwrap(), Release::Released);
     let released = counts.since();
     assert_eq!((scripts(&released), all(&released)), (1, 5), "{released:?}");
     assert_eq!(released.get("publish"), None, "nobody waits, so nobody is told");
@@ -105,7 +105,7 @@ async fn a_lock_that_nobody_wants_costs_two_scripts_of_few_commands() {
 #[tokio::test]
 async fn a_hundred_renewals_are_one_script_of_one_command_each_and_seldom_a_second() {
     let Some((server, stores)) = warm(1).await else { return };
-    let claims: Vec<Claim> = (0..250).map(|at| claim(&format!("renewed:{at}"), Turn::Any)).collect();
+    let claims: Vec<Claim> = (0..250).map(|at| claim(&format!("renewed:{at}"), QueuePolicy::Any)).collect();
     for claim in &claims {
         stores[0].claim(claim).await.unwrap();
     }
@@ -128,7 +128,7 @@ async fn locks_that_are_taken_at_once_share_their_scripts_and_cost_three_command
     let (store, mut counts, mut counted) = (&*stores[0], Counts::new(&server), BTreeMap::new());
     // The first round loads the script.
     for _ in 0..2 {
-        let claims: Vec<Claim> = (0..28).map(|at| claim(&format!("busy:{at}"), Turn::Any)).collect();
+        let claims: Vec<Claim> = (0..28).map(|at| claim(&format!("busy:{at}"), QueuePolicy::Any)).collect();
         join_all(claims.iter().map(|claim| granted(store, claim))).await;
         join_all(claims.iter().map(|claim| end(store, claim))).await;
         counted = counts.since();
@@ -140,7 +140,7 @@ async fn locks_that_are_taken_at_once_share_their_scripts_and_cost_three_command
 /// Passes one lock through a queue of `waiters` clients.
 async fn hand_offs(waiters: usize) {
     let Some((server, stores)) = warm(waiters).await else { return };
-    let claims: Vec<Claim> = (0..waiters).map(|_| claim("contended", Turn::Fifo)).collect();
+    let claims: Vec<Claim> = (0..waiters).map(|_| claim("contended", QueuePolicy::Fifo)).collect();
     let mut cursors = Vec::new();
     for (store, claim) in stores.iter().zip(&claims) {
         cursors.push(store.claim(claim).await.unwrap().cursor);
@@ -148,7 +148,10 @@ async fn hand_offs(waiters: usize) {
     let mut counts = Counts::new(&server);
     for at in 0..waiters - 1 {
         let claim = &claims[at];
-        assert_eq!(stores[at].release(&claim.name, claim.id, Leave::Open).await.unwrap(), Release::Released);
+        assert_eq!(
+            stores[at].release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap(),
+            Release::Released
+        );
         let next = &claims[at + 1];
         stores[at + 1].changed(&next.name, &cursors[at + 1]).await.unwrap();
         let state = stores[at + 1].claim(next).await.unwrap().state;

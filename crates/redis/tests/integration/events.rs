@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Clock, Cursor, Leave, State, Store, Turn};
+use leasehold_core::{Claim, Clock, Cursor, QueuePolicy, ReleaseMode, State, Store};
 use leasehold_redis::RedisStore;
 
 use crate::support::server::{Server, missing};
@@ -27,7 +27,7 @@ fn never_polling(server: &Server) -> RedisStore {
 }
 
 fn claim(text: &str) -> Claim {
-    crate::support::claims::claim(text, Turn::Fifo)
+    crate::support::claims::claim(text, QueuePolicy::Fifo)
 }
 
 fn say<T: redis::FromRedisValue>(connection: &mut redis::Connection, words: &[&str]) -> T {
@@ -62,7 +62,7 @@ async fn the_end_of_a_foreign_key_is_heard_where_the_server_tells_of_it() {
         assert!(matches!(told, Ok(Ok(()))), "{ending:?} must wake the waiter: {told:?}");
         let state = store.claim(&claim).await.unwrap().state;
         assert!(matches!(state, State::Granted(_)), "{state:?}");
-        store.release(&claim.name, claim.id, Leave::Open).await.unwrap();
+        store.release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap();
     }
 }
 
@@ -90,7 +90,7 @@ async fn without_events_or_the_right_to_hear_them_it_is_looked_for() {
             cursor = standing.cursor;
             assert!(clock.now().since(ended) < PATIENCE, "{events:?}: never noticed");
         }
-        store.release(&claim.name, claim.id, Leave::Open).await.unwrap();
+        store.release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap();
     }
 }
 

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use leasehold_conformance::by_hand::{end, granted, renewed as renew, waits};
-use leasehold_core::{Claim, LockName, Mark, MarkKind, Owner, Release, Renewal, Share, Token, Turn};
+use leasehold_core::{
+    Claim, LockMode, LockName, Marker, MarkerKind, Owner, QueuePolicy, Release, Renewal, Token,
+};
 use leasehold_redis::RedisStore;
 
 /// Starts a server, or prints the reason and skips the test.
@@ -46,21 +48,21 @@ fn name(text: &str) -> LockName {
 
 fn claim(text: &str) -> Claim {
     let owner = Owner { host: "web-1".to_owned(), program: "report.sh".to_owned(), ..Owner::default() };
-    Claim { owner: owner.into(), ttl: LONG, ..crate::support::claims::claim(text, Turn::Any) }
+    Claim { owner: owner.into(), ttl: LONG, ..crate::support::claims::claim(text, QueuePolicy::Any) }
 }
 
 fn shared(text: &str) -> Claim {
-    Claim { share: Share::SHARED, ..claim(text) }
+    Claim { share: LockMode::SHARED, ..claim(text) }
 }
 
 fn attempt(claim: Claim) -> Claim {
-    Claim { turn: Turn::Now, ..claim }
+    Claim { turn: QueuePolicy::Now, ..claim }
 }
 
-fn marker(key: &str) -> Mark {
+fn marker(key: &str) -> Marker {
     let (by, text) = ("me".to_owned(), String::new());
-    Mark {
-        kind: MarkKind::Once,
+    Marker {
+        kind: MarkerKind::Once,
         name: name("job"),
         key: key.to_owned(),
         by,

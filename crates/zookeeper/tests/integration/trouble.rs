@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use leasehold_conformance::by_hand::{PATIENCE, claim, end, granted, renewed, soon, waits};
-use leasehold_core::{Claim, ClaimId, Clock, Doubt, Leave, Release, Renewal, State, Store, Turn};
+use leasehold_core::{
+    Claim, ClaimId, Clock, QueuePolicy, Release, ReleaseMode, Renewal, State, Store, SuspectedLoss,
+};
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::zookeeper::{Ensemble, ZooKeeper, url};
 use leasehold_harness::servers::{Server, there};
@@ -102,7 +104,7 @@ async fn what_was_given_up_after_a_lost_answer_leaves_no_node() {
     proxy.eat_next_replies(1);
     store.claim(&held).await.unwrap_err();
     soon("it is given up", async {
-        while let Err(error) = store.release(&held.name, held.id, Leave::Open).await {
+        while let Err(error) = store.release(&held.name, held.id, ReleaseMode::Open).await {
             assert!(error.is_retryable(), "{error}");
         }
     })
@@ -167,7 +169,7 @@ async fn a_session_that_runs_out_behind_a_cut_loses_all_its_leases_and_says_so_b
     proxy.set(Mode::Refuse);
     let cut = clock.now();
     let told = async {
-        assert_eq!(soon("the cut is told", store.doubt()).await, Doubt::Replaced);
+        assert_eq!(soon("the cut is told", store.doubt()).await, SuspectedLoss::Replaced);
         println!("told after {:?}", clock.now().since(cut));
         assert!(ends.iter().all(|end| clock.now() < *end), "holders are warned in time");
     };
@@ -328,7 +330,7 @@ async fn of_many_who_try_at_once_only_the_winner_ever_has_a_node() {
     // A persistent directory survives being empty, so its `cversion` keeps counting.
     client.mkdir("/leasehold/job", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
     for round in 0..5 {
-        let tries: Vec<_> = (0..8).map(|_| Claim { turn: Turn::Now, ..claim("job") }).collect();
+        let tries: Vec<_> = (0..8).map(|_| Claim { turn: QueuePolicy::Now, ..claim("job") }).collect();
         let answers = try_join_all(tries.iter().map(|one| store.claim(one))).await.unwrap();
         assert_eq!(answers.iter().filter(|answer| matches!(answer.state, State::Granted(_))).count(), 1);
         let changes = client.check_stat("/leasehold/job").await.unwrap().unwrap().cversion;

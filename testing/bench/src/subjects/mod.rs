@@ -17,7 +17,7 @@ use std::io::{BufRead as _, Write as _};
 use std::process::Command;
 use std::sync::Arc;
 
-use leasehold_core::{StoreUrl, Turn};
+use leasehold_core::{QueuePolicy, StoreUrl};
 use leasehold_harness::Trouble;
 use leasehold_harness::interop::clients::{Tongue, interpreter};
 use tokio::runtime::{Builder, Runtime};
@@ -169,9 +169,9 @@ pub fn play(what: &str, url: &str, one_thread: bool) -> Result<(), Trouble> {
             let mut raw = raw::Raw::open(url, recipes::PLAIN.spoken(url)?)?;
             obey(|order| raw.prolong(&order))
         }
-        "ours" => run(&runtime, runtime.block_on(ours::Ours::open(url, Turn::Any))?),
-        "ours-fair" => run(&runtime, runtime.block_on(ours::Ours::open(url, Turn::Fifo))?),
-        "ours-trying" => run(&runtime, runtime.block_on(ours::Ours::open(url, Turn::Now))?),
+        "ours" => run(&runtime, runtime.block_on(ours::Ours::open(url, QueuePolicy::Any))?),
+        "ours-fair" => run(&runtime, runtime.block_on(ours::Ours::open(url, QueuePolicy::Fifo))?),
+        "ours-trying" => run(&runtime, runtime.block_on(ours::Ours::open(url, QueuePolicy::Now))?),
         "etcd-put" => run(&runtime, runtime.block_on(etcd::Etcd::putting(url))?),
         "etcd-lock" => run(&runtime, runtime.block_on(etcd::Etcd::locking(url))?),
         "zookeeper-node" => run(&runtime, runtime.block_on(zookeeper::ZooKeeper::open(url, false))?),

@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use leasehold::{Lease, Leasehold, Lock};
-use leasehold_core::Turn;
+use leasehold_core::QueuePolicy;
 use leasehold_harness::Trouble;
 
 use crate::lap::Locks;
 
 pub(super) struct Ours {
     client: Leasehold,
-    turn: Turn,
+    turn: QueuePolicy,
 }
 
 impl Ours {
-    pub(super) async fn open(url: &str, turn: Turn) -> Result<Self, Trouble> {
+    pub(super) async fn open(url: &str, turn: QueuePolicy) -> Result<Self, Trouble> {
         Ok(Self { client: Leasehold::connect(url).await?, turn })
     }
 }
@@ -25,11 +25,11 @@ impl Locks for Ours {
 
     fn lock(&self, name: &str) -> Lock {
         let lock = self.client.lock(name).ttl(Duration::from_secs(30));
-        if self.turn == Turn::Fifo { lock.fair() } else { lock }
+        if self.turn == QueuePolicy::Fifo { lock.fair() } else { lock }
     }
 
     async fn take(&self, lock: &Lock) -> Result<Lease, Trouble> {
-        Ok(if self.turn == Turn::Now { lock.attempt().await? } else { lock.acquire().await? })
+        Ok(if self.turn == QueuePolicy::Now { lock.attempt().await? } else { lock.acquire().await? })
     }
 
     async fn give(&self, _lock: &Lock, held: Lease) -> Result<(), Trouble> {

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold::{Clock, Error, Lease, Leasehold, Lock, Lost, Queueing, Result, Scope, Shares};
+use leasehold::{Clock, Error, Lease, Leasehold, Lock, LockModeSupport, Lost, Queueing, Result, Scope};
 use leasehold_conformance::{Check, Failure, drop_after};
 
 use super::fate::{afterwards, fate};
@@ -113,9 +113,9 @@ fn offer(client: &Leasehold) -> (Vec<Kind>, bool) {
     let may = client.capabilities();
     let has = |kind: &Kind| match kind {
         Kind::Mutex | Kind::Reentrant => true,
-        Kind::ReadWrite | Kind::Permits(_) => may.shares == Shares::Any,
+        Kind::ReadWrite | Kind::Permits(_) => may.shares == LockModeSupport::Any,
         // Every store with permits also has markers.
-        Kind::Once => may.shares == Shares::Any,
+        Kind::Once => may.shares == LockModeSupport::Any,
     };
     (KINDS.into_iter().filter(has).collect(), may.queueing != Queueing::Never)
 }

@@ -105,7 +105,7 @@ impl<F: Fn(Clock) -> Arc<dyn Store> + Sync> Site for WithFaults<F> {
         // Each engine drains its commands before the clock advances, so it lags by a tick or two. The last
         // renewal may also be delayed.
         let lease = ttl + late + TICK * 4;
-        let lingers = Some(Lingers { lease, claim: lease.max(leasehold_core::PLACE_LIFE + TICK * 4) });
+        let lingers = Some(Lingers { lease, claim: lease.max(leasehold_core::WAITER_TTL + TICK * 4) });
         let hosts = hosts.collect();
         Ok(Scene { hosts, clock, ttl, lingers, moved: Cell::default(), _guard: Box::new(()) })
     }

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    Capabilities, Claim, ClaimId, Clock, Cursor, Doubt, Leave, Ledger, LockName, Mark, MarkKind, MarkOutcome,
-    Record, RecordId, Release, Renew, Renewal, Result, Snapshot, Standing, Store, Together, Unsupported,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Ledger, LockName, Marker,
+    MarkerKind, MarkerOutcome, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, Snapshot,
+    Store, SuspectedLoss, Unsupported,
 };
 
 use super::clock::ToldClock;
@@ -128,12 +129,12 @@ impl Store for Synced {
         Capabilities { together: all.together && !self.apart, ..all }
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         let _asked = self.ask();
         self.store.claim(claim).await
     }
 
-    async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         let _asked = self.ask();
         self.store.claim_all(claims).await
     }
@@ -157,7 +158,7 @@ impl Store for Synced {
         self.store.renew(batch).await
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         let _asked = self.ask();
         self.store.release(name, id, leave).await
     }
@@ -180,7 +181,7 @@ impl Store for Synced {
         self.store.ledger().map(|_| self as &dyn Ledger)
     }
 
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         self.store.doubt().await
     }
 
@@ -191,17 +192,17 @@ impl Store for Synced {
 
 #[async_trait]
 impl Ledger for Synced {
-    async fn mark(&self, mark: &Mark) -> Result<MarkOutcome> {
+    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
         let _asked = self.ask();
         self.own_ledger()?.mark(mark).await
     }
 
-    async fn marks(&self, kind: MarkKind, name: &LockName) -> Result<Vec<Mark>> {
+    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let _asked = self.ask();
         self.own_ledger()?.marks(kind, name).await
     }
 
-    async fn unmark(&self, kind: MarkKind, name: &LockName, key: &str) -> Result<bool> {
+    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         let _asked = self.ask();
         self.own_ledger()?.unmark(kind, name, key).await
     }
@@ -249,13 +250,13 @@ impl Store for Settled {
         self.store.capabilities()
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         let answer = self.store.claim(claim).await;
         self.under_way.none().await;
         answer
     }
 
-    async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         let answer = self.store.claim_all(claims).await;
         self.under_way.none().await;
         answer
@@ -271,7 +272,7 @@ impl Store for Settled {
         answer
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         let answer = self.store.release(name, id, leave).await;
         self.under_way.none().await;
         answer
@@ -297,7 +298,7 @@ impl Store for Settled {
         self.store.ledger()
     }
 
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         self.store.doubt().await
     }
 

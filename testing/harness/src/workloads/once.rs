@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use leasehold::{BootTime, Clock, Leasehold, Ledger, LockName, MarkKind};
+use leasehold::{BootTime, Clock, Leasehold, Ledger, LockName, MarkerKind};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
@@ -235,6 +235,6 @@ impl leasehold::AsyncLedger<bool> for Look {
         self,
         ledger: &dyn Ledger,
     ) -> std::pin::Pin<Box<dyn Future<Output = leasehold::Result<bool>> + Send + '_>> {
-        Box::pin(async move { Ok(!ledger.marks(MarkKind::Once, &self.0).await?.is_empty()) })
+        Box::pin(async move { Ok(!ledger.marks(MarkerKind::Once, &self.0).await?.is_empty()) })
     }
 }

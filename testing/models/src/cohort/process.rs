@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, Claim, Cohort, HAND_ON_FOR, Leave, Note, Renewal, State, Tenure, Token, valid_until,
+    BootTime, Claim, Cohort, MAX_HANDOFF_TIME, Note, ReleaseMode, Renewal, State, Tenure, Token, valid_until,
 };
 
 use super::{Mutant, Tasks, World};
@@ -138,7 +138,7 @@ impl Tasks {
     /// Releases the lease in the store.
     fn end(&self, world: &mut World) {
         world.grant = None;
-        world.line.release(at_millis(world.time), claim_id((0, world.claim)), Leave::Open);
+        world.line.release(at_millis(world.time), claim_id((0, world.claim)), ReleaseMode::Open);
     }
 
     fn hand_on(&self, world: &mut World, mut grant: Grant) -> bool {
@@ -163,7 +163,7 @@ impl Tasks {
             Stranger::Waiting { since: asked, .. } => now.since(grant.cohort.since.max(at_millis(asked))),
             _ => Duration::ZERO,
         };
-        world.starved |= waited >= HAND_ON_FOR;
+        world.starved |= waited >= MAX_HANDOFF_TIME;
         true
     }
 
@@ -172,7 +172,7 @@ impl Tasks {
         world.breaks -= 1;
         // The holder learns of the loss at its next renewal, or at the latest when its lease expires.
         world.doubtful = u32::try_from(grant.until.as_nanos() / 1_000_000).unwrap_or(u32::MAX) + 1;
-        world.line.release(at_millis(world.time), claim_id((0, world.claim)), Leave::Open);
+        world.line.release(at_millis(world.time), claim_id((0, world.claim)), ReleaseMode::Open);
     }
 
     pub(super) fn ask(&self, world: &mut World) {
@@ -202,7 +202,7 @@ impl Tasks {
         let holder = world.line.members.iter().find(|member| member.held.is_some()).map(|member| member.id);
         let ours = claim_id((0, world.claim));
         if let Some(id) = holder.filter(|id| *id != ours) {
-            world.line.release(now, id, Leave::Open);
+            world.line.release(now, id, ReleaseMode::Open);
         }
         world.stranger = Stranger::Idle(left);
     }

@@ -1,6 +1,6 @@
 //! The behaviour of `run` and the guard, each based only on its own knowledge.
 
-use leasehold_core::{Timetable, valid_until};
+use leasehold_core::{StopDeadlines, valid_until};
 
 use super::size::{AGAIN, DYING, GRACE};
 use super::{Guarded, Mutant, Seen, World, is_over, millis};
@@ -42,7 +42,7 @@ impl Guarded {
     pub(super) fn start(&self) -> World {
         let ttl = self.ttl;
         let until = valid_until(at_millis(0), ttl);
-        let table = Timetable::new(at_millis(0), until.since(at_millis(0)), GRACE);
+        let table = StopDeadlines::new(at_millis(0), until.since(at_millis(0)), GRACE);
         World {
             time: 0,
             ends: Some(self.ttl_millis()),

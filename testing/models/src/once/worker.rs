@@ -1,7 +1,9 @@
 //! A worker. In separate steps it checks the marker, takes the lock, checks again, works and writes the
 //! marker.
 
-use leasehold_core::{BootTime, Claim, Leave, Note, Renewal, State, Tenure, Token, Turn, valid_until};
+use leasehold_core::{
+    BootTime, Claim, Note, QueuePolicy, ReleaseMode, Renewal, State, Tenure, Token, valid_until,
+};
 
 use super::{Mutant, Once, Run, World};
 use crate::clock::at_millis;
@@ -71,7 +73,8 @@ impl Once {
             }
             Step::Asking => {
                 world.line.sweep(at.boot, |_| false);
-                let claim = Claim { turn: Turn::Now, ..statement::claim((number, worker.runs), self.ttl) };
+                let claim =
+                    Claim { turn: QueuePolicy::Now, ..statement::claim((number, worker.runs), self.ttl) };
                 if let Ok(State::Granted(grant)) = world.line.claim(at, &claim, &mut world.counter, None) {
                     worker.until = valid_until(at.boot, grant.ttl);
                     worker.token = Some(grant.token);
@@ -133,7 +136,7 @@ impl Once {
     fn give_back(&self, world: &mut World, run: Run) {
         let now = at_millis(world.time);
         world.line.sweep(now, |_| false);
-        world.line.release(now, claim_id(run), Leave::Open);
+        world.line.release(now, claim_id(run), ReleaseMode::Open);
     }
 
     pub(super) fn renew(&self, world: &mut World, number: u8) {

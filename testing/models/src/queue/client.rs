@@ -1,12 +1,12 @@
 //! A queued client: when it polls, how it handles responses, and how long its silence may block others.
 
 use leasehold_core::{
-    BootTime, Claim, Grant, LONG_WAIT, Leave, Member, Note, PLACE_LIFE, Renewal, Ruling, SHORT_GRANT, State,
-    Tenure, Token, Turn, Verdict, Watch, admit, valid_until,
+    BootTime, Claim, Grant, LONG_WAIT, Note, QueueEntry, QueuePolicy, Readiness, ReleaseMode, Renewal,
+    SHORT_GRANT, State, Tenure, Token, Verdict, WAITER_TTL, Watch, admit, valid_until,
 };
 
 use super::size::{UNHEARD, in_millis};
-use super::{Mutant, Queue, World, millis};
+use super::{Mutant, QueueModel, World, millis};
 use crate::clock::at_millis;
 use crate::statement::{self, Id, claim_id};
 
@@ -80,7 +80,7 @@ impl Client {
 
     /// Returns whether the client still has its queue position. A paused client eventually loses it.
     fn stands(&self, time: u32) -> bool {
-        self.wakes <= self.heard || time < self.heard + in_millis(PLACE_LIFE)
+        self.wakes <= self.heard || time < self.heard + in_millis(WAITER_TTL)
     }
 
     pub(super) fn until(&self) -> BootTime {
@@ -88,9 +88,9 @@ impl Client {
     }
 }
 
-impl Queue {
+impl QueueModel {
     /// Returns the store's notification state for a waiter, unless the waiter is paused.
-    fn ruling(&self, world: &World, client: &Client) -> Option<Ruling> {
+    fn ruling(&self, world: &World, client: &Client) -> Option<Readiness> {
         let Phase::Waiting { id, placed: true, .. } = client.phase else { return None };
         if !client.is_awake(world.time) || self.is(Mutant::WakesNobody) {
             return None;
@@ -101,14 +101,14 @@ impl Queue {
     /// Returns when the store next checks whether the waiter's turn has come.
     pub(super) fn looks_at(&self, world: &World, client: &Client) -> Option<u32> {
         match self.ruling(world, client)? {
-            Ruling::NotBefore(at) if !self.is(Mutant::LooksOnlyAtReleases) => Some(millis(at)),
+            Readiness::NotBefore(at) if !self.is(Mutant::LooksOnlyAtReleases) => Some(millis(at)),
             _ => None,
         }
     }
 
     /// Returns whether the client has an action due now.
     pub(super) fn is_due(&self, world: &World, client: &Client) -> bool {
-        let told = || self.ruling(world, client) == Some(Ruling::Ready);
+        let told = || self.ruling(world, client) == Some(Readiness::Ready);
         client.is_alive() && (client.next <= world.time || told())
     }
 
@@ -133,7 +133,7 @@ impl Queue {
         world.line.sweep(at.boot, |_| false);
         if self.is(Mutant::NewcomersFirst) {
             for member in &mut world.line.members {
-                (member.since, member.turn) = (at.boot, Turn::Any);
+                (member.since, member.turn) = (at.boot, QueuePolicy::Any);
             }
         }
         let mine = world.line.members.iter().position(|member| member.id == claim_id(id));
@@ -152,7 +152,7 @@ impl Queue {
             self.note(world, number, grant.token, mine.map(|_| since), succeeds);
         }
         // A granted claim is no longer waiting, even if the response is lost.
-        let waits = |member: &Member| member.id == claim_id(id) && member.held.is_none();
+        let waits = |member: &QueueEntry| member.id == claim_id(id) && member.held.is_none();
         let waits = world.line.members.iter().any(waits);
         let client = &mut world.clients[usize::from(number)];
         client.since = Some(since).filter(|_| waits);
@@ -180,7 +180,7 @@ impl Queue {
             Ok(_) => {
                 client.phase = Phase::Waiting { id, succeeds, placed: true };
                 let refreshes =
-                    if self.is(Mutant::RefreshesSeldom) { PLACE_LIFE * 2 } else { PLACE_LIFE / 3 };
+                    if self.is(Mutant::RefreshesSeldom) { WAITER_TTL * 2 } else { WAITER_TTL / 3 };
                 client.next = time + in_millis(refreshes);
             }
         }
@@ -227,7 +227,7 @@ impl Queue {
                 _ => continue,
             }
             let stands = client.stands(time);
-            let fair = self.turn(number) == Turn::Fifo || self.turn(other) == Turn::Fifo;
+            let fair = self.turn(number) == QueuePolicy::Fifo || self.turn(other) == QueuePolicy::Fifo;
             let long = time >= earlier + in_millis(LONG_WAIT);
             let first = waited.is_some() || fair || long;
             world.overtaken |= stands && first;
@@ -270,7 +270,7 @@ impl Queue {
             if matches!(client.phase, Phase::Giving { .. }) {
                 world.left_to = None;
             }
-            world.line.release(now, claim_id(id), Leave::Open);
+            world.line.release(now, claim_id(id), ReleaseMode::Open);
         }
         client.phase = Phase::Idle;
     }
@@ -295,7 +295,7 @@ impl Queue {
     pub(super) fn fall_silent(&self, world: &mut World, number: u8) {
         let costs = match world.clients[usize::from(number)].phase {
             Phase::Idle | Phase::Dead => return,
-            Phase::Waiting { placed: true, .. } => in_millis(PLACE_LIFE.max(SHORT_GRANT)),
+            Phase::Waiting { placed: true, .. } => in_millis(WAITER_TTL.max(SHORT_GRANT)),
             Phase::Holding { ends, .. } => ends.saturating_sub(world.time),
             // A newcomer is granted the full TTL, even if the response was lost.
             Phase::Waiting { placed: false, .. } | Phase::Giving { .. } => in_millis(self.ttl),

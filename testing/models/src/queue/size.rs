@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Share, Turn};
+use leasehold_core::{LockMode, QueuePolicy};
 
 use super::Trouble;
 
@@ -56,7 +56,7 @@ impl Mutant {
 
 /// The model's configuration and bounds.
 #[derive(Debug, Clone)]
-pub struct Queue {
+pub struct QueueModel {
     /// Number of clients.
     pub clients: u8,
     /// Maximum claims per client.
@@ -68,16 +68,16 @@ pub struct Queue {
     /// The fault budget.
     pub trouble: Trouble,
     /// The clients' queue policies.
-    pub turns: &'static [Turn],
+    pub turns: &'static [QueuePolicy],
     /// The clients' lock modes.
-    pub shares: &'static [Share],
+    pub shares: &'static [LockMode],
     /// The active mutant, if any.
     pub mutant: Option<Mutant>,
 }
 
 const CALM: Trouble = Trouble { deaths: 0, pauses: 0, losses: 0, cancels: 0, gifts: 0, moments: 0 };
 
-impl Queue {
+impl QueueModel {
     /// Returns a configuration for breadth-first search: three clients, one of which may crash.
     #[must_use]
     pub fn small(mutant: Option<Mutant>) -> Self {
@@ -87,8 +87,8 @@ impl Queue {
             ttl: Duration::from_secs(3),
             horizon: 5000,
             trouble: Trouble { deaths: 1, moments: 2, ..CALM },
-            turns: &[Turn::Fifo],
-            shares: &[Share::EXCLUSIVE],
+            turns: &[QueuePolicy::Fifo],
+            shares: &[LockMode::EXCLUSIVE],
             mutant,
         }
     }
@@ -101,7 +101,7 @@ impl Queue {
             claims: 4,
             horizon: 30_000,
             trouble: Trouble { deaths: 2, pauses: 2, losses: 3, cancels: 2, gifts: 2, moments: 4 },
-            turns: &[Turn::Fifo, Turn::Any, Turn::Any, Turn::Any],
+            turns: &[QueuePolicy::Fifo, QueuePolicy::Any, QueuePolicy::Any, QueuePolicy::Any],
             ..Self::small(mutant)
         }
     }
@@ -109,7 +109,7 @@ impl Queue {
     /// Returns the large configuration with two of the clients as readers.
     #[must_use]
     pub fn of_readers() -> Self {
-        let shares = &[Share::EXCLUSIVE, Share::SHARED, Share::SHARED, Share::EXCLUSIVE];
+        let shares = &[LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::SHARED, LockMode::EXCLUSIVE];
         Self { shares, ..Self::large(None) }
     }
 
@@ -130,7 +130,7 @@ impl Queue {
             Mutant::PlacesLast => Self { trouble: Trouble { deaths: 1, ..CALM }, ..calm },
             Mutant::GrantsWhole => Self { trouble: Trouble { deaths: 1, losses: 1, ..CALM }, ..calm },
             Mutant::NewcomersFirst => {
-                Self { trouble: Trouble { moments: 2, ..CALM }, turns: &[Turn::Any], ..calm }
+                Self { trouble: Trouble { moments: 2, ..CALM }, turns: &[QueuePolicy::Any], ..calm }
             }
             Mutant::GivesByRelease | Mutant::GiverBelieves => {
                 Self { trouble: Trouble { gifts: 1, ..CALM }, ..calm }
@@ -142,11 +142,11 @@ impl Queue {
         self.mutant == Some(mutant)
     }
 
-    pub(super) fn turn(&self, client: u8) -> Turn {
+    pub(super) fn turn(&self, client: u8) -> QueuePolicy {
         self.turns[usize::from(client) % self.turns.len()]
     }
 
-    pub(super) fn share(&self, client: u8) -> Share {
+    pub(super) fn share(&self, client: u8) -> LockMode {
         self.shares[usize::from(client) % self.shares.len()]
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use leasehold_core::quorum::{Tally, Upshot, Verdict, Vote, Word, majority, proposal, upshot};
+use leasehold_core::quorum::{RenewalVote, Tally, Upshot, Verdict, Vote, majority, proposal, upshot};
 use leasehold_core::{BootTime, ServerTime, Token, valid_until};
 
 use super::{Id, Message, Mutant, Quorum, Said, World};
@@ -89,7 +89,7 @@ pub enum Phase {
         /// Number of renewals so far.
         renewals: u8,
         /// The renewal in flight: its send time and the responses.
-        renewing: Option<(u8, Vec<Option<Word>>)>,
+        renewing: Option<(u8, Vec<Option<RenewalVote>>)>,
     },
 }
 
@@ -310,12 +310,12 @@ impl Quorum {
             return;
         };
         words[usize::from(node)] = Some(match kept {
-            Some(true) => Word::Kept(left),
-            Some(false) => Word::Lost,
-            None => Word::Silent,
+            Some(true) => RenewalVote::Kept(left),
+            Some(false) => RenewalVote::Lost,
+            None => RenewalVote::Silent,
         });
-        let heard: Vec<Word> = words.iter().flatten().copied().collect();
-        let one = self.is(Mutant::OneKeeps) && heard.contains(&Word::Kept(left));
+        let heard: Vec<RenewalVote> = words.iter().flatten().copied().collect();
+        let one = self.is(Mutant::OneKeeps) && heard.contains(&RenewalVote::Kept(left));
         match if one { Upshot::Kept(left) } else { upshot(words.len(), &heard) } {
             Upshot::Open | Upshot::Unknown => {}
             Upshot::Lost => self.leave(world, id.0),
@@ -332,6 +332,11 @@ impl Quorum {
     }
 }
 
-fn forgetful(words: &[Option<Word>]) -> Vec<u8> {
-    words.iter().zip(0..).filter(|(word, _)| **word == Some(Word::Lost)).map(|(_, node)| node).collect()
+fn forgetful(words: &[Option<RenewalVote>]) -> Vec<u8> {
+    words
+        .iter()
+        .zip(0..)
+        .filter(|(word, _)| **word == Some(RenewalVote::Lost))
+        .map(|(_, node)| node)
+        .collect()
 }

@@ -1,6 +1,6 @@
 //! A SQL client. It retries under the same id, counts validity from the send time, and releases by id.
 
-use leasehold_core::{BootTime, ServerTime, TOMBSTONE_LIFE, Token, valid_until};
+use leasehold_core::{BootTime, ServerTime, TOMBSTONE_TTL, Token, valid_until};
 
 use super::server::{Reading, Request, Said, Stage, Verb};
 use super::{Mutant, Table, World};
@@ -75,7 +75,7 @@ impl Client {
             return Verb::Claim { not_after: None, steps: u8::MAX, seen: self.seen };
         };
         let now = server.now + u64::from(time.saturating_sub(heard));
-        let not_after = Some(ServerTime::from_micros(now * 1000).after(TOMBSTONE_LIFE / 2));
+        let not_after = Some(ServerTime::from_micros(now * 1000).after(TOMBSTONE_TTL / 2));
         Verb::Claim { not_after, steps: server.steps, seen: self.seen }
     }
 }

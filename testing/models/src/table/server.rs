@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, Claim, ClaimId, Counter, Leave, Line, Moment, Note, Overruled, Renewal, ServerTime, State,
-    Tenure, Token,
+    BootTime, Claim, ClaimId, Counter, Moment, Note, Queue, Rejection, ReleaseMode, Renewal, ServerTime,
+    State, Tenure, Token,
 };
 
 use super::truth::{Truth, holder, stands};
@@ -26,7 +26,7 @@ pub struct Rows {
     /// Whether the lock's own row exists.
     pub stands: bool,
     /// The wait queue.
-    pub line: Line,
+    pub line: Queue,
     /// The token counter.
     pub counter: Counter,
     /// When the lock's own row was written.
@@ -314,7 +314,7 @@ impl Table {
         match line.claim(at, &claim, counter, None) {
             Ok(State::Granted(grant)) => Said::Granted { token: grant.token, ttl: grant.ttl, again },
             Ok(State::Spent) => Said::Spent,
-            Err(Overruled::Late) => Said::Late,
+            Err(Rejection::Late) => Said::Late,
             _ => Said::Waits,
         }
     }
@@ -337,8 +337,11 @@ impl Table {
         if self.is(Mutant::ReleasesAny) {
             id = holder(&rows.line).unwrap_or(id);
         }
-        let leave =
-            if shuts { Leave::Closed { lasting: self.lasting, note: Note::NONE } } else { Leave::Open };
+        let leave = if shuts {
+            ReleaseMode::Closed { lasting: self.lasting, note: Note::NONE }
+        } else {
+            ReleaseMode::Open
+        };
         rows.line.release(at.boot, id, leave);
     }
 }

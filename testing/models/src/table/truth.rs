@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use leasehold_core::{BootTime, ClaimId, Line};
+use leasehold_core::{BootTime, ClaimId, Queue};
 
 use super::server::Reading;
 use crate::statement::{Id, claim_id};
@@ -32,7 +32,7 @@ impl Truth {
     }
 
     /// Returns whether a swept queue still has a lease or cooldown that should have expired.
-    pub(super) fn is_outlasted(&self, line: &Line, read: Reading) -> bool {
+    pub(super) fn is_outlasted(&self, line: &Queue, read: Reading) -> bool {
         let passed = self.passed(read);
         let held = self.held.filter(|(id, _)| holder(line) == Some(*id));
         held.is_some_and(|(_, ends)| passed >= ends)
@@ -40,7 +40,7 @@ impl Truth {
     }
 
     /// Records a write.
-    pub(super) fn note(&mut self, line: &Line, read: Reading, now: BootTime) {
+    pub(super) fn note(&mut self, line: &Queue, read: Reading, now: BootTime) {
         let passed = self.passed(read);
         (self.written, self.backs, self.passed) = (read.time, read.backs, passed);
         let left = |until: BootTime| u32::try_from(until.since(now).as_millis()).unwrap_or(u32::MAX);
@@ -54,11 +54,11 @@ impl Truth {
 }
 
 /// Returns the holder according to the rows.
-pub(super) fn holder(line: &Line) -> Option<ClaimId> {
+pub(super) fn holder(line: &Queue) -> Option<ClaimId> {
     line.members.iter().find(|member| member.held.is_some()).map(|member| member.id)
 }
 
 /// Returns whether a claim is in the queue.
-pub(super) fn stands(line: &Line, id: Id) -> bool {
+pub(super) fn stands(line: &Queue, id: Id) -> bool {
     line.members.iter().any(|member| member.id == claim_id(id))
 }

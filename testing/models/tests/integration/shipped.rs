@@ -2,7 +2,7 @@
 
 use clap::Parser;
 use leasehold_models::cohort::Tasks;
-use leasehold_models::queue::Queue;
+use leasehold_models::queue::QueueModel;
 use leasehold_models::quorum::Quorum;
 use leasehold_models::search::Effort;
 use leasehold_models::table::Table;
@@ -20,7 +20,7 @@ fn effort() -> Effort {
 
 #[test]
 fn the_line_of_a_fair_queue_is_sound() {
-    assert!(effort().walk("queue", "four clients, at random", Queue::large(None), &[]));
+    assert!(effort().walk("queue", "four clients, at random", QueueModel::large(None), &[]));
 }
 
 #[test]

@@ -21,7 +21,7 @@ use crate::script_args::Nested;
 use crate::signals::Signals;
 use crate::supervise::Why;
 use crate::talk::Talk;
-use crate::timetable::Timetable;
+use crate::timetable::StopDeadlines;
 use crate::{breaking, exit, hold};
 
 /// What an inherited lease means for a run.
@@ -88,7 +88,7 @@ pub(super) async fn run(
             warn_of_ignored(plan, applies, talk);
             plan.nested = Nested::Borrowed;
             plan.ttl = lease.ttl();
-            plan.grace = plan.grace.min(Timetable::most_grace(plan.ttl));
+            plan.grace = plan.grace.min(StopDeadlines::most_grace(plan.ttl));
             let run = Run::new(plan, words, global, &listener, talk, None);
             Some(supervise(&run, &client, lease, signals).await)
         }

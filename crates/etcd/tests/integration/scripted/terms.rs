@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    Aftermath, Claim, ClaimId, Clock, Leave, LockName, Note, Renew, Renewal, Result, Share, State, Store,
-    Token, Turn,
+    Claim, ClaimId, Clock, LockDelay, LockMode, LockName, Note, QueuePolicy, ReleaseMode, Renew, Renewal,
+    Result, State, Store, Token,
 };
 use leasehold_etcd::EtcdStore;
 
@@ -21,13 +21,13 @@ fn claim() -> Claim {
         name: LockName::parse("job").unwrap(),
         id: ClaimId::random().unwrap(),
         owner: Arc::default(),
-        share: Share::EXCLUSIVE,
+        share: LockMode::EXCLUSIVE,
         reshape: 0,
-        turn: Turn::Any,
+        turn: QueuePolicy::Any,
         ttl: TTL,
         note: Note::NONE,
         anchored: false,
-        aftermath: Aftermath::NONE,
+        aftermath: LockDelay::NONE,
         succeeds: None,
         tokens: 1,
         seen: None,
@@ -103,7 +103,7 @@ async fn after_an_election_both_are_asked_again() {
 #[tokio::test]
 async fn what_is_left_behind_is_prolonged_in_that_term_too() {
     let (server, store, _) = start().await;
-    let aftermath = Aftermath { delay: Duration::from_secs(5), ..Aftermath::NONE };
+    let aftermath = LockDelay { delay: Duration::from_secs(5), ..LockDelay::NONE };
     let held = Claim { aftermath, ..claim() };
     let (token, _) = granted(&store, &held).await;
     server.said();
@@ -122,7 +122,7 @@ async fn a_place_that_was_refreshed_in_another_term_is_refreshed_again_before_it
     let (held, waiter) = (claim(), claim());
     granted(&store, &held).await;
     assert!(matches!(store.claim(&waiter).await.unwrap().state, State::Waiting { .. }));
-    store.release(&held.name, held.id, Leave::Open).await.unwrap();
+    store.release(&held.name, held.id, ReleaseMode::Open).await.unwrap();
     server.said();
     server.elects_after_keep_alives(EACH_TIME);
     let error = store.claim(&waiter).await.unwrap_err();

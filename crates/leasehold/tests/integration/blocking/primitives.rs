@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold::blocking::{Backed, Held, Lease, Leasehold};
 use leasehold::sim::Sim;
-use leasehold::{Clock, Error, MemoryStore, OnceOutcome, Outcome, Share};
+use leasehold::{Clock, Error, LockMode, MemoryStore, OnceOutcome, Outcome};
 
 use crate::blocking::{TTL, pass};
 
@@ -33,7 +33,7 @@ fn readers_make_room_for_one_writer_and_get_in_beside_it_again() {
     assert!(lease.try_upgrade().unwrap().is_none());
     reader.release().unwrap();
     assert!(lease.upgrade().unwrap() > before);
-    assert_eq!(lease.share(), Share::EXCLUSIVE);
+    assert_eq!(lease.share(), LockMode::EXCLUSIVE);
     assert!(config.read().try_acquire().unwrap().is_none());
     lease.downgrade().unwrap();
     config.read().acquire_within(TTL).unwrap().release().unwrap();

@@ -11,9 +11,10 @@ use leasehold::{
     Capabilities, Clock, Event, Expiry, Leasehold, LockName, MemoryStore, Observer, Op, Result, Snapshot,
     Store, StoreError, StoreErrorKind, Unsupported,
 };
-use leasehold::{Mark, MarkKind, MarkOutcome, Record, RecordId};
+use leasehold::{Marker, MarkerKind, MarkerOutcome, Record, RecordId};
 use leasehold_core::{
-    Claim, ClaimId, Cursor, Doctor, Doubt, Leave, Ledger, Release, Renew, Renewal, Standing, State, Together,
+    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Doctor, Ledger, Release, ReleaseMode, Renew, Renewal,
+    State, SuspectedLoss,
 };
 
 pub(crate) const TTL: Duration = Duration::from_millis(600);
@@ -195,7 +196,7 @@ impl Store for Moody {
         Capabilities { together, expiry: self.expiry, ..self.inner.capabilities() }
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<Standing> {
+    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         if let Some(Mood::Stray(millis)) = self.next_mood(Op::Claim) {
             let (inner, claim, strayed) = (self.inner.clone(), claim.clone(), self.strayed.clone());
             tokio::spawn(async move {
@@ -209,16 +210,16 @@ impl Store for Moody {
             if standing.state == State::Spent {
                 return Ok(standing);
             }
-            self.inner.release(&claim.name, claim.id, Leave::Open).await?;
+            self.inner.release(&claim.name, claim.id, ReleaseMode::Open).await?;
         }
         self.go(Op::Claim, self.inner.claim(claim)).await
     }
 
-    async fn claim_with_allowance(&self, claim: &Claim, _: Duration) -> Result<Standing> {
+    async fn claim_with_allowance(&self, claim: &Claim, _: Duration) -> Result<ClaimStatus> {
         self.claim(claim).await
     }
 
-    async fn claim_all(&self, claims: &[Claim]) -> Result<Together> {
+    async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         if *self.apart.lock().unwrap() != Apart::Together {
             return Err(Unsupported::new("these names in one step").into());
         }
@@ -236,7 +237,7 @@ impl Store for Moody {
         }
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: Leave) -> Result<Release> {
+    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
         self.go(Op::Release, self.inner.release(name, id, leave)).await
     }
 
@@ -264,7 +265,7 @@ impl Store for Moody {
         Some(self)
     }
 
-    async fn doubt(&self) -> Doubt {
+    async fn doubt(&self) -> SuspectedLoss {
         self.inner.doubt().await
     }
 
@@ -279,15 +280,15 @@ impl Store for Moody {
 
 #[async_trait]
 impl Ledger for Moody {
-    async fn mark(&self, mark: &Mark) -> Result<MarkOutcome> {
+    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
         self.go(Op::Ledger, self.inner.mark(mark)).await
     }
 
-    async fn marks(&self, kind: MarkKind, name: &LockName) -> Result<Vec<Mark>> {
+    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         self.go(Op::Ledger, self.inner.marks(kind, name)).await
     }
 
-    async fn unmark(&self, kind: MarkKind, name: &LockName, key: &str) -> Result<bool> {
+    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         self.go(Op::Ledger, self.inner.unmark(kind, name, key)).await
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::engine::common::{Mood, Moody, TTL, deserted, ms, polled, until};
 use leasehold::config::OnceAfter;
 use leasehold::{
-    Clock, Code, Error, Leasehold, Ledger as _, LockName, MarkKind, MemoryStore, OnceOutcome, OnceRun, Op,
+    Clock, Code, Error, Leasehold, Ledger as _, LockName, MarkerKind, MemoryStore, OnceOutcome, OnceRun, Op,
 };
 
 /// More calls than any test makes.
@@ -29,7 +29,7 @@ fn word<T, E>(outcome: &OnceOutcome<T, E>) -> &'static str {
 }
 
 async fn marks(store: &MemoryStore, name: &str) -> usize {
-    store.marks(MarkKind::Once, &LockName::parse(name).unwrap()).await.unwrap().len()
+    store.marks(MarkerKind::Once, &LockName::parse(name).unwrap()).await.unwrap().len()
 }
 
 #[tokio::test]
@@ -153,8 +153,8 @@ async fn work_whose_lease_ends_before_it_is_marked_says_so_and_may_be_done_again
 async fn work_that_somebody_else_has_marked_as_done_meanwhile_does_not_count_as_done_here() {
     let store = Arc::new(MemoryStore::new());
     let once = Leasehold::builder().store(store.clone()).once("x");
-    let theirs = leasehold::Mark {
-        kind: MarkKind::Once,
+    let theirs = leasehold::Marker {
+        kind: MarkerKind::Once,
         name: LockName::parse("x").unwrap(),
         key: "done".to_owned(),
         by: "other/1/one".to_owned(),

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use crate::engine::common::{Log, Mood, Moody, TTL, is_deserted, ms, unheard, until};
-use leasehold::{Clock, Error, Event, Lease, Leasehold, LostReason, Op, RwLock, Share};
+use leasehold::{Clock, Error, Event, Lease, Leasehold, LockMode, LostReason, Op, RwLock};
 use leasehold_conformance::drop_after;
-use leasehold_core::{Claim, Leave, State, Store};
+use leasehold_core::{Claim, ReleaseMode, State, Store};
 
 /// More calls than any test makes.
 const ALWAYS: u32 = u32::MAX;
@@ -55,7 +55,7 @@ async fn many_read_and_one_writes() {
     let two = two();
     let readers = [two.here.read().acquire().await.unwrap(), two.there.read().acquire().await.unwrap()];
     assert_ne!(readers[0].token(), readers[1].token());
-    assert_eq!(readers[0].share(), Share::SHARED);
+    assert_eq!(readers[0].share(), LockMode::SHARED);
     assert!(two.here.write().try_acquire().await.unwrap().is_none());
     assert!(two.client.lock("x").try_acquire().await.unwrap().is_none(), "a mutex excludes readers");
     for reader in readers {
@@ -102,7 +102,7 @@ async fn an_upgrade_waits_for_the_readers_and_goes_under_a_new_token() {
     let (token, lease) = upgrade.await.unwrap();
     let token = token.unwrap();
     assert!(token > before, "an upgrade must get a new token");
-    assert_eq!((lease.token(), lease.check().unwrap(), lease.share()), (token, token, Share::EXCLUSIVE));
+    assert_eq!((lease.token(), lease.check().unwrap(), lease.share()), (token, token, LockMode::EXCLUSIVE));
     assert_eq!(
         two.log.count(|event| matches!(event, Event::Reshaped { token: new, .. } if *new == token)),
         1
@@ -112,7 +112,7 @@ async fn an_upgrade_waits_for_the_readers_and_goes_under_a_new_token() {
     let renewed = renewals();
     until("it is renewed", async || renewals() >= renewed + 3).await;
     let snapshot = two.other.inspect("x").await.unwrap();
-    assert_eq!((snapshot.holders[0].token, snapshot.holders[0].share), (Some(token), Share::EXCLUSIVE));
+    assert_eq!((snapshot.holders[0].token, snapshot.holders[0].share), (Some(token), LockMode::EXCLUSIVE));
     assert!(!two.lets_readers_in().await);
     let ticket = lease.ticket().await.unwrap();
     assert_eq!(ticket.token(), token, "whoever goes on with it does so under the new one");
@@ -172,7 +172,7 @@ async fn an_upgrade_that_times_out_says_who_reads_and_wishes_no_more() {
     until("new readers get in", async || two.lets_readers_in().await).await;
     assert_eq!(lease.try_upgrade().await.unwrap(), None);
     assert!(two.lets_readers_in().await, "a try has left nothing when it answers");
-    assert_eq!((lease.check().unwrap(), lease.share()), (before, Share::UPGRADEABLE));
+    assert_eq!((lease.check().unwrap(), lease.share()), (before, LockMode::UPGRADEABLE));
     reader.release().await.unwrap();
     let token = lease.try_upgrade().await.unwrap().expect("nobody else reads");
     assert_eq!(lease.upgrade().await.unwrap(), token, "the writer stays the writer");
@@ -215,13 +215,13 @@ async fn a_store_that_has_forgotten_the_lease_is_not_asked_for_a_new_one() {
         name: ticket.name().clone(),
         id: entry.id,
         owner: entry.owner.into(),
-        share: Share::EXCLUSIVE,
+        share: LockMode::EXCLUSIVE,
         reshape: 0,
-        turn: leasehold_core::Turn::Fifo,
+        turn: leasehold_core::QueuePolicy::Fifo,
         ttl: entry.ttl,
         note: entry.note,
         anchored: false,
-        aftermath: leasehold_core::Aftermath::NONE,
+        aftermath: leasehold_core::LockDelay::NONE,
         succeeds: Some(entry.id),
         tokens: 1,
         seen: None,
@@ -245,7 +245,7 @@ async fn a_downgrade_keeps_the_token_and_lets_readers_in() {
     writer.downgrade().await.unwrap();
     assert!(two.lets_readers_in().await);
     assert!(two.there.write().try_acquire().await.unwrap().is_none());
-    assert_eq!((writer.check().unwrap(), writer.share()), (token, Share::SHARED));
+    assert_eq!((writer.check().unwrap(), writer.share()), (token, LockMode::SHARED));
     writer.downgrade().await.expect("a reader stays one");
     assert!(matches!(writer.upgrade().await, Err(Error::Config(_))), "it was not taken upgradeable");
     let renewals = || two.log.count(|event| matches!(event, Event::Renewed { .. }));
@@ -258,11 +258,11 @@ async fn a_downgrade_keeps_the_token_and_lets_readers_in() {
     let mut lease = two.here.upgradeable().acquire().await.unwrap();
     let first = lease.upgrade().await.unwrap();
     lease.downgrade().await.unwrap();
-    assert_eq!((lease.share(), lease.token()), (Share::UPGRADEABLE, first));
+    assert_eq!((lease.share(), lease.token()), (LockMode::UPGRADEABLE, first));
     assert!(lease.upgrade().await.unwrap() > first, "each time it writes under a token of its own");
     lease.downgrade().await.unwrap();
     lease.downgrade().await.unwrap();
-    assert_eq!(lease.share(), Share::SHARED);
+    assert_eq!(lease.share(), LockMode::SHARED);
     assert!(two.there.upgradeable().try_acquire().await.unwrap().is_some());
 }
 
@@ -293,7 +293,7 @@ async fn lost_replies_are_cured_by_asking_again() {
     assert_eq!(held().await.token, Some(token), "it grew once");
     two.store.be(Op::Claim, Mood::Lose, 3);
     lease.downgrade().await.unwrap();
-    assert_eq!((held().await.token, held().await.share), (Some(token), Share::UPGRADEABLE));
+    assert_eq!((held().await.token, held().await.share), (Some(token), LockMode::UPGRADEABLE));
     lease.release().await.unwrap();
 }
 
@@ -337,14 +337,14 @@ async fn a_store_that_fails_leaves_the_reader_what_it_was() {
         assert!(matches!(error, Error::Store(_)), "{mood:?}: {error}");
         let error = lease.upgrade_within(ms(30)).await.unwrap_err();
         assert!(matches!(error, Error::Store(_) | Error::TimedOut { .. }), "{mood:?}: {error}");
-        assert_eq!((lease.check().unwrap(), lease.share()), (before, Share::UPGRADEABLE));
+        assert_eq!((lease.check().unwrap(), lease.share()), (before, LockMode::UPGRADEABLE));
         two.store.be(Op::Claim, Mood::Fine, 0);
         until("the store has heard that it wishes no more", async || two.lets_readers_in().await).await;
     }
     lease.upgrade().await.unwrap();
     two.store.be(Op::Claim, Mood::Refuse, ALWAYS);
     assert!(matches!(lease.downgrade().await, Err(Error::Store(_))));
-    assert_eq!(lease.share(), Share::UPGRADEABLE, "it counts as a reader from the call on");
+    assert_eq!(lease.share(), LockMode::UPGRADEABLE, "it counts as a reader from the call on");
     two.store.be(Op::Claim, Mood::Fine, 0);
     until("the downgrade goes on in the background", async || two.lets_readers_in().await).await;
     lease.release().await.unwrap();
@@ -367,12 +367,12 @@ async fn a_dropped_upgrade_wishes_no_more_however_often_it_was_polled() {
                     _ => unheard(lease.try_upgrade()).await,
                 };
                 // If the upgrade completed, the lease is exclusive.
-                if heard && lease.share() == Share::EXCLUSIVE {
+                if heard && lease.share() == LockMode::EXCLUSIVE {
                     lease.downgrade().await.unwrap();
                 }
                 until("new readers get in", async || two.lets_readers_in().await).await;
                 assert!(lease.check().unwrap() >= before);
-                assert_eq!(lease.share(), Share::UPGRADEABLE);
+                assert_eq!(lease.share(), LockMode::UPGRADEABLE);
                 lease.release().await.unwrap();
                 drop(reader);
                 until("nothing is left", async || is_deserted(&two.other, "x").await).await;
@@ -421,8 +421,8 @@ async fn a_client_that_is_closed_takes_its_wish_back() {
         .unwrap()
         .holders
         .iter()
-        .find(|h| h.share == Share::UPGRADEABLE)
+        .find(|h| h.share == LockMode::UPGRADEABLE)
         .unwrap()
         .id;
-    two.store.inner.release(&leasehold::LockName::parse("x").unwrap(), id, Leave::Open).await.unwrap();
+    two.store.inner.release(&leasehold::LockName::parse("x").unwrap(), id, ReleaseMode::Open).await.unwrap();
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::engine::common::{Apart, Mood, Moody, TTL, is_deserted, ms, unheard, until};
 use leasehold::{Clock, Error, LeaseState, Leasehold, LockName, LostReason, Op, Outcome};
 use leasehold_conformance::drop_after;
-use leasehold_core::{Leave, Store};
+use leasehold_core::{ReleaseMode, Store};
 
 /// More calls than any test makes.
 const ALWAYS: u32 = u32::MAX;
@@ -232,7 +232,7 @@ async fn one_that_is_lost_while_others_are_waited_for_is_asked_for_again() {
     });
     until("it waits", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
     let entry = other.inspect("a").await.unwrap().holders.remove(0);
-    store.inner.release(&LockName::parse("a").unwrap(), entry.id, Leave::Open).await.unwrap();
+    store.inner.release(&LockName::parse("a").unwrap(), entry.id, ReleaseMode::Open).await.unwrap();
     until("it has it again", async || {
         other.inspect("a").await.unwrap().holders.first().is_some_and(|holder| holder.token > entry.token)
     })
@@ -250,7 +250,7 @@ async fn the_set_is_lost_when_one_of_it_is() {
     let cancelled = set.cancelled();
     assert!(!cancelled.is_cancelled());
     let id = other.inspect("b").await.unwrap().holders[0].id;
-    store.inner.release(&LockName::parse("b").unwrap(), id, Leave::Open).await.unwrap();
+    store.inner.release(&LockName::parse("b").unwrap(), id, ReleaseMode::Open).await.unwrap();
     assert_eq!(set.lost().await.reason, LostReason::StoreForgot);
     cancelled.cancelled().await;
     assert_eq!(set.state(), LeaseState::Lost);
@@ -272,7 +272,7 @@ async fn work_is_stopped_when_one_is_lost() {
         set.check().unwrap();
         let name = LockName::parse("b").unwrap();
         let id = store.inner.inspect(&name).await.unwrap().holders[0].id;
-        store.inner.release(&name, id, Leave::Open).await.unwrap();
+        store.inner.release(&name, id, ReleaseMode::Open).await.unwrap();
         std::future::pending::<()>().await;
     });
     assert!(matches!(ran.await, Err(Error::Lost(_))));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::engine::common::{Log, Mood, Moody, TTL, deserted, ms, until};
 use leasehold::sim::{Mishap, Sim, Wire};
 use leasehold::{Clock, Error, Event, LeaseState, Leasehold, LostReason, MemoryStore, Op};
-use leasehold_core::{Doubt, Leave};
+use leasehold_core::{ReleaseMode, SuspectedLoss};
 
 fn client() -> (Arc<Wire>, Arc<Log>, Leasehold) {
     let (store, log) = (Arc::new(Wire::around(Arc::new(MemoryStore::new()))), Arc::new(Log::default()));
@@ -159,7 +159,7 @@ async fn a_store_that_was_replaced_endangers_what_is_held_until_it_has_been_aske
     let kept = client.lock("kept").ttl(ttl).acquire().await.unwrap();
     let gone = client.lock("gone").ttl(ttl).acquire().await.unwrap();
     store.next(Op::Renew, Mishap::Late(ms(100)), 1);
-    store.doubts(Doubt::Replaced);
+    store.doubts(SuspectedLoss::Replaced);
     tokio::time::timeout(TTL * 20, kept.endangered())
         .await
         .expect("a replaced store must endanger the lease");
@@ -172,8 +172,8 @@ async fn a_store_that_was_replaced_endangers_what_is_held_until_it_has_been_aske
 
     // A broken connection triggers a renewal but no warning.
     let holder = client.inspect("gone").await.unwrap().holders.remove(0);
-    store.store().release(gone.name(), holder.id, Leave::Open).await.unwrap();
-    store.doubts(Doubt::Cut);
+    store.store().release(gone.name(), holder.id, ReleaseMode::Open).await.unwrap();
+    store.doubts(SuspectedLoss::Cut);
     assert_eq!(gone.lost().await.reason, LostReason::StoreForgot);
     assert_eq!(kept.state(), LeaseState::Held);
     assert_eq!(log.count(|event| matches!(event, Event::Endangered { .. })), 2);
@@ -194,8 +194,8 @@ async fn an_answer_from_before_a_doubt_does_not_settle_it() {
     let replacing = async {
         until("a renewal is under way", async || store.asked(Op::Renew) > asked).await;
         let holder = client.inspect("gone").await.unwrap().holders.remove(0);
-        store.store().release(gone.name(), holder.id, Leave::Open).await.unwrap();
-        store.doubts(Doubt::Replaced);
+        store.store().release(gone.name(), holder.id, ReleaseMode::Open).await.unwrap();
+        store.doubts(SuspectedLoss::Replaced);
     };
     tokio::join!(ensuring, replacing);
     let lost = tokio::time::timeout(TTL * 20, gone.lost()).await.expect("it is asked again at once");
@@ -207,13 +207,13 @@ async fn doubts_about_a_store_that_answers_nothing_make_nobody_ask_faster() {
     let (store, log, client) = client();
     let lease = client.lock("x").ttl(Duration::from_secs(1800)).acquire().await.unwrap();
     store.always(Op::Renew, Mishap::Refused);
-    store.doubts(Doubt::Replaced);
+    store.doubts(SuspectedLoss::Replaced);
     until("a renewal fails", async || log.count(|event| matches!(event, Event::RenewalFailed { .. })) > 0)
         .await;
     assert_eq!(lease.state(), LeaseState::Endangered, "it is another store, and it has not said yes");
     let asked = store.asked(Op::Renew);
     for _ in 0..20 {
-        store.doubts(Doubt::Replaced);
+        store.doubts(SuspectedLoss::Replaced);
         tokio::time::sleep(ms(2)).await;
     }
     assert!(store.asked(Op::Renew) <= asked + 1, "{} more", store.asked(Op::Renew) - asked);
@@ -298,7 +298,7 @@ async fn a_lease_that_the_store_no_longer_knows_is_lost_at_the_next_renewal() {
     let (store, _, client) = client();
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     let id = store.store().inspect(lease.name()).await.unwrap().holders[0].id;
-    store.store().release(lease.name(), id, Leave::Open).await.unwrap();
+    store.store().release(lease.name(), id, ReleaseMode::Open).await.unwrap();
     assert_eq!(lease.lost().await.reason, LostReason::StoreForgot);
     assert!(matches!(lease.release().await, Err(Error::Lost(_))));
 }
@@ -308,7 +308,7 @@ async fn a_release_of_what_somebody_else_ended_says_so() {
     let (store, _, client) = client();
     let lease = client.lock("x").ttl(Duration::from_secs(60)).acquire().await.unwrap();
     let id = store.store().inspect(lease.name()).await.unwrap().holders[0].id;
-    store.store().release(lease.name(), id, Leave::Open).await.unwrap();
+    store.store().release(lease.name(), id, ReleaseMode::Open).await.unwrap();
     assert!(matches!(lease.release().await, Err(Error::Lost(_))));
 }
 

@@ -21,7 +21,7 @@ async fn locks_of_all_nodes_are_taken_renewed_and_given_back() {
     assert_eq!(store.list("", None).await.unwrap().len(), held.len());
     for (claim, _) in &held {
         assert_eq!(store.inspect(&claim.name).await.unwrap().holders.len(), 1, "{}", claim.name);
-        let other = Claim { turn: Turn::Now, ..crate::cluster::claim(claim.name.as_str()) };
+        let other = Claim { turn: QueuePolicy::Now, ..crate::cluster::claim(claim.name.as_str()) };
         assert!(matches!(store.claim(&other).await.unwrap().state, State::Waiting { .. }));
         assert_eq!(end(&store, claim).await, Release::Released);
     }

@@ -68,7 +68,7 @@ async fn what_may_have_been_done_is_not_sent_again() {
     };
     let before = calls();
     cluster.servers[node].signal(Signal::STOP).unwrap();
-    let error = store.release(&claim.name, claim.id, Leave::Open).await.unwrap_err();
+    let error = store.release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap_err();
     assert!(error.outcome_unknown(), "{error:?}");
     assert!(error.to_string().contains(&cluster.servers[node].address().to_string()), "{error}");
     cluster.servers[node].signal(Signal::CONT).unwrap();
@@ -91,7 +91,7 @@ async fn a_slot_that_nobody_has_is_told_by_its_number_and_used_again_when_somebo
     // The remaining nodes need time to agree that it has failed.
     let lasts = crate::cluster::claim(&first);
     let error = loop {
-        match store.claim(&Claim { turn: Turn::Now, ..lasts.clone() }).await {
+        match store.claim(&Claim { turn: QueuePolicy::Now, ..lasts.clone() }).await {
             Ok(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             Err(error) => break error,
         }
@@ -118,7 +118,7 @@ async fn a_replica_that_takes_over_is_a_doubt_and_renews_what_it_has() {
     let renew = Renew::first(&claim, token);
     let lost = async {
         loop {
-            if store.doubt().await == Doubt::Replaced {
+            if store.doubt().await == SuspectedLoss::Replaced {
                 return;
             }
         }
@@ -153,7 +153,7 @@ async fn a_failover_by_hand_costs_no_lease_and_ends_the_waits() {
     let cluster = cluster!(Shape::default());
     let (one, two) = (store(&cluster, ""), never_polling(&cluster.url("")));
     let [text, ..] = one_each(&cluster);
-    let (holder, waiter) = (claim(&text), Claim { turn: Turn::Fifo, ..claim(&text) });
+    let (holder, waiter) = (claim(&text), Claim { turn: QueuePolicy::Fifo, ..claim(&text) });
     let token = granted(&one, &holder).await;
     let standing = two.claim(&waiter).await.unwrap();
     let replica = cluster.replicas_of(0).unwrap()[0];
@@ -206,7 +206,7 @@ async fn several_locks_are_one_step_in_one_slot_and_none_over_several() {
     let store = store(&cluster, "");
     let claims = ["{orders}:1", "{orders}:2"].map(claim);
     let told = store.claim_all(&claims).await.unwrap();
-    assert!(matches!(told, Together::All(_)), "{told:?}");
+    assert!(matches!(told, BatchResult::All(_)), "{told:?}");
     for claim in &claims {
         assert_eq!(end(&store, claim).await, Release::Released);
     }

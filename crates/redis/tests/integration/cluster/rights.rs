@@ -25,7 +25,7 @@ async fn check(store: &RedisStore, name: &str) -> Check {
 async fn the_least_rights_of_a_cluster_suffice() {
     let cluster = cluster!(with(&CLUSTER_RIGHTS));
     let (one, two) = (locks(&cluster), locks(&cluster));
-    let (holder, waiter) = (claim("least"), Claim { turn: Turn::Fifo, ..claim("least") });
+    let (holder, waiter) = (claim("least"), Claim { turn: QueuePolicy::Fifo, ..claim("least") });
     let token = granted(&one, &holder).await;
     let standing = two.claim(&waiter).await.unwrap();
     let (slot, from, to) = place(&cluster, "least");

@@ -55,7 +55,7 @@ async fn a_lock_costs_two_scripts_and_a_hand_over_one_push_more() {
 async fn who_waits_is_told_at_once_also_after_the_slot_went_elsewhere() {
     let cluster = cluster!(bare());
     let (one, two) = (never_polling(&cluster.url("")), never_polling(&cluster.url("")));
-    let (holder, waiter) = (claim("told"), Claim { turn: Turn::Fifo, ..claim("told") });
+    let (holder, waiter) = (claim("told"), Claim { turn: QueuePolicy::Fifo, ..claim("told") });
     let token = granted(&one, &holder).await;
     let cursor = waiting(&two, &waiter).await;
     let (slot, _, to) = place(&cluster, "told");
@@ -75,7 +75,7 @@ async fn who_waits_is_told_at_once_also_after_the_slot_went_elsewhere() {
 async fn nobody_is_passed_because_the_slot_went_elsewhere() {
     let cluster = cluster!(bare());
     let stores = [store(&cluster, ""), store(&cluster, ""), store(&cluster, "")];
-    let claims = [(); 3].map(|()| Claim { turn: Turn::Fifo, ..claim("order") });
+    let claims = [(); 3].map(|()| Claim { turn: QueuePolicy::Fifo, ..claim("order") });
     granted(&stores[0], &claims[0]).await;
     for at in [1, 2] {
         waiting(&stores[at], &claims[at]).await;
@@ -97,7 +97,7 @@ async fn without_channels_of_slots_everybody_is_told_and_no_place_is_skipped() {
     shape.redis = shape.redis.line("user default on nopass ~* &* +@all -ssubscribe");
     let cluster = cluster!(shape);
     let (one, two) = (never_polling(&cluster.url("")), never_polling(&cluster.url("")));
-    let (holder, waiter) = (claim("all"), Claim { turn: Turn::Fifo, ..claim("all") });
+    let (holder, waiter) = (claim("all"), Claim { turn: QueuePolicy::Fifo, ..claim("all") });
     granted(&one, &holder).await;
     let cursor = waiting(&two, &waiter).await;
     end(&one, &holder).await;
@@ -107,7 +107,7 @@ async fn without_channels_of_slots_everybody_is_told_and_no_place_is_skipped() {
     assert_eq!(counts(&cluster, from, &["publish", "spublish"]), [1, 0]);
     // The slot's new node has no subscriber. The notification still arrives and the waiter keeps its
     // position.
-    let next = Claim { turn: Turn::Fifo, ..claim("all") };
+    let next = Claim { turn: QueuePolicy::Fifo, ..claim("all") };
     let cursor = waiting(&one, &next).await;
     cluster.move_slot(slot, to).unwrap();
     end(&two, &waiter).await;

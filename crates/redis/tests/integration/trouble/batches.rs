@@ -3,7 +3,7 @@
 use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
 use leasehold_conformance::by_hand::soon;
-use leasehold_core::{Code, Leave, Note, ServerTime, State, Store};
+use leasehold_core::{Code, Note, ReleaseMode, ServerTime, State, Store};
 use rustix::process::Signal;
 
 use crate::trouble::*;
@@ -13,7 +13,7 @@ use crate::trouble::*;
 async fn in_a_batch<T>(server: &Server, work: impl AsyncFnOnce(&RedisStore) -> T) -> T {
     let (store, other) = (store(server, ""), claim("other"));
     end(&store, &other).await;
-    let others = join_all((0..3).map(|_| store.release(&other.name, other.id, Leave::Open)));
+    let others = join_all((0..3).map(|_| store.release(&other.name, other.id, ReleaseMode::Open)));
     join(others, work(&store)).await.1
 }
 
@@ -30,10 +30,13 @@ async fn only_what_is_free_is_granted_and_only_once() {
     for held in [&claim("held"), &shared("read"), &gone, &shut] {
         granted(&store, held).await;
     }
-    store.release(&shut.name, shut.id, Leave::Closed { lasting: LONG, note: Note::NONE }).await.unwrap();
+    store
+        .release(&shut.name, shut.id, ReleaseMode::Closed { lasting: LONG, note: Note::NONE })
+        .await
+        .unwrap();
     let _: () = say(&server, &["SET", "lock:foreign", "theirs", "PX", "30000"]);
     end(&store, &spent).await;
-    waits(&store, &Claim { turn: Turn::Fifo, ..shared("line") }).await;
+    waits(&store, &Claim { turn: QueuePolicy::Fifo, ..shared("line") }).await;
     end(&store, &gone).await;
     let refused = ["line", "twice", "held", "read", "shut", "foreign"].map(claim);
     let claims: Vec<_> = [claim("twice")].into_iter().chain(refused).chain([spent]).collect();
@@ -154,7 +157,7 @@ async fn without_an_answer_the_outcome_is_unknown_to_each() {
     let (one, other) = (claim("one"), claim("two"));
     let work = async |store: &RedisStore| {
         server.signal(Signal::STOP);
-        join(store.claim(&one), store.release(&other.name, other.id, Leave::Open)).await
+        join(store.claim(&one), store.release(&other.name, other.id, ReleaseMode::Open)).await
     };
     let (claimed, ended) = in_a_batch(&server, work).await;
     server.signal(Signal::CONT);

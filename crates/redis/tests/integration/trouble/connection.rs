@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Clock, Code, Ledger, MarkOutcome, Release, State, Store};
+use leasehold_core::{Clock, Code, Ledger, MarkerOutcome, Release, State, Store};
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_redis::RedisStore;
 use rustix::process::Signal;
@@ -98,6 +98,6 @@ async fn an_idle_connection_is_kept_if_it_works_and_replaced_if_it_was_silently_
 
     proxy.set(Mode::FreezeOld);
     clock.advance(Duration::from_secs(70));
-    assert_eq!(store.mark(&marker("third")).await.unwrap(), MarkOutcome::Made);
+    assert_eq!(store.mark(&marker("third")).await.unwrap(), MarkerOutcome::Made);
     assert_eq!(proxy.counts().connections, 2);
 }

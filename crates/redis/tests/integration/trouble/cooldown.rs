@@ -1,7 +1,7 @@
 //! Ending a cooldown early.
 
 use leasehold_conformance::by_hand::PATIENCE;
-use leasehold_core::{Clock, Leave, Note, State, Store};
+use leasehold_core::{Clock, Note, ReleaseMode, State, Store};
 
 use crate::trouble::*;
 
@@ -15,7 +15,7 @@ async fn only_the_named_owners_cooldown_ends_and_its_waiter_is_woken() {
     granted(&one, &holder).await;
     assert!(!one.end_cooldown(&holder.name, &holder.owner).await.unwrap());
     let cooldown =
-        Leave::Closed { lasting: Duration::from_secs(36_000), note: Note::parse("a/b|c").unwrap() };
+        ReleaseMode::Closed { lasting: Duration::from_secs(36_000), note: Note::parse("a/b|c").unwrap() };
     one.release(&holder.name, holder.id, cooldown).await.unwrap();
     let by = one.inspect(&holder.name).await.unwrap().closed.unwrap().by;
 

@@ -1,6 +1,6 @@
 //! Every key of a lock expires, so a crashed client leaves nothing behind for good.
 
-use leasehold_core::{Aftermath, Clock, Leave, Note, Store};
+use leasehold_core::{Clock, LockDelay, Note, ReleaseMode, Store};
 
 use crate::trouble::*;
 
@@ -33,9 +33,9 @@ fn advance(server: &Server, clock: &Clock, by: Duration) {
 async fn a_lock_is_free_after_its_upgraded_holder_crashed() {
     let Some((server, store, clock)) = start() else { return };
     for text in ["current", "older"] {
-        let reader = Claim { share: Share::UPGRADEABLE, ..claim(text) };
+        let reader = Claim { share: LockMode::UPGRADEABLE, ..claim(text) };
         granted(&store, &reader).await;
-        granted(&store, &Claim { share: Share::EXCLUSIVE, reshape: 1, ..reader }).await;
+        granted(&store, &Claim { share: LockMode::EXCLUSIVE, reshape: 1, ..reader }).await;
     }
     // An older client's upgrade drops this expiry.
     let _: i64 = say(&server, &["PERSIST", "lh:{lock:older}:h"]);
@@ -45,13 +45,14 @@ async fn a_lock_is_free_after_its_upgraded_holder_crashed() {
 }
 
 fn random_claim(dice: &mut fastrand::Rng) -> Claim {
-    let shares = [Share::EXCLUSIVE, Share::SHARED, Share::UPGRADEABLE, Share::permits(1, 2).unwrap()];
-    let aftermath = Aftermath { delay: Duration::from_secs(5), at_least: Duration::from_secs(100) };
+    let shares =
+        [LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::UPGRADEABLE, LockMode::permits(1, 2).unwrap()];
+    let aftermath = LockDelay { delay: Duration::from_secs(5), at_least: Duration::from_secs(100) };
     Claim {
         share: dice.choice(shares).unwrap(),
-        turn: dice.choice([Turn::Now, Turn::Any, Turn::Fifo]).unwrap(),
+        turn: dice.choice([QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo]).unwrap(),
         ttl: Duration::from_secs(dice.choice([1, 30, 200]).unwrap()),
-        aftermath: if dice.u8(..4) == 0 { aftermath } else { Aftermath::NONE },
+        aftermath: if dice.u8(..4) == 0 { aftermath } else { LockDelay::NONE },
         ..claim("random")
     }
 }
@@ -78,10 +79,10 @@ async fn every_key_of_a_lock_has_an_expiry_after_each_random_operation() {
                 store.claim(claim).await.map(drop)
             }
             5 => renew(&store, claim, Token::new(1).unwrap()).await.map(drop),
-            6 | 7 => store.release(&claim.name, claim.id, Leave::Open).await.map(drop),
+            6 | 7 => store.release(&claim.name, claim.id, ReleaseMode::Open).await.map(drop),
             8 => {
                 let cooldown =
-                    Leave::Closed { lasting: Duration::from_secs(dice.u64(1..100)), note: Note::NONE };
+                    ReleaseMode::Closed { lasting: Duration::from_secs(dice.u64(1..100)), note: Note::NONE };
                 store.release(&claim.name, claim.id, cooldown).await.map(drop)
             }
             9 => store.end_cooldown(&claim.name, &claim.owner).await.map(drop),

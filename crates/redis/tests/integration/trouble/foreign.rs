@@ -1,6 +1,6 @@
 //! Third-party lock keys: exclusion works both ways, and neither side changes the other's keys.
 
-use leasehold_core::{Code, Leave, Release, State, Store, Token};
+use leasehold_core::{Code, Release, ReleaseMode, State, Store, Token};
 
 use crate::trouble::*;
 
@@ -31,8 +31,8 @@ async fn the_whole_world_is_excluded_by_the_plain_key_and_excludes_us() {
 
     // Readers also occupy the key.
     let reader = shared("report");
-    store.release(&name("report"), reader.id, Leave::Open).await.unwrap();
-    let reader = Claim { turn: Turn::Now, ..shared("readers") };
+    store.release(&name("report"), reader.id, ReleaseMode::Open).await.unwrap();
+    let reader = Claim { turn: QueuePolicy::Now, ..shared("readers") };
     granted(&store, &reader).await;
     assert_eq!(
         say::<Option<String>>(&server, &["SET", "lock:readers", "x", "NX"]),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Code, Note, Release, Renew, Renewal, Share, Store, Tenure};
+use leasehold_core::{Claim, Code, LockMode, Note, Release, Renew, Renewal, Store, Tenure};
 
 use crate::trouble::*;
 
@@ -11,7 +11,7 @@ async fn at_maxmemory_leases_are_renewed_and_given_back_and_none_is_granted() {
     let server = server!("--maxmemory-policy", "noeviction");
     let store = store(&server, "");
     let (plain, reader, upgradeable) =
-        (claim("plain"), shared("reader"), Claim { share: Share::UPGRADEABLE, ..claim("reader") });
+        (claim("plain"), shared("reader"), Claim { share: LockMode::UPGRADEABLE, ..claim("reader") });
     let mut tokens = Vec::new();
     for claim in [&plain, &reader, &upgradeable] {
         tokens.push((claim, granted(&store, claim).await));

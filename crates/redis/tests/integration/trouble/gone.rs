@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Leave, Release, Store};
+use leasehold_core::{Claim, Release, ReleaseMode, Store};
 
 use crate::trouble::*;
 
@@ -72,7 +72,7 @@ async fn ten_thousand_acquires_that_were_dropped_leave_nothing() {
         // Release the abandoned claims, as the engine's cleanup does.
         if ids.len() == 50 {
             for claim in ids.drain(..) {
-                store.release(&claim.name, claim.id, Leave::Open).await.unwrap();
+                store.release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap();
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Clock, Doubt, State, Store};
+use leasehold_core::{Clock, State, Store, SuspectedLoss};
 
 use crate::trouble::*;
 
@@ -22,7 +22,7 @@ async fn left_after(waited: Duration, meanwhile: impl AsyncFnOnce(&Server, &Redi
     let clock = Clock::frozen();
     let (one, two) =
         (store(&server, ""), RedisStore::open_with(&server.url().parse().unwrap(), clock.clone()).unwrap());
-    let (holder, waiter) = (claim("handed"), Claim { turn: Turn::Fifo, ..claim("handed") });
+    let (holder, waiter) = (claim("handed"), Claim { turn: QueuePolicy::Fifo, ..claim("handed") });
     granted(&one, &holder).await;
     let standing = two.claim(&waiter).await.unwrap();
     assert!(matches!(standing.state, State::Waiting { .. }), "{standing:?}");
@@ -53,7 +53,7 @@ async fn who_has_waited_for_long_asks_what_is_left() {
 async fn what_was_told_before_a_connection_broke_is_asked_for() {
     let broken = async |server: &Server, store: &RedisStore| {
         let _: i64 = say(server, &["CLIENT", "KILL", "TYPE", "normal"]);
-        assert_eq!(store.doubt().await, Doubt::Cut);
+        assert_eq!(store.doubt().await, SuspectedLoss::Cut);
     };
     let Some(left) = left_after(Duration::from_millis(50), broken).await else { return };
     assert_eq!(left, SHORT);

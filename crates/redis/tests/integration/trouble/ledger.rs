@@ -51,10 +51,10 @@ async fn a_marker_in_an_unknown_format_is_an_error_and_is_left_alone() {
         let _: redis::Value = say(&server, command);
         let before: Vec<u8> = say(&server, &["DUMP", key]);
         for error in [
-            store.marks(MarkKind::Once, &name("job")).await.unwrap_err(),
+            store.marks(MarkerKind::Once, &name("job")).await.unwrap_err(),
             store.mark(&marker("today")).await.unwrap_err(),
             store.mark(&marker("tomorrow")).await.unwrap_err(),
-            store.unmark(MarkKind::Once, &name("job"), "today").await.unwrap_err(),
+            store.unmark(MarkerKind::Once, &name("job"), "today").await.unwrap_err(),
         ] {
             assert_eq!((error.code(), error.outcome_unknown()), (Code::NEWER_SCHEMA, false), "{error}");
             assert!(error.to_string().contains(key), "{error}");

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Doubt, Store};
+use leasehold_core::{Store, SuspectedLoss};
 
 use crate::trouble::*;
 
 /// Longer than any operation here takes. Unsolicited reports arrive immediately.
 const SOON: Duration = Duration::from_secs(10);
 
-async fn doubt(store: &RedisStore) -> Doubt {
+async fn doubt(store: &RedisStore) -> SuspectedLoss {
     tokio::time::timeout(SOON, store.doubt()).await.unwrap()
 }
 
@@ -27,9 +27,9 @@ async fn a_server_that_was_started_again_is_noticed_without_a_request_and_known_
     granted(&store, &claim("x")).await;
     is_sure(&store).await;
     server.restart();
-    assert_eq!(doubt(&store).await, Doubt::Cut);
+    assert_eq!(doubt(&store).await, SuspectedLoss::Cut);
     granted(&store, &claim("y")).await;
-    assert_eq!(doubt(&store).await, Doubt::Replaced);
+    assert_eq!(doubt(&store).await, SuspectedLoss::Replaced);
     is_sure(&store).await;
 }
 
@@ -39,7 +39,7 @@ async fn a_killed_connection_to_the_same_server_is_a_cut_and_no_more() {
     let store = store(&server, "");
     granted(&store, &claim("x")).await;
     let _: i64 = say(&server, &["CLIENT", "KILL", "TYPE", "normal"]);
-    assert_eq!(doubt(&store).await, Doubt::Cut);
+    assert_eq!(doubt(&store).await, SuspectedLoss::Cut);
     is_sure(&store).await;
 }
 
@@ -60,10 +60,10 @@ async fn a_master_that_became_a_replica_is_noticed_by_what_it_refuses() {
     let token = granted(&store, &claim).await;
     let _: () = say(&server, &["REPLICAOF", "127.0.0.1", "1"]);
     renew(&store, &claim, token).await.unwrap_err();
-    assert_eq!(doubt(&store).await, Doubt::Replaced);
+    assert_eq!(doubt(&store).await, SuspectedLoss::Replaced);
     // This also holds when its connections were killed, as Sentinel does on demotion.
     renew(&store, &claim, token).await.unwrap_err();
-    assert_eq!(doubt(&store).await, Doubt::Replaced);
+    assert_eq!(doubt(&store).await, SuspectedLoss::Replaced);
     let _: () = say(&server, &["REPLICAOF", "NO", "ONE"]);
     is_kept(&store, &claim, token).await;
     is_sure(&store).await;

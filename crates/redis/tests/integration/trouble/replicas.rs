@@ -1,6 +1,6 @@
 //! Replicas: waiting for their acknowledgement, and servers that change role.
 
-use leasehold_core::{Code, Ledger, MarkOutcome, Release, Store};
+use leasehold_core::{Code, Ledger, MarkerOutcome, Release, Store};
 use rustix::process::Signal;
 
 use crate::trouble::*;
@@ -119,7 +119,7 @@ async fn a_claim_repeated_over_a_new_connection_waits_for_replicas() {
 async fn a_release_hands_no_unreplicated_grant_to_a_waiter() {
     let Some((primary, _replica)) = with_stalled_replica().await else { return };
     let (one, two) = (store(&primary, ""), store(&primary, REPLICATED));
-    let (holder, waiter) = (claim("handed"), Claim { turn: Turn::Fifo, ..claim("handed") });
+    let (holder, waiter) = (claim("handed"), Claim { turn: QueuePolicy::Fifo, ..claim("handed") });
     granted(&one, &holder).await;
     waits(&two, &waiter).await;
     end(&one, &holder).await;
@@ -137,15 +137,15 @@ async fn new_and_existing_markers_wait_for_replicas() {
     replica.signal(Signal::CONT);
     until("the replica has caught up", || has_caught_up(&primary)).await;
     let outcome = store(&primary, "?min_replicas=1&timeout=20s").mark(&marker("today")).await.unwrap();
-    assert!(matches!(outcome, MarkOutcome::Already(_)), "{outcome:?}");
+    assert!(matches!(outcome, MarkerOutcome::Already(_)), "{outcome:?}");
 }
 
 #[tokio::test]
 async fn an_unreplicated_upgrade_does_not_release_the_lease() {
     let server = server!();
-    let reader = Claim { share: Share::UPGRADEABLE, ..claim("upgraded") };
+    let reader = Claim { share: LockMode::UPGRADEABLE, ..claim("upgraded") };
     granted(&store(&server, ""), &reader).await;
-    let upgrade = Claim { share: Share::EXCLUSIVE, reshape: 1, succeeds: Some(reader.id), ..reader };
+    let upgrade = Claim { share: LockMode::EXCLUSIVE, reshape: 1, succeeds: Some(reader.id), ..reader };
     let error = store(&server, REPLICATED).claim(&upgrade).await.unwrap_err();
     assert_too_few(&error);
     waits(&store(&server, ""), &attempt(claim("upgraded"))).await;

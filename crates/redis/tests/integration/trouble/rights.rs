@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_core::{
-    Code, Leave, Mark, MarkKind, MarkOutcome, Note, Record, RecordId, RecordKind, Release, Store,
+    Code, Marker, MarkerKind, MarkerOutcome, Note, Record, RecordId, RecordKind, Release, ReleaseMode, Store,
 };
 
 use crate::support::ways::LEAST_RIGHTS;
@@ -35,12 +35,12 @@ async fn the_least_rights_suffice_and_fewer_are_a_clear_error() {
     is_kept(&one, &reader, tokens[1]).await;
     one.inspect(&holder.name).await.unwrap();
     assert_eq!(one.list("rights", None).await.unwrap(), [name("rights"), name("rights:read")]);
-    let closed = Leave::Closed { lasting: Duration::from_millis(300), note: Note::NONE };
+    let closed = ReleaseMode::Closed { lasting: Duration::from_millis(300), note: Note::NONE };
     assert_eq!(one.release(&holder.name, holder.id, closed).await.unwrap(), Release::Released);
     assert_eq!(end(&two, &waiter).await, Release::Withdrawn);
     let ledger = one.ledger().unwrap();
-    let mark = Mark {
-        kind: MarkKind::Once,
+    let mark = Marker {
+        kind: MarkerKind::Once,
         name: name("rights"),
         key: "today".to_owned(),
         by: "me".to_owned(),
@@ -48,9 +48,9 @@ async fn the_least_rights_suffice_and_fewer_are_a_clear_error() {
         lasting: LONG,
         age: Duration::ZERO,
     };
-    assert_eq!(ledger.mark(&mark).await.unwrap(), MarkOutcome::Made);
-    assert_eq!(ledger.marks(MarkKind::Once, &mark.name).await.unwrap().len(), 1);
-    assert!(ledger.unmark(MarkKind::Once, &mark.name, "today").await.unwrap());
+    assert_eq!(ledger.mark(&mark).await.unwrap(), MarkerOutcome::Made);
+    assert_eq!(ledger.marks(MarkerKind::Once, &mark.name).await.unwrap().len(), 1);
+    assert!(ledger.unmark(MarkerKind::Once, &mark.name, "today").await.unwrap());
     let (name, by, text) = (mark.name.clone(), String::new(), String::new());
     let record = Record { kind: RecordKind::Run, name, by, text, age: Duration::ZERO };
     ledger.record(&record).await.unwrap();
@@ -78,7 +78,7 @@ async fn a_holder_that_may_not_publish_releases_and_the_waiter_is_granted() {
     let _: () = say(&server, &["ACL", "SETUSER", "mute", "on", ">pw", "~*", "resetchannels", "+@all"]);
     let url = format!("redis://mute:pw@{}", server.running().address());
     let (mute, other) = (RedisStore::open(&url.parse().unwrap()).unwrap(), store(&server, ""));
-    let fair = |text| Claim { turn: Turn::Fifo, ..claim(text) };
+    let fair = |text| Claim { turn: QueuePolicy::Fifo, ..claim(text) };
     // Each pair takes another path through the release script.
     for (holder, waiter) in [(claim("a"), claim("a")), (claim("b"), fair("b")), (shared("c"), claim("c"))] {
         granted(&mute, &holder).await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Leave, Renewal, Share, State, Store, Together, Turn};
+use leasehold_core::{BatchResult, Claim, LockMode, QueuePolicy, ReleaseMode, Renewal, State, Store};
 
 use crate::processes::stage::{LONG, Player, acquire, claim, granted, name, open};
 use crate::processes::trouble::renewed;
@@ -11,11 +11,11 @@ use crate::processes::trouble::renewed;
 const LOOKS: Duration = Duration::from_millis(300);
 
 fn upgradeable() -> Claim {
-    Claim { share: Share::UPGRADEABLE, ..claim("a", Turn::Any) }
+    Claim { share: LockMode::UPGRADEABLE, ..claim("a", QueuePolicy::Any) }
 }
 
 fn writer(reader: &Claim) -> Claim {
-    Claim { share: Share::EXCLUSIVE, reshape: reader.reshape + 1, ..reader.clone() }
+    Claim { share: LockMode::EXCLUSIVE, reshape: reader.reshape + 1, ..reader.clone() }
 }
 
 #[tokio::test]
@@ -39,7 +39,7 @@ async fn a_reader_of_another_process_that_ends_lets_an_upgrade_go() {
         }
         tokio::time::timeout(Duration::from_secs(10), wait).await.expect(ends_by).unwrap();
         granted(&store.claim(&writer(&mine)).await.unwrap());
-        store.release(&mine.name, mine.id, Leave::Open).await.unwrap();
+        store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
     }
 }
 
@@ -66,12 +66,12 @@ async fn a_reader_of_another_process_goes_when_a_wish_is_given_up_or_its_owner_i
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("locks.db");
     let store = open(&path);
-    let reader = Claim { share: Share::SHARED, ..claim("a", Turn::Any) };
+    let reader = Claim { share: LockMode::SHARED, ..claim("a", QueuePolicy::Any) };
     granted(&store.claim(&reader).await.unwrap());
     for ends_by in ["giving up", "death"] {
         let mut other = Player::start("wish", &[path.to_str().unwrap()]);
         other.hear();
-        let mine = Claim { share: Share::SHARED, ..claim("a", Turn::Fifo) };
+        let mine = Claim { share: LockMode::SHARED, ..claim("a", QueuePolicy::Fifo) };
         let standing = store.claim(&mine).await.unwrap();
         assert!(matches!(standing.state, State::Waiting { .. }), "a wish holds it back: {standing:?}");
         let mut wait = std::pin::pin!(store.changed(&mine.name, &standing.cursor));
@@ -83,7 +83,7 @@ async fn a_reader_of_another_process_goes_when_a_wish_is_given_up_or_its_owner_i
         }
         tokio::time::timeout(Duration::from_secs(10), wait).await.expect(ends_by).unwrap();
         granted(&store.claim(&mine).await.unwrap());
-        store.release(&mine.name, mine.id, Leave::Open).await.unwrap();
+        store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
     }
 }
 
@@ -95,11 +95,11 @@ async fn a_lease_outlives_the_process_that_handed_it_over() {
     let mut other = Player::start("detach", &[path.to_str().unwrap()]);
     let id = u128::from_str_radix(&other.hear(), 16).unwrap();
     let old = leasehold_core::ClaimId::from_bytes(id.to_be_bytes());
-    let heir = Claim { succeeds: Some(old), ..claim("a", Turn::Now) };
+    let heir = Claim { succeeds: Some(old), ..claim("a", QueuePolicy::Now) };
     let token = granted(&store.claim(&heir).await.unwrap()).token;
     other.ends_well();
     assert!(matches!(renewed(&store, &heir, token).await.unwrap(), Renewal::Kept { .. }));
-    let busy = open(&path).claim(&claim("a", Turn::Now)).await.unwrap();
+    let busy = open(&path).claim(&claim("a", QueuePolicy::Now)).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }), "{busy:?}");
 }
 
@@ -118,16 +118,16 @@ async fn several_names_in_one_step_are_never_held_by_half() {
     let mut killed = false;
     while won < 100 {
         assert!(clock.now() < until, "only {won} of 100 in {LONG:?}");
-        let claims = names.map(|text| claim(text, Turn::Now));
+        let claims = names.map(|text| claim(text, QueuePolicy::Now));
         match store.claim_all(&claims).await.unwrap() {
-            Together::All(standings) => {
+            BatchResult::All(standings) => {
                 assert_eq!(standings.len(), 3);
                 won += 1;
             }
-            Together::None { .. } => tokio::task::yield_now().await,
+            BatchResult::None { .. } => tokio::task::yield_now().await,
         }
         for claim in &claims {
-            store.release(&claim.name, claim.id, Leave::Open).await.unwrap();
+            store.release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap();
         }
         if won == 50 && !killed {
             let [one, two] = others;
@@ -140,7 +140,7 @@ async fn several_names_in_one_step_are_never_held_by_half() {
         other.kill();
     }
     for text in names {
-        acquire(&store, &claim(text, Turn::Any)).await;
+        acquire(&store, &claim(text, QueuePolicy::Any)).await;
     }
     assert_eq!(store.list("", None).await.unwrap(), [name("a"), name("b"), name("c")]);
 }

@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
-use leasehold_core::{Aftermath, Claim, Clock, Leave, Release, Share, State, Store, Turn};
+use leasehold_core::{Claim, Clock, LockDelay, LockMode, QueuePolicy, Release, ReleaseMode, State, Store};
 use leasehold_sqlite::SqliteStore;
 
 use crate::processes::stage::{LONG, Player, acquire, claim, granted, name, open, sql, url};
 use crate::processes::trouble::{REBOOT, copy};
 
-fn delayed(delay: Duration) -> Aftermath {
-    Aftermath { delay, at_least: Duration::ZERO }
+fn delayed(delay: Duration) -> LockDelay {
+    LockDelay { delay, at_least: Duration::ZERO }
 }
 
 async fn left(store: &SqliteStore, text: &str) -> Option<Duration> {
@@ -24,7 +24,7 @@ async fn a_killed_holder_leaves_its_name_shut_at_once_and_for_its_time() {
     let (store, delay) = (open(&path), Duration::from_millis(800));
     let mut holder = Player::start("leaves", &[path.to_str().unwrap(), "800", "0"]);
     holder.hear();
-    let mine = claim("a", Turn::Fifo);
+    let mine = claim("a", QueuePolicy::Fifo);
     let standing = store.claim(&mine).await.unwrap();
     let clock = Clock::system();
     let (killed, wait) = (clock.now(), store.changed(&mine.name, &standing.cursor));
@@ -62,7 +62,7 @@ async fn an_anchored_lease_leaves_its_name_shut_from_when_the_anchor_lets_go() {
     let store = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
     let holder = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
     let anchored =
-        Claim { anchored: true, aftermath: delayed(Duration::from_secs(60)), ..claim("a", Turn::Now) };
+        Claim { anchored: true, aftermath: delayed(Duration::from_secs(60)), ..claim("a", QueuePolicy::Now) };
     granted(&holder.claim(&anchored).await.unwrap());
     let anchor = holder.anchor().await.unwrap();
     // Advance far past the TTL with no request in between.
@@ -76,10 +76,10 @@ async fn an_anchored_lease_leaves_its_name_shut_from_when_the_anchor_lets_go() {
     }
     let shut = seen.expect("it is shut once its anchor has let go");
     assert_eq!(shut, Duration::from_secs(60), "from now, not from the end of its ttl");
-    let state = store.claim(&claim("a", Turn::Now)).await.unwrap().state;
+    let state = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap().state;
     assert!(matches!(state, State::Closed(_)), "{state:?}");
     clock.advance(Duration::from_secs(61));
-    granted(&store.claim(&claim("a", Turn::Now)).await.unwrap());
+    granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
 }
 
 /// Acquires leases, simulates a reboot after `up`, and reopens the file `off` seconds later.
@@ -107,7 +107,7 @@ async fn a_lease_that_a_reboot_ended_leaves_its_name_shut_by_the_wall_clock() {
     let path = home.path().join("locks.db");
     let lease = |text, delay, at_least| {
         let [delay, at_least] = [delay, at_least].map(Duration::from_secs);
-        Claim { aftermath: Aftermath { delay, at_least }, ..claim(text, Turn::Now) }
+        Claim { aftermath: LockDelay { delay, at_least }, ..claim(text, QueuePolicy::Now) }
     };
     let claims = [lease("delay", 600, 0), lease("least", 0, 600), lease("none", 0, 0), lease("over", 20, 90)];
     // The reboot comes 10 s into the 30 s TTL, and the machine is off for 100 s.
@@ -120,15 +120,15 @@ async fn a_lease_that_a_reboot_ended_leaves_its_name_shut_by_the_wall_clock() {
     assert_eq!(store.list("", None).await.unwrap(), names);
     let closed = store.inspect(&names[0]).await.unwrap().closed.unwrap();
     assert_eq!(closed.by, *claims[0].owner);
-    granted(&store.claim(&claim("none", Turn::Now)).await.unwrap());
+    granted(&store.claim(&claim("none", QueuePolicy::Now)).await.unwrap());
 }
 
 #[tokio::test]
 async fn a_reboot_into_1970_shuts_no_name_for_longer_than_was_asked_for() {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("locks.db");
-    let aftermath = Aftermath { delay: Duration::from_secs(60), at_least: Duration::from_secs(600) };
-    let lease = Claim { aftermath, ..claim("a", Turn::Now) };
+    let aftermath = LockDelay { delay: Duration::from_secs(60), at_least: Duration::from_secs(600) };
+    let lease = Claim { aftermath, ..claim("a", QueuePolicy::Now) };
     let store = over_a_reboot(&path, &[lease], Duration::from_secs(10), -1_700_000_000).await;
     assert_eq!(left(&store, "a").await, Some(Duration::from_secs(600)));
 }
@@ -137,13 +137,13 @@ async fn a_reboot_into_1970_shuts_no_name_for_longer_than_was_asked_for() {
 async fn a_longer_closure_stands_over_a_reboot() {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("locks.db");
-    let share = Share::SHARED;
-    let shut = Claim { share, ..claim("a", Turn::Now) };
-    let dies = Claim { share, aftermath: delayed(Duration::from_secs(60)), ..claim("a", Turn::Now) };
+    let share = LockMode::SHARED;
+    let shut = Claim { share, ..claim("a", QueuePolicy::Now) };
+    let dies = Claim { share, aftermath: delayed(Duration::from_secs(60)), ..claim("a", QueuePolicy::Now) };
     let store = open(&path);
     granted(&store.claim(&shut).await.unwrap());
     granted(&store.claim(&dies).await.unwrap());
-    let leave = Leave::Closed { lasting: Duration::from_secs(3600), note: leasehold_core::Note::NONE };
+    let leave = ReleaseMode::Closed { lasting: Duration::from_secs(3600), note: leasehold_core::Note::NONE };
     store.release(&shut.name, shut.id, leave).await.unwrap();
     store.close().await.unwrap();
     sql(&path, REBOOT);
@@ -157,7 +157,7 @@ async fn a_restored_copy_leaves_the_names_of_the_dead_shut_and_those_of_the_livi
     let mut dead = Player::start("leaves", &[path.to_str().unwrap(), "3600000", "0"]);
     dead.hear();
     let alive = open(&path);
-    let mine = Claim { aftermath: delayed(Duration::from_secs(60)), ..claim("mine", Turn::Now) };
+    let mine = Claim { aftermath: delayed(Duration::from_secs(60)), ..claim("mine", QueuePolicy::Now) };
     granted(&alive.claim(&mine).await.unwrap());
     copy(&path, &backup);
     dead.kill();
@@ -169,5 +169,5 @@ async fn a_restored_copy_leaves_the_names_of_the_dead_shut_and_those_of_the_livi
     assert!(about(left(&store, "a").await, 3600), "{:?}", left(&store, "a").await);
     assert_eq!(left(&store, "mine").await, None);
     assert_eq!(store.inspect(&mine.name).await.unwrap().holders.len(), 1);
-    assert_eq!(alive.release(&mine.name, mine.id, Leave::Open).await.unwrap(), Release::Released);
+    assert_eq!(alive.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap(), Release::Released);
 }

@@ -3,7 +3,7 @@
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use leasehold_core::{Clock, Code, Error, Leave, Store, StoreErrorKind, Turn};
+use leasehold_core::{Clock, Code, Error, QueuePolicy, ReleaseMode, Store, StoreErrorKind};
 use leasehold_sqlite::SqliteStore;
 
 use crate::processes::stage::{Player, acquire, claim, granted, open, sql, url};
@@ -164,7 +164,7 @@ async fn a_group_shares_everything() {
             return;
         }
     };
-    granted(&store.claim(&claim("a", Turn::Now)).await.unwrap());
+    granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
     let mut waits = vec![home.path().to_owned()];
     let mut seen = 0;
     while let Some(directory) = waits.pop() {
@@ -220,7 +220,7 @@ async fn a_log_without_its_database_is_not_replayed_into_a_new_one() {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("locks.db");
     let store = open(&path);
-    granted(&store.claim(&claim("old", Turn::Now)).await.unwrap());
+    granted(&store.claim(&claim("old", QueuePolicy::Now)).await.unwrap());
     store.close().await.unwrap();
     std::fs::remove_file(&path).unwrap();
     assert!(std::fs::metadata(home.path().join("locks.db-wal")).unwrap().len() > 0);
@@ -236,9 +236,9 @@ async fn many_short_visits_leave_a_short_log() {
     let mut longest = 0;
     for _ in 0..200 {
         let store = open(&path);
-        let mine = claim("x", Turn::Now);
+        let mine = claim("x", QueuePolicy::Now);
         granted(&store.claim(&mine).await.unwrap());
-        store.release(&mine.name, mine.id, Leave::Open).await.unwrap();
+        store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
         store.close().await.unwrap();
         longest = longest.max(std::fs::metadata(home.path().join("locks.db-wal")).unwrap().len());
     }
@@ -292,7 +292,7 @@ async fn a_writer_that_takes_its_time_is_waited_for() {
     let store = open(&path);
     let mut hog = Player::start("hog", &[path.to_str().unwrap()]);
     assert_eq!(hog.hear(), "writing");
-    let (clock, mine) = (Clock::system(), claim("a", Turn::Now));
+    let (clock, mine) = (Clock::system(), claim("a", QueuePolicy::Now));
     let start = clock.now();
     hog.tell("three seconds");
     granted(&store.claim(&mine).await.unwrap());
@@ -303,9 +303,9 @@ async fn a_writer_that_takes_its_time_is_waited_for() {
     hog.tell("for ever");
     assert_eq!(hog.hear(), "ended");
     assert_eq!(hog.hear(), "writing");
-    let error = store.claim(&claim("b", Turn::Now)).await.unwrap_err();
+    let error = store.claim(&claim("b", QueuePolicy::Now)).await.unwrap_err();
     assert!(error.is_retryable() && !error.outcome_unknown(), "{error}");
     assert!(!error.to_string().contains("database is locked"), "{error}");
     hog.kill();
-    acquire(&store, &claim("b", Turn::Any)).await;
+    acquire(&store, &claim("b", QueuePolicy::Any)).await;
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Aftermath, Claim, Clock, Leave, Release, Share, Store, Turn};
+use leasehold_core::{Claim, Clock, LockDelay, LockMode, QueuePolicy, Release, ReleaseMode, Store};
 
 use crate::processes::stage::{acquire, claim, connection, listen, open, part, say};
 
@@ -14,29 +14,33 @@ async fn player() {
     match part.as_str() {
         // Holds one lock until the parent sends a line.
         "hold" => {
-            let (store, mine) = (open(path), claim("a", Turn::Any));
+            let (store, mine) = (open(path), claim("a", QueuePolicy::Any));
             let grant = acquire(&store, &mine).await;
             say(&grant.token.to_string());
             listen();
-            assert_eq!(store.release(&mine.name, mine.id, Leave::Open).await.unwrap(), Release::Released);
+            assert_eq!(
+                store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap(),
+                Release::Released
+            );
             say("released");
         }
         // Holds a read lock until the parent sends a line, and exits after a second line.
         "read" => {
-            let (store, mine) = (open(path), Claim { share: Share::SHARED, ..claim("a", Turn::Any) });
+            let (store, mine) =
+                (open(path), Claim { share: LockMode::SHARED, ..claim("a", QueuePolicy::Any) });
             acquire(&store, &mine).await;
             say("reading");
             listen();
-            store.release(&mine.name, mine.id, Leave::Open).await.unwrap();
+            store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
             // Stay alive, because exiting would also wake waiters.
             listen();
         }
         // Holds a read lock with a pending upgrade until the parent sends a line.
         "wish" => {
             let store = open(path);
-            let mine = Claim { share: Share::UPGRADEABLE, ..claim("a", Turn::Any) };
+            let mine = Claim { share: LockMode::UPGRADEABLE, ..claim("a", QueuePolicy::Any) };
             acquire(&store, &mine).await;
-            let wish = Claim { share: Share::EXCLUSIVE, reshape: 1, ..mine.clone() };
+            let wish = Claim { share: LockMode::EXCLUSIVE, reshape: 1, ..mine.clone() };
             store.claim(&wish).await.unwrap();
             say("wanting");
             listen();
@@ -46,8 +50,8 @@ async fn player() {
         // Holds a lease with the given lock delay and minimum hold time, in milliseconds.
         "leaves" => {
             let [delay, at_least] = [1, 2].map(|at| Duration::from_millis(words[at].parse().unwrap()));
-            let aftermath = Aftermath { delay, at_least };
-            let (store, mine) = (open(path), Claim { aftermath, ..claim("a", Turn::Any) });
+            let aftermath = LockDelay { delay, at_least };
+            let (store, mine) = (open(path), Claim { aftermath, ..claim("a", QueuePolicy::Any) });
             acquire(&store, &mine).await;
             say("held");
             listen();
@@ -57,16 +61,17 @@ async fn player() {
             let store = open(path);
             say("working");
             loop {
-                let claims: Vec<Claim> = words[1].split(' ').map(|text| claim(text, Turn::Now)).collect();
+                let claims: Vec<Claim> =
+                    words[1].split(' ').map(|text| claim(text, QueuePolicy::Now)).collect();
                 store.claim_all(&claims).await.unwrap();
                 for claim in &claims {
-                    store.release(&claim.name, claim.id, Leave::Open).await.unwrap();
+                    store.release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap();
                 }
             }
         }
         // Acquires a detached lease and exits.
         "detach" => {
-            let (store, mine) = (open(path).detached(), claim("a", Turn::Any));
+            let (store, mine) = (open(path).detached(), claim("a", QueuePolicy::Any));
             acquire(&store, &mine).await;
             say(&format!("{:x}", u128::from_be_bytes(mine.id.to_bytes())));
         }
@@ -74,14 +79,14 @@ async fn player() {
         "ping" => {
             let store = open(path);
             loop {
-                let mine = claim("a", Turn::Fifo);
+                let mine = claim("a", QueuePolicy::Fifo);
                 acquire(&store, &mine).await;
                 say("held");
                 if listen().is_empty() {
                     return;
                 }
                 let now = Clock::system().now().as_nanos();
-                store.release(&mine.name, mine.id, Leave::Open).await.unwrap();
+                store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
                 say(&now.to_string());
             }
         }
@@ -90,18 +95,18 @@ async fn player() {
             let store = open(path);
             say("working");
             loop {
-                let mine = claim("a", Turn::Any);
+                let mine = claim("a", QueuePolicy::Any);
                 acquire(&store, &mine).await;
-                store.release(&mine.name, mine.id, Leave::Open).await.unwrap();
+                store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
             }
         }
         // Opens the file concurrently with many other processes, and acquires a lock once.
         "race" => {
             say("ready");
             listen();
-            let (store, mine) = (open(path), claim("a", Turn::Any));
+            let (store, mine) = (open(path), claim("a", QueuePolicy::Any));
             let grant = acquire(&store, &mine).await;
-            store.release(&mine.name, mine.id, Leave::Open).await.unwrap();
+            store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
             store.close().await.unwrap();
             say(&format!("{} {}", store.created(), grant.token));
             listen();

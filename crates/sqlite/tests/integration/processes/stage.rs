@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use leasehold_conformance::by_hand;
-use leasehold_core::{Claim, Grant, LockName, Owner, Standing, State, Store, StoreUrl, Turn};
+use leasehold_core::{Claim, ClaimStatus, Grant, LockName, Owner, QueuePolicy, State, Store, StoreUrl};
 use leasehold_sqlite::SqliteStore;
 
 /// Longer than any working operation takes.
@@ -24,12 +24,12 @@ pub(crate) fn name(text: &str) -> LockName {
     LockName::parse(text).unwrap()
 }
 
-pub(crate) fn claim(text: &str, turn: Turn) -> Claim {
+pub(crate) fn claim(text: &str, turn: QueuePolicy) -> Claim {
     let owner = Owner { host: "h".into(), pid: std::process::id(), ..Owner::default() };
     Claim { owner: owner.into(), turn, ..by_hand::claim(text) }
 }
 
-pub(crate) fn granted(standing: &Standing) -> Grant {
+pub(crate) fn granted(standing: &ClaimStatus) -> Grant {
     match &standing.state {
         State::Granted(grant) => *grant,
         other => panic!("not granted but {other:?}"),

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use leasehold_core::{
-    Claim, Clock, Code, Leave, Ledger, Mark, MarkKind, MarkOutcome, Note, Release, Renew, Renewal, State,
-    Store, StoreErrorKind, Token, Turn,
+    Claim, Clock, Code, Ledger, Marker, MarkerKind, MarkerOutcome, Note, QueuePolicy, Release, ReleaseMode,
+    Renew, Renewal, State, Store, StoreErrorKind, Token,
 };
 use leasehold_sqlite::SqliteStore;
 
@@ -20,9 +20,9 @@ pub(crate) async fn renewed(
     store.renew(&[Renew::first(claim, token)]).await.remove(0)
 }
 
-fn mark() -> Mark {
-    Mark {
-        kind: MarkKind::Once,
+fn mark() -> Marker {
+    Marker {
+        kind: MarkerKind::Once,
         name: name("a"),
         key: "2025-06-03".into(),
         by: "h/1/x".into(),
@@ -41,14 +41,14 @@ async fn a_reboot_ends_leases_and_places_and_keeps_marks_and_closures() {
     let path = home.path().join("locks.db");
     let clock = Clock::frozen();
     let store = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
-    let (held, shut) = (claim("held", Turn::Now), claim("shut", Turn::Now));
+    let (held, shut) = (claim("held", QueuePolicy::Now), claim("shut", QueuePolicy::Now));
     let last = granted(&store.claim(&held).await.unwrap()).token;
-    store.claim(&claim("held", Turn::Any)).await.unwrap();
+    store.claim(&claim("held", QueuePolicy::Any)).await.unwrap();
     granted(&store.claim(&shut).await.unwrap());
-    let leave = Leave::Closed { lasting: Duration::from_secs(3600), note: Note::NONE };
+    let leave = ReleaseMode::Closed { lasting: Duration::from_secs(3600), note: Note::NONE };
     store.release(&shut.name, shut.id, leave).await.unwrap();
     let ledger = store.ledger().unwrap();
-    assert_eq!(ledger.mark(&mark()).await.unwrap(), MarkOutcome::Made);
+    assert_eq!(ledger.mark(&mark()).await.unwrap(), MarkerOutcome::Made);
     store.close().await.unwrap();
 
     sql(&path, REBOOT);
@@ -60,11 +60,11 @@ async fn a_reboot_ends_leases_and_places_and_keeps_marks_and_closures() {
     assert_eq!(names, [name("shut")]);
     let closed = store.inspect(&shut.name).await.unwrap().closed.unwrap();
     assert_eq!(closed.left.as_secs(), 1800);
-    let MarkOutcome::Already(standing) = store.mark(&mark()).await.unwrap() else {
+    let MarkerOutcome::Already(standing) = store.mark(&mark()).await.unwrap() else {
         panic!("the mark is gone")
     };
     assert_eq!((standing.lasting.as_secs(), standing.age.as_secs()), (1800, 1800));
-    assert!(granted(&store.claim(&claim("held", Turn::Now)).await.unwrap()).token > last);
+    assert!(granted(&store.claim(&claim("held", QueuePolicy::Now)).await.unwrap()).token > last);
     assert_eq!(renewed(&store, &held, last).await.unwrap(), Renewal::Lost);
 }
 
@@ -79,7 +79,7 @@ async fn a_reboot_into_1970_makes_no_mark_longer_than_it_was_made_for() {
     let clock = Clock::frozen();
     clock.step_wall(-1_700_000_000_000_000);
     let store = SqliteStore::open_with(&url(&path), clock).unwrap();
-    let marks = store.marks(MarkKind::Once, &name("a")).await.unwrap();
+    let marks = store.marks(MarkerKind::Once, &name("a")).await.unwrap();
     assert_eq!((marks[0].lasting.as_secs(), marks[0].age.as_secs()), (3600, 0));
 }
 
@@ -91,13 +91,13 @@ async fn tokens_rise_over_a_power_cut_and_a_clock_that_went_back() {
     let store = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
     // Advance past the file's initial token high-water mark, so that it must be raised.
     clock.advance(Duration::from_secs(600));
-    let last = granted(&store.claim(&claim("a", Turn::Now)).await.unwrap()).token;
+    let last = granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap()).token;
     store.close().await.unwrap();
     // Simulate a power cut that loses all non-durable commits and resets the wall clock.
     sql(&path, &format!("{REBOOT}, last = 1"));
     clock.step_wall(-1_700_000_000_000_000);
     let store = SqliteStore::open_with(&url(&path), clock).unwrap();
-    let next = granted(&store.claim(&claim("a", Turn::Now)).await.unwrap()).token;
+    let next = granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap()).token;
     assert!(next > last, "tokens must rise over a power cut: {next} after {last}");
 }
 
@@ -106,13 +106,13 @@ async fn another_kernel_on_the_same_file_is_told_of_and_nothing_works_after() {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("locks.db");
     let store = open(&path);
-    let mine = claim("a", Turn::Now);
+    let mine = claim("a", QueuePolicy::Now);
     let token = granted(&store.claim(&mine).await.unwrap()).token;
     sql(&path, "UPDATE state SET boot = 'of another kernel'");
     for error in [
-        store.claim(&claim("b", Turn::Now)).await.unwrap_err(),
+        store.claim(&claim("b", QueuePolicy::Now)).await.unwrap_err(),
         renewed(&store, &mine, token).await.unwrap_err(),
-        store.release(&mine.name, mine.id, Leave::Open).await.unwrap_err(),
+        store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap_err(),
         store.inspect(&mine.name).await.unwrap_err(),
     ] {
         assert_eq!(error.code(), Code::OTHER_MACHINE, "{error}");
@@ -124,7 +124,7 @@ async fn a_replaced_file_is_noticed_and_leases_of_the_old_one_are_lost() {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("locks.db");
     let (store, elsewhere) = (open(&path), open(&home.path().join("other.db")));
-    let mine = claim("a", Turn::Now);
+    let mine = claim("a", QueuePolicy::Now);
     let token = granted(&store.claim(&mine).await.unwrap()).token;
     elsewhere.close().await.unwrap();
     std::fs::rename(home.path().join("other.db"), &path).unwrap();
@@ -139,7 +139,7 @@ async fn a_replaced_file_is_noticed_and_leases_of_the_old_one_are_lost() {
     // A fresh process and this one see the same file.
     let mut other = Player::start("hold", &[path.to_str().unwrap()]);
     other.hear();
-    let busy = store.claim(&claim("a", Turn::Now)).await.unwrap();
+    let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }));
     other.kill();
 }
@@ -149,11 +149,11 @@ async fn a_removed_file_is_noticed_too() {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("locks.db");
     let store = open(&path);
-    let mine = claim("a", Turn::Now);
+    let mine = claim("a", QueuePolicy::Now);
     let token = granted(&store.claim(&mine).await.unwrap()).token;
     std::fs::remove_file(&path).unwrap();
     assert_eq!(renewed(&store, &mine, token).await.unwrap(), Renewal::Lost);
-    assert!(granted(&store.claim(&claim("a", Turn::Now)).await.unwrap()).token > token);
+    assert!(granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap()).token > token);
     assert!(path.exists());
 }
 
@@ -173,14 +173,14 @@ async fn a_restored_copy_holds_no_leases_of_the_dead() {
     holder.kill();
     // The next client removes the dead holder's files. Restoring the copy then brings its rows back.
     let store = open(&path);
-    granted(&store.claim(&claim("a", Turn::Now)).await.unwrap());
+    granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
     store.close().await.unwrap();
     for suffix in ["-wal", "-shm"] {
         std::fs::remove_file(home.path().join(format!("locks.db{suffix}"))).unwrap();
     }
     std::fs::rename(&backup, &path).unwrap();
     let store = open(&path);
-    assert!(granted(&store.claim(&claim("a", Turn::Now)).await.unwrap()).token.get() > last);
+    assert!(granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap()).token.get() > last);
 }
 
 #[tokio::test]
@@ -191,7 +191,7 @@ async fn a_tidied_directory_of_lives_frees_no_lease() {
     holder.hear();
     std::fs::remove_dir_all(home.path().join("locks.db-run")).unwrap();
     let store = open(&path);
-    let busy = store.claim(&claim("a", Turn::Now)).await.unwrap();
+    let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }), "its holder lives: {busy:?}");
     holder.kill();
 }
@@ -201,11 +201,11 @@ async fn a_closed_store_keeps_its_leases_while_the_process_lives() {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("locks.db");
     let (store, other) = (open(&path), open(&path));
-    granted(&store.claim(&claim("a", Turn::Now)).await.unwrap());
+    granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
     store.close().await.unwrap();
-    let busy = other.claim(&claim("a", Turn::Now)).await.unwrap();
+    let busy = other.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }));
-    let error = store.claim(&claim("b", Turn::Now)).await.unwrap_err();
+    let error = store.claim(&claim("b", QueuePolicy::Now)).await.unwrap_err();
     assert!(!error.outcome_unknown(), "{error}");
 }
 
@@ -218,7 +218,7 @@ async fn a_full_disk_is_told_of_and_releases_still_work() {
     };
     let path = home.path().join("locks.db");
     let store = open(&path);
-    let held: Vec<Claim> = (0..20).map(|index| claim(&format!("held-{index}"), Turn::Now)).collect();
+    let held: Vec<Claim> = (0..20).map(|index| claim(&format!("held-{index}"), QueuePolicy::Now)).collect();
     for mine in &held {
         granted(&store.claim(mine).await.unwrap());
     }
@@ -232,8 +232,10 @@ async fn a_full_disk_is_told_of_and_releases_still_work() {
     // Claims succeed until the disk is full, then fail with a clear error.
     let mut refused = None;
     for index in 0..2000 {
-        let mine =
-            Claim { note: Note::parse(&"x".repeat(1000)).unwrap(), ..claim(&format!("n{index}"), Turn::Now) };
+        let mine = Claim {
+            note: Note::parse(&"x".repeat(1000)).unwrap(),
+            ..claim(&format!("n{index}"), QueuePolicy::Now)
+        };
         if let Err(error) = store.claim(&mine).await {
             refused = Some(error);
             break;
@@ -245,10 +247,10 @@ async fn a_full_disk_is_told_of_and_releases_still_work() {
     assert_eq!((shown.kind, error.code()), (StoreErrorKind::Full, Code::FULL), "{error}");
     assert!(error.is_retryable() && !error.outcome_unknown(), "{error}");
     for mine in &held {
-        assert_eq!(store.release(&mine.name, mine.id, Leave::Open).await.unwrap(), Release::Released);
+        assert_eq!(store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap(), Release::Released);
     }
     std::fs::remove_file(&filler).unwrap();
-    granted(&store.claim(&claim("again", Turn::Now)).await.unwrap());
+    granted(&store.claim(&claim("again", QueuePolicy::Now)).await.unwrap());
 }
 
 #[tokio::test]
@@ -267,7 +269,7 @@ async fn a_time_namespace_sees_the_same_leases() {
     let seen = store.inspect(&name("a")).await.unwrap();
     let left = seen.holders[0].left;
     assert!(left <= Duration::from_secs(30) && left > Duration::from_secs(20), "{left:?}");
-    let busy = store.claim(&claim("a", Turn::Now)).await.unwrap();
+    let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }));
     holder.tell("");
     assert_eq!(holder.hear(), "released");
@@ -283,9 +285,9 @@ async fn a_dead_process_between_its_claim_and_its_commit_leaves_a_sound_file() {
         worker.hear();
         std::thread::sleep(Duration::from_micros(fastrand::u64(..3000)));
         worker.kill();
-        let mine = claim("a", Turn::Any);
+        let mine = claim("a", QueuePolicy::Any);
         crate::processes::stage::acquire(&store, &mine).await;
-        store.release(&mine.name, mine.id, Leave::Open).await.unwrap();
+        store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
         let _ = round;
     }
     let found: String = crate::processes::stage::connection(&path)

@@ -1,7 +1,7 @@
 //! Interoperability with kazoo and Curator read-write locks: their readers share with ours, and their writers
 //! exclude both.
 
-use leasehold_core::{Claim, ClaimId, Release, Share, Standing, State, Store};
+use leasehold_core::{Claim, ClaimId, ClaimStatus, LockMode, Release, State, Store};
 use leasehold_harness::servers::zookeeper::url;
 use zookeeper_client::{Acls, Client, CreateMode};
 
@@ -13,7 +13,7 @@ const READERS: [&str; 2] =
 const WRITERS: [&str; 2] =
     ["_c_1e3c1f0e-8a52-4a5e-9d5c-0f1e2d3c4b5a-__WRIT__", "ba1b2c3d4e5f60718293a4b5c6d7e8f9__lock__"];
 
-fn of(share: Share) -> Claim {
+fn of(share: LockMode) -> Claim {
     Claim { share, id: ClaimId::random().unwrap(), ..claim("job") }
 }
 
@@ -33,12 +33,12 @@ async fn readers_of_others_and_ours_hold_together_and_keep_our_writers_out() {
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     for stem in READERS {
         let theirs = stands(&client, stem).await;
-        let (reader, writer) = (of(Share::SHARED), of(Share::EXCLUSIVE));
+        let (reader, writer) = (of(LockMode::SHARED), of(LockMode::EXCLUSIVE));
         granted(&store, &reader).await;
         let cursor = waits(&store, &writer).await;
         let seen = store.inspect(&reader.name).await.unwrap();
         let shares: Vec<_> = seen.holders.iter().map(|entry| (entry.share, entry.token.is_some())).collect();
-        assert_eq!(shares, [(Share::SHARED, false), (Share::SHARED, true)], "{stem}");
+        assert_eq!(shares, [(LockMode::SHARED, false), (LockMode::SHARED, true)], "{stem}");
         assert_eq!(end(&store, &reader).await, Release::Released);
         waits(&store, &writer).await;
         client.delete(&theirs, None).await.unwrap();
@@ -54,10 +54,10 @@ async fn writers_of_others_keep_out_our_readers_and_writers() {
     let store = open(&url(&server));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     for stem in WRITERS {
-        for share in [Share::SHARED, Share::EXCLUSIVE] {
+        for share in [LockMode::SHARED, LockMode::EXCLUSIVE] {
             let theirs = stands(&client, stem).await;
             let ours = of(share);
-            let Standing { state, cursor, .. } = store.claim(&ours).await.unwrap();
+            let ClaimStatus { state, cursor, .. } = store.claim(&ours).await.unwrap();
             assert!(
                 matches!(state, State::Waiting { .. }),
                 "a foreign writer must exclude {share}: {state:?}"
@@ -78,7 +78,7 @@ async fn no_reader_of_ours_passes_a_writer_of_others_that_waits() {
     for (reads, writes) in READERS.into_iter().zip(WRITERS) {
         let reader = stands(&client, reads).await;
         let writer = stands(&client, writes).await;
-        let ours = of(Share::SHARED);
+        let ours = of(LockMode::SHARED);
         let cursor = waits(&store, &ours).await;
         // The writer is next.
         client.delete(&reader, None).await.unwrap();
@@ -100,7 +100,7 @@ async fn a_writer_of_curators_that_reads_as_well_stands_in_one_place_twice() {
     let reader = format!("/leasehold/job/{}{}", READERS[0], &writer[writer.len() - 10..]);
     let ephemeral = CreateMode::Ephemeral.with_acls(Acls::anyone_all());
     client.create(&reader, b"", &ephemeral).await.unwrap();
-    let (ours, after) = (of(Share::SHARED), of(Share::EXCLUSIVE));
+    let (ours, after) = (of(LockMode::SHARED), of(LockMode::EXCLUSIVE));
     let cursor = waits(&store, &ours).await;
     let later = waits(&store, &after).await;
     client.delete(&writer, None).await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Aftermath, Claim, Clock, Leave, Release, Renewal, State, Store, Turn};
+use leasehold_core::{Claim, Clock, LockDelay, QueuePolicy, Release, ReleaseMode, Renewal, State, Store};
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::zookeeper::url;
@@ -14,11 +14,11 @@ use crate::trouble::{PATIENCE, at, claim, end, granted, nodes, open, renewed, so
 const TTL: Duration = Duration::from_secs(3);
 
 fn leaves(delay: Duration, at_least: Duration) -> Claim {
-    Claim { ttl: TTL, aftermath: Aftermath { delay, at_least }, ..claim("job") }
+    Claim { ttl: TTL, aftermath: LockDelay { delay, at_least }, ..claim("job") }
 }
 
 fn tries() -> Claim {
-    Claim { turn: Turn::Now, ..claim("job") }
+    Claim { turn: QueuePolicy::Now, ..claim("job") }
 }
 
 /// Lists the cooldown markers on the server.
@@ -92,7 +92,7 @@ async fn a_lease_that_nobody_gave_back_leaves_its_name_shut() {
         // Release the lock before the next round.
         let other = open(&url(&server));
         let holder = other.inspect(&dies.name).await.unwrap().holders[0].id;
-        assert_eq!(other.release(&dies.name, holder, Leave::Open).await.unwrap(), Release::Released);
+        assert_eq!(other.release(&dies.name, holder, ReleaseMode::Open).await.unwrap(), Release::Released);
     }
 }
 
@@ -101,9 +101,9 @@ async fn a_lease_that_was_given_back_leaves_nothing() {
     let Some(server) = there(usual().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let hour = Duration::from_secs(3600);
-    let shuts = Leave::Closed { lasting: Duration::from_millis(300), note: leasehold_core::Note::NONE };
+    let shuts = ReleaseMode::Closed { lasting: Duration::from_millis(300), note: leasehold_core::Note::NONE };
     for (by, leave) in
-        [(&store, Leave::Open), (&other, Leave::Open), (&store, shuts.clone()), (&other, shuts)]
+        [(&store, ReleaseMode::Open), (&other, ReleaseMode::Open), (&store, shuts.clone()), (&other, shuts)]
     {
         let held = leaves(hour, hour);
         granted(&store, &held).await;

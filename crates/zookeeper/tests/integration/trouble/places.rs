@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Clock, Leave, PLACE_LIFE, Release, Renewal, State, Store};
+use leasehold_core::{Clock, Release, ReleaseMode, Renewal, State, Store, WAITER_TTL};
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::zookeeper::url;
 use leasehold_zookeeper::ZooKeeperStore;
@@ -93,7 +93,7 @@ async fn an_answer_that_is_slow_costs_no_place() {
     waits(&far, &slow).await;
     // The store checks for abandoned positions four times a second.
     proxy.set(Mode::Delay(Duration::from_millis(500)));
-    let moves = async { clock.advance(PLACE_LIFE + Duration::from_secs(1)) };
+    let moves = async { clock.advance(WAITER_TTL + Duration::from_secs(1)) };
     let (standing, ()) = tokio::join!(far.claim(&slow), moves);
     assert!(matches!(standing.unwrap().state, State::Waiting { .. }));
     proxy.set(Mode::Pass);
@@ -157,7 +157,7 @@ async fn a_lost_answer_costs_no_place_and_leaves_no_node() {
             }
             for gone in [&waiter, &second] {
                 soon("it is given up", async {
-                    while let Err(error) = far.release(&gone.name, gone.id, Leave::Open).await {
+                    while let Err(error) = far.release(&gone.name, gone.id, ReleaseMode::Open).await {
                         assert!(error.is_retryable(), "{error}");
                     }
                 })
@@ -183,5 +183,5 @@ async fn who_is_expected_to_wait_need_not_move_and_gets_his_whole_ttl_if_he_need
     let State::Granted(grant) = store.claim(&claim("free")).await.unwrap().state else {
         panic!("it is free")
     };
-    assert!(grant.ttl > 10 * PLACE_LIFE, "{grant:?}");
+    assert!(grant.ttl > 10 * WAITER_TTL, "{grant:?}");
 }

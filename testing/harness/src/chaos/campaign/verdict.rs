@@ -285,7 +285,7 @@ fn meanwhile(history: &[Record], strokes: &[Stroke]) -> Meanwhile {
 
 #[cfg(test)]
 mod tests {
-    use leasehold_core::{LockName, Share, Token, Turn};
+    use leasehold_core::{LockMode, LockName, QueuePolicy, Token};
 
     use super::*;
     use crate::chaos::campaign::TTL;
@@ -302,7 +302,8 @@ mod tests {
 
         fn asks(&mut self, at: u64, process: u32, claim: u64) {
             let name = LockName::parse("x").unwrap();
-            let asked = Happened::Asked { name, attempt: 1, turn: Turn::Any, share: Share::EXCLUSIVE };
+            let asked =
+                Happened::Asked { name, attempt: 1, turn: QueuePolicy::Any, share: LockMode::EXCLUSIVE };
             self.tell(at, process, claim, asked);
         }
 

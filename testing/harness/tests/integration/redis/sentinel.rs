@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold::{Clock, Event, Lease, LeaseState, Leasehold, LockName, LostReason, Observer, Store, Token};
-use leasehold_core::{Code, Doubt, Health};
+use leasehold_core::{Code, Health, SuspectedLoss};
 use leasehold_harness::programs;
 use leasehold_harness::servers::redis::{Redis, ask};
 use leasehold_harness::servers::sentinel::{NAME, Shape, Watched};
@@ -209,7 +209,7 @@ async fn an_old_master_that_wakes_is_never_used_again_by_whoever_still_had_a_con
     let heard = tokio::time::timeout(TOLD, idle.doubt())
         .await
         .expect("the failover must be reported to an idle client");
-    assert_eq!(heard, Doubt::Replaced);
+    assert_eq!(heard, SuspectedLoss::Replaced);
     // Delay the old master's demotion.
     for sentinel in &watched.sentinels {
         ask(sentinel, &["SENTINEL", "DEBUG", "PUBLISH-PERIOD", "20000"]).unwrap();
@@ -240,7 +240,7 @@ async fn what_an_old_master_has_not_answered_is_waited_for_no_longer() {
     let error = answer.unwrap_err();
     assert!(error.is_retryable() && error.outcome_unknown(), "{error}");
     assert!(error.to_string().contains(&watched.servers[0].address().to_string()), "{error}");
-    assert_eq!(store.doubt().await, Doubt::Replaced);
+    assert_eq!(store.doubt().await, SuspectedLoss::Replaced);
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use futures_util::future::BoxFuture;
 use jiff::Timestamp;
-use leasehold::{AsyncLedger, Clock, Leasehold, Ledger, LockName, Mark, MarkKind};
+use leasehold::{AsyncLedger, Clock, Leasehold, Ledger, LockName, Marker, MarkerKind};
 use serde_json::Value;
 
 use super::{job, runs, write_config};
@@ -11,9 +11,9 @@ use crate::tools::{has, tool};
 
 struct Markers(LockName);
 
-impl AsyncLedger<Vec<Mark>> for Markers {
-    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, leasehold::Result<Vec<Mark>>> {
-        Box::pin(async move { ledger.marks(MarkKind::Once, &self.0).await })
+impl AsyncLedger<Vec<Marker>> for Markers {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, leasehold::Result<Vec<Marker>>> {
+        Box::pin(async move { ledger.marks(MarkerKind::Once, &self.0).await })
     }
 }
 

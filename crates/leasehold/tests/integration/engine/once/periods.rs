@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use leasehold::{Clock, Leasehold, Ledger as _, LockName, Mark, MarkKind, MemoryStore};
+use leasehold::{Clock, Leasehold, Ledger as _, LockName, Marker, MarkerKind, MemoryStore};
 use serde_json::json;
 
 use super::{Done, word};
@@ -47,8 +47,8 @@ impl Fleet {
 
     /// Writes the marker that an older version leaves.
     async fn run_old(&self, period: &str, zone: &str, key: &str) {
-        let mark = Mark {
-            kind: MarkKind::Once,
+        let mark = Marker {
+            kind: MarkerKind::Once,
             name: LockName::parse("job").unwrap(),
             key: key.to_owned(),
             by: "old/1/a".to_owned(),
@@ -59,8 +59,8 @@ impl Fleet {
         self.store.mark(&mark).await.unwrap();
     }
 
-    async fn marks(&self) -> Vec<Mark> {
-        self.store.marks(MarkKind::Once, &LockName::parse("job").unwrap()).await.unwrap()
+    async fn marks(&self) -> Vec<Marker> {
+        self.store.marks(MarkerKind::Once, &LockName::parse("job").unwrap()).await.unwrap()
     }
 }
 

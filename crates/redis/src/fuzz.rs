@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Aftermath, Claim, ClaimId, LockName, MarkKind, Note, Share, State, Turn};
+use leasehold_core::{Claim, ClaimId, LockDelay, LockMode, LockName, MarkerKind, Note, QueuePolicy, State};
 use redis::Value;
 
 use crate::cluster::slots::{Address, Slots};
@@ -37,7 +37,8 @@ pub fn names(input: &[u8]) {
 }
 
 fn keys_of(keys: &Keys) -> Vec<String> {
-    let marks = [MarkKind::Once, MarkKind::Overdue, MarkKind::Pause].map(|kind| keys.marks(kind.word()));
+    let marks =
+        [MarkerKind::Once, MarkerKind::Overdue, MarkerKind::Pause].map(|kind| keys.marks(kind.word()));
     let own = [keys.tombstone(ClaimId::from_bytes([7; 16])), keys.proposals()];
     keys.line().into_iter().chain(own).chain(marks).collect()
 }
@@ -86,13 +87,13 @@ fn claim(name: LockName) -> Claim {
         name,
         id: ClaimId::from_bytes([7; 16]),
         owner: Arc::default(),
-        share: Share::EXCLUSIVE,
+        share: LockMode::EXCLUSIVE,
         reshape: 0,
-        turn: Turn::Any,
+        turn: QueuePolicy::Any,
         ttl: Duration::from_secs(30),
         note: Note::NONE,
         anchored: false,
-        aftermath: Aftermath::NONE,
+        aftermath: LockDelay::NONE,
         succeeds: None,
         tokens: 1,
         seen: None,

@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use leasehold_core::{LockName, MarkKind};
+use leasehold_core::{LockName, MarkerKind};
 use zookeeper_client::Stat;
 
 use crate::line::{Shut, View};
@@ -19,7 +19,7 @@ pub fn names(input: &[u8]) {
     let mut seen = HashSet::new();
     for name in &names {
         let kept =
-            [paths.shut(name), paths.afters(name), paths.records(name), paths.marks(MarkKind::Once, name)];
+            [paths.shut(name), paths.afters(name), paths.records(name), paths.marks(MarkerKind::Once, name)];
         let line = paths.line(name);
         assert_eq!(parent(&line), paths.root());
         for path in kept.into_iter().chain([line]) {

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use leasehold_core::{ClaimId, LockName, MarkKind};
+use leasehold_core::{ClaimId, LockName, MarkerKind};
 
 use crate::keys::{Keys, all_lines, lines_from, mark, name_of, records};
 use crate::value::Value;
@@ -27,7 +27,8 @@ pub fn names(input: &[u8]) {
             let (first, end) = lines_from(PREFIX, name.as_str());
             assert!(first <= *key && *key < end, "{name:?} is not found by its start");
         }
-        let beside = [own.spent, mark(PREFIX, MarkKind::Once, name, Some("a")), records(PREFIX, Some(name))];
+        let beside =
+            [own.spent, mark(PREFIX, MarkerKind::Once, name, Some("a")), records(PREFIX, Some(name))];
         assert!(beside.iter().all(|key| *key >= end), "{name:?} keeps something among the lines");
         for other in lines.iter().filter(|(other, _)| *other != name).map(|(_, other)| other) {
             assert!(!(&other.line..&other.end).contains(&&own.key), "{name:?} nests in another");

@@ -1,7 +1,7 @@
 //! Properties of the row decoder that hold for any input. A violation panics. The fuzzer and the test below
 //! call this.
 
-use leasehold_core::{BootTime, LockName, Member};
+use leasehold_core::{BootTime, LockName, QueueEntry};
 
 use crate::rows::{columns, load, member};
 use crate::statement::{Cell, Row, Value};
@@ -24,12 +24,12 @@ pub fn rows(input: &[u8]) {
 }
 
 /// Returns whether all timestamps fit in nanoseconds. Those after the year 2554 do not.
-fn is_dated(member: &Member) -> bool {
+fn is_dated(member: &QueueEntry) -> bool {
     let held = member.held.as_ref().map_or(BootTime::default(), |held| held.since);
     [member.since, member.until, member.renewed, held].iter().all(|at| at.as_nanos() < u64::MAX)
 }
 
-fn comes_back(one: &Member) {
+fn comes_back(one: &QueueEntry) {
     let id = [Cell::Bytes(one.id.to_bytes().to_vec())];
     let written = id.into_iter().chain(columns(one).into_iter().map(cell)).collect();
     let read = member(&mut Row::new(written), one.place);

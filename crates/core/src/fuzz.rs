@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::{Closure, LockName, Mark, MarkKind, Record, Secret, StoreUrl, words};
+use crate::{Cooldown, LockName, Marker, MarkerKind, Record, Secret, StoreUrl, words};
 
 /// The string that stands for a password in the inputs.
 const SECRET: &str = "hunter2";
@@ -93,13 +93,13 @@ pub fn line_of_words(input: &[u8]) {
     if let Some(record) = Record::from_words(input, age) {
         assert_eq!(Record::from_words(&record.to_words(), age), Some(record));
     }
-    if let Some(closure) = Closure::from_words(input) {
-        assert_eq!(Closure::from_words(&closure.to_words()), Some(closure));
+    if let Some(closure) = Cooldown::from_words(input) {
+        assert_eq!(Cooldown::from_words(&closure.to_words()), Some(closure));
     }
     if let Ok(name) = LockName::parse("a")
-        && let Some(mark) = Mark::from_words(MarkKind::Once, &name, input)
+        && let Some(mark) = Marker::from_words(MarkerKind::Once, &name, input)
     {
-        assert_eq!(Mark::from_words(MarkKind::Once, &name, &mark.to_words()), Some(mark));
+        assert_eq!(Marker::from_words(MarkerKind::Once, &name, &mark.to_words()), Some(mark));
     }
 }
 

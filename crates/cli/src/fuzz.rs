@@ -9,7 +9,7 @@ use clap::{CommandFactory as _, FromArgMatches as _};
 use leasehold::{LockName, Record, RecordId, RecordKind};
 
 use crate::args::Cli;
-pub use crate::guard::properties::frames;
+pub use crate::guard::fuzz::frames;
 use crate::history::History;
 use crate::human::command_line;
 use crate::{cron, dashes, shell_line, sock, usage};
