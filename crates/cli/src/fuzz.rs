@@ -8,11 +8,13 @@ use std::time::Duration;
 use clap::{CommandFactory as _, FromArgMatches as _};
 use leasehold::{LockName, Record, RecordId, RecordKind};
 
-use crate::args::Cli;
-pub use crate::guard::fuzz::frames;
-use crate::history::History;
-use crate::human::command_line;
-use crate::{cron, dashes, shell_line, sock, usage};
+use crate::cli::args::Cli;
+use crate::cli::{missing_separator, usage};
+use crate::commands::doctor::{crontab, shell_words};
+use crate::output::format::command_line;
+pub use crate::process::guard::fuzz::frames;
+use crate::query::summary::History;
+use crate::runner::control::server;
 
 /// The password to look for in URLs.
 const SECRET: &str = ":hunter2@";
@@ -43,7 +45,7 @@ fn is_secret(word: &str) -> bool {
 /// Parses arguments with the full parser.
 pub(crate) fn in_full(words: &[OsString]) -> Option<Cli> {
     let grammar = Cli::command();
-    if dashes::missing(&grammar, words).is_some() {
+    if missing_separator::missing(&grammar, words).is_some() {
         return None;
     }
     Cli::from_arg_matches(&grammar.try_get_matches_from(words).ok()?).ok()
@@ -54,15 +56,20 @@ pub(crate) fn in_full(words: &[OsString]) -> Option<Cli> {
 pub fn shell_lines(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let nowhere = Path::new("/nowhere");
-    let here = cron::Here { root: nowhere, program: Path::new("/opt/leasehold"), only_told: Some("root") };
-    for (line, faults) in cron::lines(&text, None, &here) {
+    let here = crontab::Here {
+        root: nowhere,
+        program: Path::new("/opt/leasehold"),
+        only_told: Some("root"),
+        parser: usage::parse_invocation,
+    };
+    for (line, faults) in crontab::lines(&text, None, &here) {
         assert!(line <= text.split('\n').count());
         assert!(faults.iter().all(|fault| !fault.says.is_empty() && !fault.fix.is_empty()));
     }
     let words: Vec<OsString> =
         text.split('\n').filter(|word| !word.contains("://")).map(OsString::from).collect();
     let written = command_line(words.iter().map(OsString::as_os_str));
-    let read = shell_line::commands(&written);
+    let read = shell_words::commands(&written);
     let read: Vec<&str> = read.iter().flatten().map(|word| word.text.as_str()).collect();
     assert!(
         read.iter().copied().eq(words.iter().filter_map(|word| word.to_str())),
@@ -72,9 +79,9 @@ pub fn shell_lines(input: &[u8]) {
 
 /// Checks that a control socket request parses the same however it is split.
 pub fn questions(input: &[u8]) {
-    let whole = sock::parse(input);
+    let whole = server::parse(input);
     for end in 0..input.len() {
-        let part = sock::parse(&input[..end]);
+        let part = server::parse(&input[..end]);
         assert!(part.is_none() || part == whole, "{part:?} became {whole:?}");
     }
 }

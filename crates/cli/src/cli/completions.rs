@@ -14,16 +14,19 @@ use clap_complete_nushell::Nushell;
 use leasehold::config::Pattern;
 use leasehold::{ConfigError, Scheme};
 
-use crate::args::{Cli, Global};
-use crate::dashes::Flags;
-use crate::listener::Listener;
-use crate::look_args::not_a_choice;
-use crate::talk::{Talk, print};
-use crate::{exit, hold, list, settings, view};
+use crate::cli::args::Cli;
+use crate::cli::missing_separator::Flags;
+use crate::context::global::Global;
+use crate::context::observer::Listener;
+use crate::context::value_parsers::not_a_choice;
+use crate::context::{connect, settings};
+use crate::output::exit;
+use crate::output::printer::{Talk, print};
+use crate::query::{listing, view};
 
-const BASH: &str = include_str!("../completions/leasehold.bash");
-const ZSH: &str = include_str!("../completions/leasehold.zsh");
-const FISH: &str = include_str!("../completions/leasehold.fish");
+const BASH: &str = include_str!("../../completions/leasehold.bash");
+const ZSH: &str = include_str!("../../completions/leasehold.zsh");
+const FISH: &str = include_str!("../../completions/leasehold.fish");
 
 /// The hint for an unsupported shell.
 pub(crate) const SHELLS: &str = "write bash, zsh, fish, powershell, nushell or elvish";
@@ -126,10 +129,11 @@ async fn find(typed: &str, global: &Global, found: &mut BTreeSet<String>) -> Opt
         return None;
     }
     let silent = Talk { level: -2, tty: false, json: false, paint: false };
-    let client = hold::open(&config, &choice, None, &Arc::new(Listener::new(silent)), silent).await.ok()?;
+    let client =
+        connect::open(&config, &choice, None, &Arc::new(Listener::new(silent)), silent).await.ok()?;
     let patterns = [Pattern::parse(&format!("{typed}*")).ok()?];
     for all in [false, true] {
-        let names = list::names(&client, &patterns, all).await.ok()?;
+        let names = listing::names(&client, &patterns, all).await.ok()?;
         found.extend(names.iter().map(|name| view::typed(&client, name.as_str()).to_owned()));
     }
     Some(())

@@ -7,10 +7,10 @@ use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 use leasehold::Code;
 
-use crate::args::Cli;
-use crate::exit;
-use crate::failure::Failure;
-use crate::talk::{Talk, print};
+use crate::cli::args::Cli;
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::printer::{Talk, print};
 
 pub(crate) const MAN_HELP: &str = "\
 Examples:

@@ -8,8 +8,8 @@ use std::ffi::{OsStr, OsString};
 use clap::{Arg, Command};
 use leasehold::Code;
 
-use crate::failure::Failure;
-use crate::human::command_line;
+use crate::output::error::Failure;
+use crate::output::format::command_line;
 
 /// The subcommands that run a command.
 const RUNNING: [&str; 3] = ["run", "lead", "elect"];
@@ -161,7 +161,7 @@ mod tests {
 
     fn said(line: &str) -> Option<String> {
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        missing(&crate::args::Cli::command(), &words).map(|failure| failure.text(false))
+        missing(&crate::cli::args::Cli::command(), &words).map(|failure| failure.text(false))
     }
 
     #[test]

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use leasehold::config::{Config, Overrides};
 
-use crate::args::Command;
-use crate::failure::Failure;
-use crate::plan::Plan;
-use crate::usage::{self, Asked};
+use crate::cli::args::Command;
+use crate::cli::usage::{self, Asked};
+use crate::output::error::Failure;
+use crate::runner::plan::Plan;
 
 /// Shell operators that separate commands.
 const BETWEEN: [&str; 5] = ["|", "||", "&&", ";", "&"];

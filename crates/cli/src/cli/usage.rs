@@ -11,12 +11,15 @@ use clap::{Args, CommandFactory, FromArgMatches};
 use leasehold::config::LogTo;
 use leasehold::{Code, ConfigError};
 
-use crate::args::{Cli, Command, Global, RunArgs};
-use crate::completions::SHELLS;
-use crate::dashes;
-use crate::failure::Failure;
-use crate::human::without_password;
-use crate::script_args::CheckArgs;
+use crate::cli::args::{Cli, Command};
+use crate::cli::completions::SHELLS;
+use crate::cli::missing_separator;
+use crate::commands::check::CheckArgs;
+use crate::commands::doctor::crontab::Invocation;
+use crate::context::global::{Global, json_variable};
+use crate::output::error::Failure;
+use crate::output::format::without_password;
+use crate::runner::args::RunArgs;
 
 /// The result of parsing.
 pub(crate) enum Asked {
@@ -31,7 +34,7 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Asked, Failure> {
         return Ok(Asked::Work(Box::new(cli)));
     }
     let grammar = Cli::command();
-    if let Some(failure) = dashes::missing(&grammar, words) {
+    if let Some(failure) = missing_separator::missing(&grammar, words) {
         return Err(failure);
     }
     let error = match grammar.try_get_matches_from(words) {
@@ -61,6 +64,17 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Asked, Failure> {
     }
 }
 
+/// Parses a command line for the crontab check of `doctor`.
+pub(crate) fn parse_invocation(words: &[OsString]) -> Result<Option<Invocation>, Failure> {
+    let Asked::Work(cli) = parse(words)? else { return Ok(None) };
+    let Cli { global, command } = *cli;
+    Ok(match command {
+        Some(Command::Run(args)) => Some(Invocation { global, name: args.name, options: Some(args.options) }),
+        Some(Command::Lead(args)) => Some(Invocation { global, name: args.name, options: None }),
+        _ => None,
+    })
+}
+
 /// Fast path for `run` and `check`, which cron and loops call often. The full parser has hundreds of flags
 /// and takes longer to build than a lock takes to acquire. Returns `None` on any error, so that the full
 /// parser reports it.
@@ -72,7 +86,7 @@ pub(crate) fn quick(words: &[OsString]) -> Option<Cli> {
         _ => return None,
     };
     let grammar = Global::augment_args(clap::Command::new("leasehold")).subcommand(grammar);
-    if dashes::missing(&grammar, words).is_some() {
+    if missing_separator::missing(&grammar, words).is_some() {
         return None;
     }
     let matches = grammar.try_get_matches_from(words).ok()?;
@@ -260,12 +274,6 @@ pub(crate) fn wants_colour(words: &[OsString], stream: &impl RawStream) -> bool 
 /// Returns the `--log` destination, even if the command line is invalid.
 pub(crate) fn wanted_log(words: &[OsString]) -> Option<LogTo> {
     said(words, "--log")?.parse().ok()
-}
-
-/// Returns whether `LEASEHOLD_JSON` is enabled.
-pub(crate) fn json_variable() -> bool {
-    std::env::var_os("LEASEHOLD_JSON")
-        .is_some_and(|value| !value.is_empty() && value != "0" && value != "false")
 }
 
 #[cfg(test)]

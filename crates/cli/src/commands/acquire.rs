@@ -1,31 +1,120 @@
 //! `leasehold acquire` and `try`: acquire a lease for a script. The lease outlives this process.
 
+pub(crate) mod keeper;
 mod pauses;
 
+use std::ffi::OsString;
 use std::io::{self, Write as _};
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::Args;
 use leasehold::config::{Config, Wait, exact};
-use leasehold::{BootTime, Clock, Code, Error, Lease, Leasehold, Owner};
+use leasehold::{BootTime, Clock, Code, ConfigError, Error, Lease, Leasehold, Owner};
 use serde_json::json;
 
-use crate::args::{Global, RunArgs};
-use crate::failure::Failure;
-use crate::human::{self, millis};
-use crate::keeper::{Keeper, Watched};
-use crate::listener::Listener;
-use crate::log::Log;
-use crate::plan::Plan;
-use crate::script::exports::Exported;
-use crate::script_args::{AcquireArgs, Print, TakeArgs, TryArgs};
-use crate::signals::Signals;
-use crate::talk::Talk;
-use crate::{ancestry, exit, hold, nested, settings, view, waiting};
+use self::keeper::{Keeper, Watched};
+use crate::context::global::Global;
+use crate::context::observer::Listener;
+use crate::context::value_parsers::some_ttl;
+use crate::context::{connect, settings};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::{self, millis};
+use crate::output::log::Log;
+use crate::output::printer::Talk;
+use crate::query::view;
+use crate::runner::args::RunArgs;
+use crate::runner::plan::Plan;
+use crate::runner::script_lease::exports::Exported;
+use crate::runner::{acquire, nested, store_timeout, wait};
+use crate::sys::procfs;
+use crate::sys::signals::Signals;
+
+pub(crate) const ACQUIRE_HELP: &str = "\
+The lease is not renewed automatically. It expires after --ttl unless the script calls
+`leasehold renew` in time, or --while-pid renews it in the background.
+
+Acquire and eval on separate lines. eval of an empty string succeeds and would hide a failure:
+  vars=$(leasehold acquire import --ttl 5m --wait 30s --print sh) || exit
+  eval \"$vars\"
+  trap 'leasehold release' EXIT
+  step_one; leasehold renew || exit 79
+  step_two
+
+The variables include the store and namespace (never a password) for check, renew and release.
+While they are set, `leasehold run` on the same lock runs its command under this lease.
+
+If the lock is paused, acquire waits for the pause to end.
+
+Exit code: 0 acquired · 75 the lock is held or paused · 69 the store is unreachable";
+
+pub(crate) const TRY_HELP: &str = "\
+Exit code: 0 acquired · 75 the lock is held or paused · 69 the store is unreachable
+
+See `leasehold acquire --help` for how to use the lease in a script.";
 
 const NOTHING_TAKEN: &str = "no lease was acquired";
 /// The longest time spent on checking whether the script itself is the holder.
 const OWN_LEASE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The arguments of both `acquire` and `try`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct TakeArgs {
+    /// The lock name, such as report:daily
+    pub(crate) name: OsString,
+    /// The lease expires after this long unless it is renewed [default: 30s]
+    #[arg(long, value_name = "DUR", value_parser = some_ttl)]
+    pub(crate) ttl: Option<Duration>,
+    /// A note shown by status and list
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) note: Option<String>,
+    /// Print shell variables for eval instead of only the token
+    #[arg(long, value_name = "sh", value_parser = Print::from_str)]
+    pub(crate) print: Option<Print>,
+    /// Renew in the background until this process exits, then release; use $$ for the script
+    #[arg(long, value_name = "PID")]
+    pub(crate) while_pid: Option<u32>,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AcquireArgs {
+    #[command(flatten)]
+    pub(crate) take: TakeArgs,
+    /// Maximum time to wait in the queue [default: forever]
+    #[arg(short, long, value_name = "DUR|forever", value_parser = Wait::from_str)]
+    pub(crate) wait: Option<Wait>,
+    /// Do not wait: exit 75 if the lock is held
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+    /// Acquire in strict arrival order (FIFO)
+    #[arg(long)]
+    pub(crate) fair: bool,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct TryArgs {
+    #[command(flatten)]
+    pub(crate) take: TakeArgs,
+}
+
+/// The output format for a new lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Print {
+    Sh,
+}
+
+impl FromStr for Print {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        match text {
+            "sh" => Ok(Self::Sh),
+            _ => Err(ConfigError::new(format!("invalid value {text:?}")).code(Code::VALUE).help("write sh")),
+        }
+    }
+}
 
 /// Acquires a lease. Waits for it unless `--no-wait` is given.
 pub(crate) async fn acquire(args: AcquireArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
@@ -80,27 +169,27 @@ impl Taking {
         }
         let listener = Arc::new(Listener::new(talk));
         let owner = owner(watched);
-        let open = hold::open_as(config, &plan.store, &listener, talk, |builder| {
+        let open = connect::open_as(config, &plan.store, &listener, talk, |builder| {
             let builder = builder.detached();
             match owner {
                 Some(owner) => builder.owner(owner),
                 None => builder,
             }
         });
-        let open = hold::silence::within_wait(plan, *began, plan.wait, open);
+        let open = store_timeout::within_wait(plan, *began, plan.wait, open);
         let opened = tokio::select! {
             biased;
             signal = signals.next_ending() => return Ok(exit::signalled(signal)),
             opened = open => opened,
         };
-        let client = opened.map_err(|error| hold::failure(&error, NOTHING_TAKEN, false))?;
+        let client = opened.map_err(|error| connect::failure(&error, NOTHING_TAKEN, false))?;
         let code = self.with(&client, watched, global, &mut signals, &listener, talk).await;
         let code = code.unwrap_or_else(|failure| {
             // Print the error first, because closing the client may be slow.
             talk.fail(&failure);
             failure.exit
         });
-        hold::close(client, plan.store.timeout.value, talk).await;
+        connect::close(client, plan.store.timeout.value, talk).await;
         Ok(code)
     }
 
@@ -136,7 +225,7 @@ impl Taking {
             Ok(()) => "the lease was released",
             Err(Error::Lost(_)) => "no lease is held",
             Err(error) => {
-                let (name, left) = (&plan.name, human::rough(left));
+                let (name, left) = (&plan.name, format::rough(left));
                 talk.warn(format_args!(
                     "{name}: the lease could not be released and may remain for {left}: {error}"
                 ));
@@ -167,21 +256,20 @@ impl Taking {
             self.warn_if_ours(client, talk).await;
         }
         loop {
-            let wait = plan.wait.map(|wait| hold::remaining(wait, clock.now().since(began)));
-            let acquire = hold::acquire_within(client, plan, wait);
-            let lease = match waiting::acquire(client, plan, Box::pin(acquire), signals, listener, talk).await
-            {
-                waiting::Ended::Held(leases, _) => leases.into_first(),
-                waiting::Ended::Signalled(signal) => return Ok(Err(signal)),
-                waiting::Ended::Refused(Error::Busy(busy)) => {
+            let wait = plan.wait.map(|wait| acquire::remaining(wait, clock.now().since(began)));
+            let acquire = acquire::acquire_within(client, plan, wait);
+            let lease = match wait::acquire(client, plan, Box::pin(acquire), signals, listener, talk).await {
+                wait::Ended::Held(leases, _) => leases.into_first(),
+                wait::Ended::Signalled(signal) => return Ok(Err(signal)),
+                wait::Ended::Refused(Error::Busy(busy)) => {
                     let waits = settings::command(global, &["acquire", plan.name.as_str(), "--wait", "10m"]);
                     return Err(plan.refused(&busy).also(&format!("{waits}   waits")));
                 }
-                waiting::Ended::Refused(Error::TimedOut { waited, busy, .. }) => {
+                wait::Ended::Refused(Error::TimedOut { waited, busy, .. }) => {
                     let waited = waited.max(clock.now().since(began));
-                    return Err(waiting::ran_out(client, plan, waited, &busy).await);
+                    return Err(wait::ran_out(client, plan, waited, &busy).await);
                 }
-                waiting::Ended::Refused(error) => return Err(hold::failure(&error, NOTHING_TAKEN, false)),
+                wait::Ended::Refused(error) => return Err(connect::failure(&error, NOTHING_TAKEN, false)),
             };
             // Checked under the lock, because a pause may have begun during the wait.
             let unless_paused = async {
@@ -189,7 +277,7 @@ impl Taking {
                     return Ok(Some(lease));
                 };
                 drop(lease);
-                let mark = mark.map_err(|error| hold::failure(&error, NOTHING_TAKEN, false))?;
+                let mark = mark.map_err(|error| connect::failure(&error, NOTHING_TAKEN, false))?;
                 pauses::wait_out(client, plan, mark, deadline, global, talk).await.map(|()| None)
             };
             tokio::select! {
@@ -228,7 +316,7 @@ impl Taking {
         global: &Global,
         talk: Talk,
     ) -> Result<(), Failure> {
-        let failed = |error: &Error| hold::failure(error, NOTHING_TAKEN, false);
+        let failed = |error: &Error| connect::failure(error, NOTHING_TAKEN, false);
         let (requested, ttl) =
             (self.plan.ttl, self.granted_ttl(client, lease).await.map_err(|error| failed(&error))?);
         if ttl < requested {
@@ -291,9 +379,9 @@ impl Taking {
 /// Returns the owner to record: the watched process or the calling script, because this process is about to
 /// exit.
 fn owner(watched: Option<Watched>) -> Option<Owner> {
-    let parent = || ancestry::look(std::process::id()).map(|me| me.parent).filter(|parent| *parent > 1);
+    let parent = || procfs::look(std::process::id()).map(|me| me.parent).filter(|parent| *parent > 1);
     let pid = watched.map(|watched| watched.pid).or_else(parent)?;
-    let program = human::harmless(&ancestry::name(pid)?);
+    let program = format::harmless(&procfs::name(pid)?);
     // The other fields are this process's own.
     Some(Owner { pid, program, ..Leasehold::memory().owner().clone() })
 }

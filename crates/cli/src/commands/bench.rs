@@ -1,19 +1,38 @@
 //! `leasehold bench`: measures acquire and release throughput against the store's raw baseline.
 
+mod results;
+
+use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
+use clap::Args;
 use leasehold::config::exact;
-use leasehold::{Clock, Error, Leasehold, Result};
+use leasehold::{Clock, Code, ConfigError, Error, Leasehold, Result};
 use tokio::task::JoinSet;
 
-use crate::args::Global;
-use crate::bench_rows::{Row, object, text};
-use crate::care_args::BenchArgs;
-use crate::failure::Failure;
-use crate::talk::{Talk, print};
-use crate::{exit, hold, human, settings, signals};
+use self::results::{Row, object, text};
+use crate::context::global::Global;
+use crate::context::value_parsers::duration_within;
+use crate::context::{connect, settings};
+use crate::output::error::Failure;
+use crate::output::printer::{Talk, print};
+use crate::output::{exit, format};
+use crate::sys::signals;
+
+/// More clients would measure this machine rather than the store.
+const MOST_CLIENTS: usize = 1024;
+const LONGEST: Duration = Duration::from_secs(600);
+
+pub(crate) const BENCH_HELP: &str = "\
+It loads the store as heavily as it can, alternating between one client and --clients concurrent
+ones, each with its own lock. As a baseline, it does the same with the store's cheapest native
+commands. Other users of the server will notice the load.
+
+Examples:
+  leasehold bench
+  leasehold bench --clients 64 --for 10s --json | jq '.rows[].of_raw'";
 
 /// Minimum number of rounds. The measurements are interleaved so that a load spike does not skew just one.
 const ROUNDS: u32 = 5;
@@ -23,13 +42,23 @@ const TURN: Duration = Duration::from_millis(250);
 const TTL: Duration = Duration::from_secs(10);
 const NOTHING_MEASURED: &str = "any lease that the benchmark acquired is released or expires within seconds";
 
+#[derive(Debug, Clone, Args)]
+pub(crate) struct BenchArgs {
+    /// Number of concurrent clients, measured besides one
+    #[arg(long, value_name = "N", default_value = "16", value_parser = some_clients)]
+    pub(crate) clients: usize,
+    /// Total duration
+    #[arg(long = "for", value_name = "DUR", default_value = "5s", value_parser = some_lasting)]
+    pub(crate) lasting: Duration,
+}
+
 /// The signal that interrupted the benchmark, or 0.
 type Stop = Arc<AtomicI32>;
 
 /// Runs the benchmark and prints the results. After a signal, prints the partial results.
 pub(crate) async fn bench(args: BenchArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let config = settings::config(global)?;
-    let (client, choice) = hold::connect(&config, None, NOTHING_MEASURED, talk).await?;
+    let (client, choice) = connect::connect(&config, None, NOTHING_MEASURED, talk).await?;
     let interrupted = signals::interruption();
     let prefix = format!("leasehold-bench:{}:", std::process::id());
     talk.notice(
@@ -39,7 +68,7 @@ pub(crate) async fn bench(args: BenchArgs, global: &Global, talk: Talk) -> Resul
              responds; leftover data expires within seconds",
             exact(args.lasting),
             args.clients,
-            human::store(client.store()),
+            format::store(client.store()),
         ),
     );
     let stop = Stop::default();
@@ -64,8 +93,8 @@ pub(crate) async fn bench(args: BenchArgs, global: &Global, talk: Talk) -> Resul
         let shown = if talk.json { object } else { text };
         print(&shown(client.store(), args.lasting, &rows, signal != 0));
     }
-    hold::close(client, choice.timeout.value, talk).await;
-    done.map_err(|error| hold::failure(&error, NOTHING_MEASURED, false))?;
+    connect::close(client, choice.timeout.value, talk).await;
+    done.map_err(|error| connect::failure(&error, NOTHING_MEASURED, false))?;
     Ok(if signal == 0 { exit::OK } else { exit::signalled(signal) })
 }
 
@@ -129,4 +158,17 @@ async fn locks(client: &Leasehold, prefix: &str, row: &mut Row, turn: Duration, 
     }
     row.spent += clock.now().since(started);
     Ok(())
+}
+
+fn some_clients(text: &str) -> Result<usize, ConfigError> {
+    match usize::from_str(text) {
+        Ok(clients @ 1..=MOST_CLIENTS) => Ok(clients),
+        _ => Err(ConfigError::new(format!("expected 1 to {MOST_CLIENTS}"))
+            .code(Code::VALUE)
+            .help("write a number such as 16")),
+    }
+}
+
+fn some_lasting(text: &str) -> Result<Duration, ConfigError> {
+    duration_within(text, Duration::from_millis(100), LONGEST, "expected 100ms to 10m", "5s")
 }

@@ -2,25 +2,53 @@
 
 mod cooldown;
 
+use std::ffi::OsString;
 use std::io::{self, BufRead as _};
 use std::path::Path;
-use std::time::Duration;
 
-use leasehold::{
-    Code, Entry, Leasehold, LockName, Note, Owner, Record, RecordId, RecordKind, Scheme, Snapshot, Token,
-};
-use serde_json::{Value, json};
+use clap::Args;
+use leasehold::{Code, ConfigError, Entry, Leasehold, LockName, Note, Owner, Scheme, Snapshot, Token};
+use serde_json::json;
 
-use crate::args::Global;
-use crate::failure::Failure;
-use crate::human::{clock as on_a_clock, harmless, rough};
-use crate::script_args::BreakArgs;
-use crate::talk::{Talk, print};
-use crate::{ancestry, books, exit, hold, settings, view};
+use crate::context::global::Global;
+use crate::context::{connect, settings};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::{clock as on_a_clock, harmless, rough};
+use crate::output::printer::{Talk, print};
+use crate::query::breaks::record;
+use crate::query::view;
+use crate::sys::procfs;
+
+pub(crate) const BREAK_HELP: &str = "\
+A second job may start at once, while the first is still running. The first holder notices at its
+next renewal and then stops its command. The token (see `leasehold status`) ensures that a newer
+lease is not broken by mistake.
+
+If the lock has no holder but is in cooldown (run --at-least), break ends the cooldown. That needs
+no token.
+
+Examples:
+  leasehold break report:daily                      show the holder and ask for confirmation
+  leasehold break report:daily --token 4182 --yes   do not ask; exit 75 if the holder has changed
+  leasehold break report:daily --yes                end a cooldown without asking; never a lease";
 
 const NOTHING_DONE: &str = "nothing was done";
-/// The longest time spent on finding out who broke a lease.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct BreakArgs {
+    /// The lock
+    pub(crate) name: OsString,
+    /// The token of the lease to break; does nothing if the holder has changed
+    #[arg(long, value_name = "N", value_parser = some_token)]
+    pub(crate) token: Option<Token>,
+    /// Do not ask; needs --token, except to end a cooldown
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// The reason, for the history
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) note: Option<String>,
+}
 
 /// Runs `break`. Exits with 0 on success, or 75 if the token is not the holder's.
 pub(crate) async fn end(args: BreakArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
@@ -40,14 +68,14 @@ pub(crate) async fn end(args: BreakArgs, global: &Global, talk: Talk) -> Result<
     if yes && token.is_none() && store.scheme == Scheme::Sqlite && !Path::new(&store.path).exists() {
         return Err(unsure("--yes needs --token", &name, global));
     }
-    let (client, choice) = hold::connect(&config, Some(name.as_str()), NOTHING_DONE, talk).await?;
+    let (client, choice) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, talk).await?;
     let code = Breaking { client: &client, name, note, global, talk }.go(token, !yes).await;
     let code = code.unwrap_or_else(|failure| {
         // Print the error first, because closing the client may be slow.
         talk.fail(&failure);
         failure.exit
     });
-    hold::close(client, choice.timeout.value, talk).await;
+    connect::close(client, choice.timeout.value, talk).await;
     Ok(code)
 }
 
@@ -87,8 +115,9 @@ impl Breaking<'_> {
             self.ask(entry, token)?;
         }
         let broken = client.break_lease(name, token).await;
-        let failed =
-            |error| hold::failure(&error, "the lease may have been ended", false).also(&self.status_hint());
+        let failed = |error| {
+            connect::failure(&error, "the lease may have been ended", false).also(&self.status_hint())
+        };
         let Some(holder) = broken.map_err(failed)? else {
             return Err(self.stale(Some(token), &self.look().await?));
         };
@@ -140,7 +169,7 @@ impl Breaking<'_> {
 
     async fn look(&self) -> Result<Snapshot, Failure> {
         let snapshot = self.client.inspect(&self.name).await;
-        snapshot.map_err(|error| hold::failure(&error, NOTHING_DONE, false))
+        snapshot.map_err(|error| connect::failure(&error, NOTHING_DONE, false))
     }
 
     /// Builds the error for a lease that does not exist, naming the current holder.
@@ -177,7 +206,7 @@ impl Breaking<'_> {
         let Owner { host, user, pid, program, .. } = owner;
         let (ago, left) = (rough(*renewed), rough(*left));
         // Only a process of this host can be checked.
-        let exists = (*host == self.client.owner().host).then(|| ancestry::look(*pid).is_some());
+        let exists = (*host == self.client.owner().host).then(|| procfs::look(*pid).is_some());
         let life = match exists {
             _ if *renewed > *ttl / 2 => {
                 format!("the lease has not been renewed for {ago}; unless it is, it expires in {left}")
@@ -220,47 +249,10 @@ impl Breaking<'_> {
     }
 }
 
-/// Describes who broke the lease with this token and why, if that was recorded.
-pub(crate) async fn broken_by(client: &Leasehold, name: &LockName, token: Token) -> Option<String> {
-    let records =
-        tokio::time::timeout(LOOKUP_TIMEOUT, books::records(client, name, books::ALL)).await.ok()?.ok()?;
-    let (_, text) = breaks(&records).find(|(_, text)| text["token"] == token.get())?;
-    Some(format!("broken by {}", who_and_why(&text)))
-}
-
-/// Describes who last ended a cooldown, if these records include that.
-pub(crate) fn last_ended_cooldown(records: &[(RecordId, Record)]) -> Option<String> {
-    let (age, text) = breaks(records).find(|(_, text)| text["cooldown_ms"].is_u64())?;
-    Some(format!("a cooldown was ended {} ago by {}", rough(age), who_and_why(&text)))
-}
-
-/// Returns the age and text of each `broken` record, newest first.
-fn breaks(records: &[(RecordId, Record)]) -> impl Iterator<Item = (Duration, Value)> {
-    let events =
-        records.iter().rev().map(|(_, record)| record).filter(|record| record.kind == RecordKind::Event);
-    let events =
-        events.filter_map(|record| Some((record.age, serde_json::from_str::<Value>(&record.text).ok()?)));
-    events.filter(|(_, text)| text["event"] == "broken")
-}
-
-fn who_and_why(text: &Value) -> String {
-    let field = |key: &str| text[key].as_str().unwrap_or("?");
-    let note = text["note"].as_str().map_or_else(String::new, |note| format!(" ({note:?})"));
-    harmless(&format!("{}@{}{note}", field("user"), field("host")))
-}
-
-/// Records that this client broke a lease.
-pub(crate) async fn record(
-    client: &Leasehold,
-    name: &LockName,
-    token: Token,
-    holder: &str,
-    note: Option<&str>,
-) -> leasehold::Result<()> {
-    let by = client.owner();
-    let text = json!({
-        "event": "broken", "token": token.get(), "holder": holder, "user": by.user, "host": by.host,
-        "note": note,
-    });
-    books::event(client, name, &text).await
+fn some_token(text: &str) -> Result<Token, ConfigError> {
+    text.parse().ok().and_then(Token::new).ok_or_else(|| {
+        ConfigError::new("invalid token: expected a number above 0")
+            .code(Code::VALUE)
+            .help("leasehold status NAME   shows the holder's token")
+    })
 }

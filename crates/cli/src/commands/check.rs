@@ -1,31 +1,39 @@
 //! `leasehold check`: checks that a lease is still held. Asks the enclosing `run`, or else the store.
 
-use std::path::PathBuf;
+use std::ffi::OsString;
 use std::time::Duration;
 
-use leasehold::{Code, Error};
-use serde_json::{Value, json};
+use clap::Args;
+use leasehold::Error;
+use leasehold::config::parse_duration;
+use serde_json::json;
 
-use crate::args::Global;
-use crate::ask::{self, Question};
-use crate::failure::Failure;
-use crate::human::{millis, rough};
-use crate::script::Held;
-use crate::script_args::CheckArgs;
-use crate::talk::{Talk, print};
-use crate::{exit, hold, settings, view};
+use crate::context::connect;
+use crate::context::global::Global;
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::{millis, rough};
+use crate::output::printer::{Talk, print};
+use crate::query::view;
+use crate::runner::control::lease_check::{Least, of_the_run};
+use crate::runner::script_lease::Held;
 
-/// The default reason when the enclosing `run` reports the lease as lost.
-const GONE: &str = "the outer run has lost it";
+pub(crate) const CHECK_HELP: &str = "\
+Exit code: 0 still held · 79 the lease was lost · 69 the store is unreachable
 
-/// The minimum time that must remain on a lease. With less, the lease is renewed.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Least {
-    /// No minimum.
-    Any,
-    Left(Duration),
-    /// About as much as a fresh renewal gives: three quarters of the TTL, to allow for latency.
-    Renewed,
+Use it under `leasehold run`, or after eval of `leasehold acquire --print sh`:
+  for f in *.csv; do
+    leasehold check --left 30s || exit 1     renews if less than 30s is left
+    load \"$f\"
+  done";
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct CheckArgs {
+    /// The lock [default: LEASE_NAME]
+    pub(crate) name: Option<OsString>,
+    /// Renew the lease if less than this much time is left
+    #[arg(long, value_name = "DUR", value_parser = parse_duration)]
+    pub(crate) left: Option<Duration>,
 }
 
 /// Runs `check`. Exits with 0 if the lease is held, or 79 if it is not.
@@ -44,74 +52,6 @@ pub(crate) async fn check(args: CheckArgs, global: &Global, talk: Talk) -> Resul
     }
     talk.explain(format_args!("{}: held, {} left", held.name, rough(left)));
     Ok(exit::OK)
-}
-
-/// Asks the enclosing `run` for the remaining time. Returns `None` if no `run` responds about this lease.
-pub(crate) async fn of_the_run(
-    held: &Held,
-    wanted: Least,
-    global: &Global,
-    talk: Talk,
-) -> Option<Result<Duration, Failure>> {
-    let path = std::env::var_os("LEASE_SOCK").map(PathBuf::from).filter(|path| path.is_absolute())?;
-    let look = Question { line: "GET /lease", details: None };
-    let answer = match ask::ask(&path, look, ask::SOON).await {
-        Ok(answer) => answer,
-        Err(error) => {
-            talk.explain(format_args!("LEASE_SOCK does not respond ({error}): querying the store"));
-            return None;
-        }
-    };
-    let is = |name: &Value, token: &Value| *name == held.name.as_str() && *token == held.token.get();
-    let each = |key: &str| answer[key].as_array().cloned().unwrap_or_default();
-    // If the run holds several locks, the caller may name one of them or the whole set.
-    let one = each("names").iter().zip(&each("tokens")).any(|(name, token)| is(name, token));
-    if !one && !is(&answer["name"], &answer["token"]) {
-        talk.explain("LEASE_SOCK belongs to another lease: querying the store");
-        return None;
-    }
-    let left = match understood(held, &answer) {
-        Ok(left) => left,
-        Err(failure) => return Some(Err(failure)),
-    };
-    let least = match wanted {
-        Least::Any => Duration::ZERO,
-        Least::Left(least) => least,
-        Least::Renewed => Duration::from_millis(answer["ttl_ms"].as_u64().unwrap_or(0)) / 4 * 3,
-    };
-    if left >= least {
-        return Some(Ok(left));
-    }
-    let details = json!({"token": answer["token"], "left_ms": millis(least)});
-    let renew = Question { line: "POST /renew", details: Some(&details) };
-    // A renewal goes to the store, so allow for the store's timeout.
-    let silence = settings::config(global).and_then(|config| Ok(config.store(Some(held.name.as_str()))?));
-    let silence = silence.map_or(leasehold::config::DEFAULT_TIMEOUT, |choice| choice.timeout.value);
-    match ask::ask(&path, renew, silence + ask::SOON).await {
-        Ok(answer) => Some(understood(held, &answer)),
-        Err(error) => {
-            let message = format!("the outer run does not respond: {error}");
-            let failure = Failure::new(Code::UNREACHABLE, exit::UNAVAILABLE, message);
-            Some(Err(failure.row("lease", format!("held, {} left", rough(left)))))
-        }
-    }
-}
-
-/// Parses a response into the remaining time or a failure.
-fn understood(held: &Held, answer: &Value) -> Result<Duration, Failure> {
-    let left = Duration::from_millis(answer["left_ms"].as_u64().unwrap_or(0));
-    if answer["state"] == "lost" || left.is_zero() {
-        return Err(held.gone(answer["reason"].as_str().unwrap_or(GONE)));
-    }
-    let problem = &answer["problem"];
-    match (problem["code"].as_str().and_then(Code::find), problem["message"].as_str()) {
-        (Some(code), Some(message)) => {
-            let exit = problem["exit"].as_u64().and_then(|exit| u8::try_from(exit).ok()).unwrap_or(exit::BUG);
-            let failure = Failure::new(code, exit, message);
-            Err(failure.row("lease", format!("held, {} left", rough(left))))
-        }
-        _ => Ok(left),
-    }
 }
 
 async fn of_the_store(
@@ -144,6 +84,6 @@ async fn of_the_store(
         ensured.map(|()| left)
     };
     let answer = answer.await;
-    hold::close(client, timeout, talk).await;
+    connect::close(client, timeout, talk).await;
     answer
 }

@@ -1,15 +1,37 @@
 //! `leasehold config show`, and the overview printed when there are no arguments.
 
+use std::ffi::OsString;
 use std::fmt::Display;
 
+use clap::{Args, Subcommand};
 use leasehold::config::{Config, Descendants, OnFail, OnLost, OnPaused, OnceAfter, Origin, Setting, exact};
 use leasehold::{Period, Zone};
 use serde_json::json;
 
-use crate::args::{ConfigArgs, ConfigCommand, Global};
-use crate::failure::Failure;
-use crate::talk::{Talk, print};
-use crate::{exit, human, plan, settings};
+use crate::context::global::Global;
+use crate::context::settings;
+use crate::output::error::Failure;
+use crate::output::printer::{Talk, print};
+use crate::output::{exit, format};
+use crate::runner::plan;
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ConfigArgs {
+    #[command(subcommand)]
+    pub(crate) what: ConfigCommand,
+}
+
+#[derive(Debug, Clone, Subcommand)]
+pub(crate) enum ConfigCommand {
+    /// Print each setting
+    Show {
+        /// Show the effective settings for this lock
+        name: Option<OsString>,
+        /// Also print each setting's origin
+        #[arg(long)]
+        origin: bool,
+    },
+}
 
 /// Prints each setting, optionally with its origin.
 pub(crate) fn config(args: ConfigArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
@@ -64,21 +86,21 @@ fn rows(config: &Config, name: Option<&str>) -> Result<Vec<Row>, Failure> {
             .unwrap_or_else(|| default("grace", "10s, at most a third of ttl")),
         row("shared", lock.shared, ToString::to_string).unwrap_or_else(|| default("shared", "false")),
         row("slots", lock.slots, ToString::to_string).unwrap_or_else(|| default("slots", "")),
-        row("also", lock.also, |also| human::harmless(&also.join(", ")))
+        row("also", lock.also, |also| format::harmless(&also.join(", ")))
             .unwrap_or_else(|| default("also", "")),
         row("wait", lock.wait, ToString::to_string).unwrap_or_else(|| default("wait", "")),
         row("fair", lock.fair, ToString::to_string).unwrap_or_else(|| default("fair", "false")),
         row("busy", lock.busy, ToString::to_string).unwrap_or_else(|| default("busy", busy.word())),
         row("store_down", lock.store_down, ToString::to_string)
             .unwrap_or_else(|| default("store_down", down.word())),
-        row("note", lock.note, |note| human::harmless(note)).unwrap_or_else(|| default("note", "")),
+        row("note", lock.note, |note| format::harmless(note)).unwrap_or_else(|| default("note", "")),
         row("at_least", lock.at_least, |least| exact(*least)).unwrap_or_else(|| default("at_least", "0")),
-        row("once", once, |once| human::harmless(once)).unwrap_or_else(|| default("once", "")),
+        row("once", once, |once| format::harmless(once)).unwrap_or_else(|| default("once", "")),
         row("once_after", lock.once_after, ToString::to_string)
             .unwrap_or_else(|| default("once_after", OnceAfter::Success.word())),
         row("once_keep", lock.once_keep, |keep| exact(*keep))
             .unwrap_or_else(|| default("once_keep", "two periods, 30d for a key")),
-        row("tz", lock.tz, |zone| human::harmless(zone)).unwrap_or_else(|| default("tz", &zone.to_string())),
+        row("tz", lock.tz, |zone| format::harmless(zone)).unwrap_or_else(|| default("tz", &zone.to_string())),
         row("overdue", lock.overdue, |limit| exact(*limit)).unwrap_or_else(|| default("overdue", "")),
         row("on_fail", lock.on_fail, ToString::to_string)
             .unwrap_or_else(|| default("on_fail", OnFail::Hold.word())),
@@ -90,7 +112,7 @@ fn rows(config: &Config, name: Option<&str>) -> Result<Vec<Row>, Failure> {
             .unwrap_or_else(|| default("on_lost", OnLost::Stop.word())),
         row("descendants", lock.descendants, ToString::to_string)
             .unwrap_or_else(|| default("descendants", Descendants::Wait.word())),
-        row("once_key", once_key, |key| human::harmless(key)).unwrap_or_else(|| default("once_key", "")),
+        row("once_key", once_key, |key| format::harmless(key)).unwrap_or_else(|| default("once_key", "")),
         row("paused", lock.paused, ToString::to_string)
             .unwrap_or_else(|| default("paused", OnPaused::Skip.word())),
     ])
@@ -106,10 +128,12 @@ pub(crate) fn first_screen(global: &Global) -> String {
     let store = settings::config(global).and_then(|config| Ok(config.store(None)?));
     let store: Box<dyn Display> = match store {
         Ok(store) if store.is_default() => {
-            let file = human::store(&store.to_string());
+            let file = format::store(&store.to_string());
             Box::new(format!("Store: {file} (this machine only). Set LEASEHOLD_STORE to share it."))
         }
-        Ok(store) => Box::new(format!("Store: {} (from {})", human::store(&store.to_string()), store.origin)),
+        Ok(store) => {
+            Box::new(format!("Store: {} (from {})", format::store(&store.to_string()), store.origin))
+        }
         Err(failure) => Box::new(failure.text(false)),
     };
     let look = if cfg!(feature = "top") { "top " } else { "list" };

@@ -1,27 +1,57 @@
 //! `leasehold doctor`: checks that the store is suitable for locks, and suggests fixes.
 
+pub(crate) mod crontab;
+pub(crate) mod shell_words;
+
+use std::ffi::OsString;
 use std::path::Path;
 
+use clap::Args;
 use leasehold::config::Origin;
 use leasehold::{Check, Health, Leasehold, Reach};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::args::Global;
-use crate::care_args::DoctorArgs;
-use crate::failure::Failure;
-use crate::human::harmless;
-use crate::talk::{Talk, print};
-use crate::{cron, exit, hold, human, plan, settings};
+use crate::context::global::Global;
+use crate::context::{connect, settings};
+use crate::output::checks::{checks_object, checks_text};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::{self, harmless};
+use crate::output::printer::{Talk, print};
+use crate::runner::plan;
+
+pub(crate) const DOCTOR_HELP: &str = "\
+Exit code: 0 no check failed · 1 a check failed · 69 store unreachable · 77 access denied
+With -q it prints nothing.
+
+It acquires and releases one test lock, leasehold-doctor:..
+
+Examples:
+  leasehold doctor
+  leasehold doctor report:daily       use the store and TTL configured for this lock
+  leasehold doctor --json | jq '.checks[] | select(.verdict == \"failed\")'
+  leasehold explain doctor            describe each check";
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct DoctorArgs {
+    /// Check the store and TTL configured for this lock
+    pub(crate) name: Option<OsString>,
+}
 
 /// Prints all checks. Exits with 0 if none failed and 1 if one did. Any other code means the store was not
 /// checked.
-pub(crate) async fn doctor(args: DoctorArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+pub(crate) async fn doctor(
+    args: DoctorArgs,
+    global: &Global,
+    parser: crontab::Parser,
+    talk: Talk,
+) -> Result<u8, Failure> {
     let name = args.name.map(|name| settings::name(&name, global.raw_name)).transpose()?;
     let name = name.as_ref().map(leasehold::LockName::as_str);
     let config = settings::config(global)?;
     let rules = name.map_or_else(|| config.defaults(), |name| config.lock(name));
     let ttl = rules.ttl.map_or(plan::DEFAULTS.0, |ttl| ttl.value);
-    let (client, choice) = hold::connect(&config, name, "nothing was checked", talk).await?;
+    let (client, choice) = connect::connect(&config, name, "nothing was checked", talk).await?;
     let (mut checks, code) = match client.checkup(ttl).await {
         Ok(checks) => {
             let failed = checks.iter().any(|check| check.health == Health::Failed);
@@ -29,7 +59,7 @@ pub(crate) async fn doctor(args: DoctorArgs, global: &Global, talk: Talk) -> Res
         }
         Err(error) => (vec![Check::failed_by("reachable", &error)], Failure::from(&error).exit),
     };
-    checks.extend(of_cron(&client, &choice.origin, config.files().next().is_some()));
+    checks.extend(of_cron(&client, &choice.origin, config.files().next().is_some(), parser));
     if talk.level >= 0 {
         let origin = choice.origin.to_string();
         print(&if talk.json {
@@ -38,18 +68,18 @@ pub(crate) async fn doctor(args: DoctorArgs, global: &Global, talk: Talk) -> Res
             text(client.store(), &origin, &checks)
         });
     }
-    hold::close(client, choice.timeout.value, talk).await;
+    connect::close(client, choice.timeout.value, talk).await;
     Ok(code)
 }
 
 /// Checks this host's crontabs.
-fn of_cron(client: &Leasehold, origin: &Origin, has_file: bool) -> Vec<Check> {
+fn of_cron(client: &Leasehold, origin: &Origin, has_file: bool, parser: crontab::Parser) -> Vec<Check> {
     let Ok(program) = std::env::current_exe() else { return Vec::new() };
     // A single-host store has no other hosts to exclude, and cron jobs read a config file too.
     let only_told =
         matches!(origin, Origin::Env(_)) && !has_file && client.capabilities().reach == Reach::Fleet;
     let only_told = only_told.then(|| client.owner().user.as_str());
-    cron::checks(&cron::Here { root: Path::new("/"), program: &program, only_told })
+    crontab::checks(&crontab::Here { root: Path::new("/"), program: &program, only_told, parser })
 }
 
 fn count(checks: &[Check], health: Health) -> usize {
@@ -64,29 +94,8 @@ fn text(store: &str, origin: &str, checks: &[Check]) -> String {
         (look, 0) => format!("{look} of {} checks need attention, none must be fixed\n", checks.len()),
         (look, must) => format!("{look} of {} checks need attention, {must} must be fixed\n", checks.len()),
     };
-    let store = harmless(&human::store(store));
+    let store = harmless(&format::store(store));
     format!("store      {store} (from {origin})\n{}{end}", checks_text(checks))
-}
-
-/// Formats one line per check, followed by its fix.
-pub(crate) fn checks_text(checks: &[Check]) -> String {
-    let mut text = String::new();
-    for Check { name, health, says, fix, code, .. } in checks {
-        let word = match health {
-            Health::Ok => "ok",
-            Health::Warning => "warn",
-            Health::Failed => "FAIL",
-            _ => "?",
-        };
-        let code = code.map_or_else(String::new, |code| format!(" {code}"));
-        let about = format!("{}{code}", name.replace('_', " "));
-        text.push_str(&format!("{word:5} {about:20} {}\n", harmless(says)));
-        for (at, line) in fix.iter().flat_map(|fix| fix.lines()).enumerate() {
-            let label = if at == 0 { "fix" } else { "" };
-            text.push_str(&format!("        {label:5} {}\n", harmless(line)));
-        }
-    }
-    text
 }
 
 /// Builds the `--json` object. Every key is always present.
@@ -98,17 +107,6 @@ fn object(store: &str, origin: &str, checks: &[Check]) -> String {
         "checks": checks_object(checks),
     });
     format!("{value}\n")
-}
-
-/// Builds a JSON array with one object per check.
-pub(crate) fn checks_object(checks: &[Check]) -> Value {
-    let each = |Check { name, health, says, fix, code, .. }: &Check| {
-        json!({
-            "name": name, "verdict": health.word(), "says": says, "fix": fix,
-            "code": code.map(|code| code.to_string()),
-        })
-    };
-    checks.iter().map(each).collect()
 }
 
 #[cfg(test)]

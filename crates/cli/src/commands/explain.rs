@@ -1,21 +1,23 @@
 //! `leasehold explain`: long descriptions of error codes and topics.
 
+use clap::Args;
 use leasehold::Code;
 
-use crate::failure::Failure;
-use crate::talk::print;
-use crate::{advice, exit};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::printer::print;
+use crate::query::advice;
 
 /// One section for each code, under a heading `# LHxxxx: what it is`.
-const CODES: &str = include_str!("../explain/codes.md");
-const STORES: &str = include_str!("../explain/stores.md");
-const FENCING: &str = include_str!("../explain/fencing.md");
-const LEAD: &str = include_str!("../explain/lead.md");
-const DOCTOR: &str = include_str!("../explain/doctor.md");
-const TTL: &str = include_str!("../explain/ttl.md");
-const LOGGING: &str = include_str!("../explain/logging.md");
-const TRACES: &str = include_str!("../explain/traces.md");
-const CONFIG: &str = include_str!("../explain/config.md");
+const CODES: &str = include_str!("../../explain/codes.md");
+const STORES: &str = include_str!("../../explain/stores.md");
+const FENCING: &str = include_str!("../../explain/fencing.md");
+const LEAD: &str = include_str!("../../explain/lead.md");
+const DOCTOR: &str = include_str!("../../explain/doctor.md");
+const TTL: &str = include_str!("../../explain/ttl.md");
+const LOGGING: &str = include_str!("../../explain/logging.md");
+const TRACES: &str = include_str!("../../explain/traces.md");
+const CONFIG: &str = include_str!("../../explain/config.md");
 
 const TOPICS: &[(&str, &str)] = &[
     ("exit-codes", "what each exit code means"),
@@ -28,6 +30,13 @@ const TOPICS: &[(&str, &str)] = &[
     ("traces", "OpenTelemetry traces of runs"),
     ("config", "the configuration file and the precedence of settings"),
 ];
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ExplainArgs {
+    /// A code such as LH0031, or a topic; omit it to list both
+    #[arg(value_name = "CODE|TOPIC")]
+    pub(crate) subject: Option<String>,
+}
 
 /// Prints the text for a code or a topic, or the list of both.
 pub(crate) fn explain(subject: Option<&str>) -> Result<u8, Failure> {

@@ -1,36 +1,59 @@
 //! `leasehold history`: lists a lock's past runs with host, start, duration and outcome.
 
+use std::ffi::OsString;
+use std::str::FromStr;
 use std::time::Duration;
 
-use leasehold::{Clock, LockName};
+use clap::Args;
+use leasehold::{Clock, Code, ConfigError, LockName, Record};
 use serde_json::json;
 
-use crate::args::Global;
-use crate::columns::columns;
-use crate::failure::Failure;
-use crate::human::{clock as on_a_clock, harmless, millis, rough, utc, utc_seconds};
-use crate::look::{NOTHING_SHOWN, open};
-use crate::look_args::HistoryArgs;
-use crate::runs::{Run, good, runs};
-use crate::talk::{Talk, print};
-use crate::view::reserved;
-use crate::{books, breaking, exit, hold, settings};
+use crate::context::connect::{self, NOTHING_SHOWN, open_read_only};
+use crate::context::global::Global;
+use crate::context::settings;
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::{clock as on_a_clock, harmless, millis, rough, utc, utc_seconds};
+use crate::output::printer::{Talk, print};
+use crate::output::table::columns;
+use crate::query::runs::{Run, good, runs};
+use crate::query::{breaks, ledger, reservation};
+
+pub(crate) const HISTORY_HELP: &str = "\
+Runs are listed newest first, as are the bars that show their durations. A store keeps the last 1000
+runs and skips of a lock for at least a day. Times come from the host on which each run happened.
+
+  unknown     seen running but left no record: it died, was partitioned, or did not use `run`
+  reserved    held by a `run --also` that is waiting for another lock; its command has not started
+
+Examples:
+  leasehold history report:daily -n 5
+  leasehold history report:daily --json | jq 'select(.outcome != \"ok\")'";
 
 /// Number of runs in the sparkline.
 const BARS: usize = 30;
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HistoryArgs {
+    /// The lock
+    pub(crate) name: OsString,
+    /// Runs to show
+    #[arg(short = 'n', long, value_name = "N", default_value = "10", value_parser = some_runs)]
+    pub(crate) runs: usize,
+}
 
 /// Prints the last runs of a lock, newest first.
 pub(crate) async fn history(args: HistoryArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let name = settings::name(&args.name, global.raw_name)?;
     let config = settings::config(global)?;
-    let (client, timeout) = open(&config, Some(name.as_str()), talk).await?;
-    let failed = |error: &leasehold::Error| hold::failure(error, NOTHING_SHOWN, false);
+    let (client, timeout) = open_read_only(&config, Some(name.as_str()), talk).await?;
+    let failed = |error: &leasehold::Error| connect::failure(error, NOTHING_SHOWN, false);
     // Take the snapshot first, so that a run that ends in between appears in both rather than in neither.
     let snapshot = client.inspect(&name).await.map_err(|error| failed(&error))?;
-    let records = books::records(&client, &name, books::ALL).await.map_err(|error| failed(&error))?;
+    let records = ledger::records(&client, &name, ledger::ALL).await.map_err(|error| failed(&error))?;
     let mut runs = runs(&records, &snapshot.holders, Clock::system().wall_micros());
     if let Some(run) = runs.iter_mut().find(|run| run.is_running()) {
-        run.waiting_for = reserved::waiting_for(&client, &snapshot).await.as_deref().map(harmless);
+        run.waiting_for = reservation::waiting_for(&client, &snapshot).await.as_deref().map(harmless);
     }
     runs.reverse();
     let shown = &runs[..runs.len().min(args.runs)];
@@ -38,7 +61,7 @@ pub(crate) async fn history(args: HistoryArgs, global: &Global, talk: Talk) -> R
         print(&shown.iter().map(|run| object(&name, run)).collect::<String>());
     } else {
         print(&text(&runs, shown));
-        if let Some(ended) = breaking::last_ended_cooldown(&records) {
+        if let Some(ended) = breaks::last_ended_cooldown(&records) {
             print(&format!("{ended}\n"));
         }
         if runs.is_empty() {
@@ -47,7 +70,7 @@ pub(crate) async fn history(args: HistoryArgs, global: &Global, talk: Talk) -> R
             ));
         }
     }
-    hold::close(client, timeout, talk).await;
+    connect::close(client, timeout, talk).await;
     Ok(exit::OK)
 }
 
@@ -120,6 +143,15 @@ fn object(name: &LockName, run: &Run) -> String {
         "skipped_by": skipped.collect::<Vec<_>>(),
     });
     format!("{value}\n")
+}
+
+fn some_runs(text: &str) -> Result<usize, ConfigError> {
+    match usize::from_str(text) {
+        Ok(runs) if (1..=usize::from(Record::MOST)).contains(&runs) => Ok(runs),
+        _ => Err(ConfigError::new(format!("expected 1 to {}", Record::MOST))
+            .code(Code::VALUE)
+            .help("write a number such as 5")),
+    }
 }
 
 #[cfg(test)]

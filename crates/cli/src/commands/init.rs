@@ -7,10 +7,11 @@ use leasehold::{Code, ConfigError, Scheme};
 use leasehold_fence::{mysql, postgres, sqlite};
 use serde_json::json;
 
-use crate::args::Global;
-use crate::failure::Failure;
-use crate::talk::{Talk, print};
-use crate::{exit, hold, look, settings};
+use crate::context::global::Global;
+use crate::context::{connect, settings};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::printer::{Talk, print};
 
 pub(crate) const INIT_HELP: &str = "\
 The first client to use a database creates the lock tables. `leasehold init` creates them without
@@ -104,13 +105,13 @@ const DIALECTS: &[Dialect] = &[
 /// Creates the store's tables, as the first acquisition would.
 async fn make(global: &Global, talk: Talk) -> Result<u8, Failure> {
     let config = settings::config(global)?;
-    let (client, timeout) = look::open(&config, None, talk).await?;
+    let (client, timeout) = connect::open_read_only(&config, None, talk).await?;
     let looked = client.inspect(&settings::name("init".as_ref(), false)?).await;
-    looked.map_err(|error| hold::failure(&error, "nothing was created", false))?;
+    looked.map_err(|error| connect::failure(&error, "nothing was created", false))?;
     let store = config.store(None)?.to_string();
     let object = json!({"v": 1, "store": store, "ready": true});
     print(&if talk.json { format!("{object}\n") } else { format!("{store} is ready to store locks\n") });
-    hold::close(client, timeout, talk).await;
+    connect::close(client, timeout, talk).await;
     Ok(exit::OK)
 }
 

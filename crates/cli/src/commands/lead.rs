@@ -1,5 +1,8 @@
 //! `leasehold lead`: leader election. Each term is one run of the command.
 
+pub(crate) mod args;
+pub(crate) mod hooks;
+
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt as _;
 use std::sync::Arc;
@@ -8,22 +11,24 @@ use std::time::Duration;
 use leasehold::config::{Descendants, exact};
 use leasehold::{Code, Leasehold, Queueing};
 
-use crate::account::{Account, Skipped};
-use crate::args::Global;
-use crate::failure::Failure;
-use crate::guard::orphans;
-use crate::human::rough;
-use crate::lead_args::{Backoff, LeadArgs, Restart};
-use crate::listener::Listener;
-use crate::log::Log;
-use crate::plan::Plan;
-use crate::run::{self, Run};
-use crate::signals::Signals;
-use crate::supervise::Why;
-use crate::switch::{self, Lines};
-use crate::talk::Talk;
-use crate::terminal::Terminal;
-use crate::{exit, hold, nested, notify, settings};
+use self::args::{Backoff, LeadArgs, Restart};
+use self::hooks::Lines;
+use crate::context::global::Global;
+use crate::context::observer::Listener;
+use crate::context::{connect, settings};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::rough;
+use crate::output::log::Log;
+use crate::output::printer::Talk;
+use crate::process::guard::orphans;
+use crate::process::supervisor::Why;
+use crate::process::terminal::Terminal;
+use crate::runner::plan::{self, Plan};
+use crate::runner::report::{Account, Skipped};
+use crate::runner::run::{self, Run};
+use crate::runner::{nested, systemd};
+use crate::sys::signals::Signals;
 
 /// Delay before retrying an unreachable store. The failed attempt has already taken a timeout.
 const STORE_PAUSE: Duration = Duration::from_secs(1);
@@ -56,24 +61,24 @@ pub(crate) async fn lead(
     }
     let listener = Arc::new(Listener::new(talk));
     // Record the user's program as the holder, not the hook wrapper.
-    let program = hold::program(&plan);
+    let program = plan::program(&plan);
     plan.command = lines.around(plan.command);
     let mut silent = false;
     let client = loop {
         let opened = tokio::select! {
             biased;
             signal = signals.next_ending() => return Ok(exit::signalled(signal)),
-            opened = hold::open(&config, &plan.store, program.as_deref(), &listener, talk) => opened,
+            opened = connect::open(&config, &plan.store, program.as_deref(), &listener, talk) => opened,
         };
         match opened {
             Ok(client) => break client,
-            Err(error) if hold::is_down(&error) => {
+            Err(error) if connect::is_down(&error) => {
                 if !silent {
                     talk.warn(format_args!("{}: cannot open the store, retrying: {error}", plan.name));
                 }
                 silent = true;
             }
-            Err(error) => return Err(hold::failure(&error, run::NOT_RUN, false)),
+            Err(error) => return Err(connect::failure(&error, run::NOT_RUN, false)),
         }
         if let Some(signal) = pause(STORE_PAUSE, &mut signals).await {
             return Ok(exit::signalled(signal));
@@ -92,7 +97,7 @@ pub(crate) async fn lead(
         listener: &listener,
         talk,
     };
-    let supervisor = notify::Supervisor::of_environment();
+    let supervisor = systemd::Supervisor::of_environment();
     let tells = async {
         match &supervisor {
             Some(supervisor) => supervisor.follow(&client, &plan).await,
@@ -109,7 +114,7 @@ pub(crate) async fn lead(
         talk.fail(&failure);
         failure.exit
     });
-    hold::close(client, plan.store.timeout.value, talk).await;
+    connect::close(client, plan.store.timeout.value, talk).await;
     Ok(code)
 }
 
@@ -215,7 +220,7 @@ impl Leading<'_> {
         let line = self.lines.off.as_ref().filter(|_| killed)?;
         let name = &self.plan.name;
         self.talk.warn(format_args!("{name}: the command was killed; running --on-demoted late"));
-        let mut running = match switch::start(line) {
+        let mut running = match hooks::start(line) {
             Ok(running) => running?,
             Err(error) => {
                 self.talk.warn(format_args!("{name}: cannot run --on-demoted: {error}"));

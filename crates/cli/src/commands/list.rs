@@ -1,36 +1,69 @@
 //! `leasehold list`: prints one line per lock.
 
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::str::FromStr;
 
-use leasehold::config::{Config, Pattern};
-use leasehold::{Code, Error, Leasehold, LockName, MarkerKind, Owner, RecordId, Snapshot};
+use clap::Args;
+use leasehold::config::Pattern;
+use leasehold::{ConfigError, Leasehold, Owner};
 
-use crate::args::Global;
-use crate::books::{self, Look, Records, Standing};
-use crate::columns::columns;
-use crate::failure::Failure;
-use crate::human::{self, ago, clock as on_a_clock, rough};
-use crate::look::{NOTHING_SHOWN, open_matching};
-use crate::look_args::{ListArgs, Order, Shape};
-use crate::options::Once;
-use crate::talk::{Talk, print};
-use crate::view::{self, State, reserved};
-use crate::{exit, hold, look_beside, pause, settings};
+use crate::context::connect::{self, open_matching};
+use crate::context::global::Global;
+use crate::context::settings;
+use crate::context::value_parsers::not_a_choice;
+use crate::output::error::Failure;
+use crate::output::printer::{Talk, print};
+use crate::output::table::columns;
+use crate::output::{exit, format};
+use crate::query::listing::{Order, Shown, is_stale, look, names, row, sort};
+use crate::query::view;
 
-/// A lock is stale once it has been held this many times its usual duration, plus `AND_MORE`.
-const FAR_LONGER: u32 = 3;
-/// Extra time allowed, so that very short jobs do not look stale.
-const AND_MORE: Duration = Duration::from_secs(5);
+pub(crate) const LIST_HELP: &str = "\
+Examples:
+  leasehold list                        all locks that have a holder or a waiter
+  leasehold list 'order:*' stock        only the matching locks
+  leasehold list --stale                only the locks that may be stuck
+  leasehold list --mine -o name | xargs -n1 leasehold status
+  leasehold list --json | jq .name";
 
-/// A lock's snapshot, with its pause, markers and history.
-pub(crate) struct Shown {
-    pub(crate) snapshot: Snapshot,
-    pub(crate) beside: Look,
-    once: Option<Once>,
-    /// The lock that its holder still waits for, if this one is only reserved.
-    waiting_for: Option<String>,
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ListArgs {
+    /// Names or patterns; * matches any text
+    pub(crate) patterns: Vec<String>,
+    /// Only locks held far longer than usual, or with a late renewal
+    #[arg(long)]
+    pub(crate) stale: bool,
+    /// Only locks you hold or wait for on this host
+    #[arg(long)]
+    pub(crate) mine: bool,
+    /// Only locks held or waited for by the given host
+    #[arg(long, value_name = "HOST")]
+    pub(crate) host: Option<String>,
+    /// Include recently used free locks
+    #[arg(long)]
+    pub(crate) all: bool,
+    /// held: longest held first · left: first to expire · wait: most waiters · name [default]
+    #[arg(long, value_name = "held|left|wait|name", value_parser = Order::from_str)]
+    pub(crate) sort: Option<Order>,
+    /// name: print only the names, for xargs
+    #[arg(short, long, value_name = "name", value_parser = Shape::from_str)]
+    pub(crate) output: Option<Shape>,
+}
+
+/// An alternative output format of `list`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shape {
+    Name,
+}
+
+impl FromStr for Shape {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        match text {
+            "name" => Ok(Self::Name),
+            _ => Err(not_a_choice(text, "write name; --json prints everything")),
+        }
+    }
 }
 
 /// Lists the matching locks. By default, these are the locks in use.
@@ -40,7 +73,7 @@ pub(crate) async fn list(args: ListArgs, global: &Global, talk: Talk) -> Result<
     let config = settings::config(global)?;
     let (client, timeout) = open_matching(&config, &patterns, talk).await?;
     let mut shown = look(&client, &config, &patterns, args.all, talk).await?;
-    shown.retain(|lock| lock.is_asked_for(&args, client.owner()));
+    shown.retain(|lock| is_asked_for(lock, &args, client.owner()));
     sort(&mut shown, args.sort.unwrap_or_default());
     if talk.json {
         let lines = shown.iter().map(|Shown { snapshot, beside, once, waiting_for }| {
@@ -59,138 +92,11 @@ pub(crate) async fn list(args: ListArgs, global: &Global, talk: Talk) -> Result<
             let locks = if all == 1 { "lock" } else { "locks" };
             let more = if args.all { "" } else { " · --all includes free locks with history" };
             let cap = if view::caps_ttl(&client) { format!(" · {}", view::TTL_CAP) } else { String::new() };
-            talk.tell(format_args!("{count} {locks} · {}{more}{cap}", human::store(client.store())));
+            talk.tell(format_args!("{count} {locks} · {}{more}{cap}", format::store(client.store())));
         }
     }
-    hold::close(client, timeout, talk).await;
+    connect::close(client, timeout, talk).await;
     Ok(exit::OK)
-}
-
-/// Inspects all matching locks.
-pub(crate) async fn look(
-    client: &Leasehold,
-    config: &Config,
-    patterns: &[Pattern],
-    all: bool,
-    talk: Talk,
-) -> Result<Vec<Shown>, Failure> {
-    let failed = |error: &Error| hold::failure(error, NOTHING_SHOWN, false);
-    let mut shown = Vec::new();
-    let mut names = names(client, patterns, all).await.map_err(|error| failed(&error))?;
-    names.extend(paused(client, patterns).await.map_err(|error| failed(&error))?);
-    for full in names {
-        let name = view::typed(client, full.as_str());
-        let snapshot = match client.inspect(name).await {
-            Ok(snapshot) => snapshot,
-            // Foreign data under one name must not hide the other locks.
-            Err(error) if error.code() == Code::FOREIGN => {
-                talk.warn(&error);
-                continue;
-            }
-            Err(error) => return Err(failed(&error)),
-        };
-        let beside = books::look_at(client, &full).await.map_err(|error| failed(&error))?;
-        let once = Once::new(None, None, &config.lock(name))?;
-        let waiting_for = reserved::waiting_for(client, &snapshot).await;
-        shown.push(Shown { snapshot, beside, once, waiting_for });
-    }
-    Ok(shown)
-}
-
-/// Returns the full names of the matching locks in use. With `all`, adds locks that appear in the history.
-pub(crate) async fn names(
-    client: &Leasehold,
-    patterns: &[Pattern],
-    all: bool,
-) -> leasehold::Result<BTreeSet<LockName>> {
-    let mut names = BTreeSet::new();
-    let prefixes: BTreeSet<&str> = if patterns.is_empty() {
-        BTreeSet::from([""])
-    } else {
-        patterns.iter().map(Pattern::prefix).collect()
-    };
-    for prefix in prefixes {
-        names.extend(client.list(prefix).await?);
-    }
-    if all {
-        let newest = Records { name: None, after: RecordId(0), most: books::ALL };
-        match client.read_ledger(newest).await {
-            Ok(records) => {
-                // `doctor` writes a record to test that it can; that is no lock.
-                let records =
-                    records.into_iter().filter(|(_, record)| record.text != r#"{"event":"doctor"}"#);
-                names.extend(records.map(|(_, record)| record.name));
-            }
-            // A store with no ledger does not remember free locks.
-            Err(Error::Unsupported(_)) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    names.retain(|full| {
-        view::within(client, full.as_str())
-            .is_some_and(|name| patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(name)))
-    });
-    Ok(names)
-}
-
-/// Returns the matching locks that are paused by exact name. They may never have been used.
-async fn paused(client: &Leasehold, patterns: &[Pattern]) -> leasehold::Result<Vec<LockName>> {
-    let standing = Standing { kind: MarkerKind::Pause, name: books::pauses(client)? };
-    let marks = match client.read_ledger(standing).await {
-        Err(Error::Unsupported(_)) => return Ok(Vec::new()),
-        marks => marks?,
-    };
-    let is_name = |key: &str| Pattern::parse(key).is_ok_and(|pattern| pattern.prefix() == key);
-    let is_asked_for = |key: &str| patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(key));
-    let keys = marks.iter().map(|mark| mark.key.as_str()).filter(|key| is_name(key) && is_asked_for(key));
-    keys.map(|key| Ok(books::full(client, &LockName::parse(key)?)?)).collect()
-}
-
-impl Shown {
-    fn is_asked_for(&self, args: &ListArgs, me: &Owner) -> bool {
-        let Self { snapshot, beside, .. } = self;
-        let of = |is: &dyn Fn(&Owner) -> bool| {
-            snapshot.holders.iter().chain(&snapshot.waiters).any(|entry| is(&entry.owner))
-        };
-        (!args.stale || is_stale(snapshot, beside.history.usual()))
-            && (!args.mine || of(&|owner| owner.user == me.user && owner.host == me.host))
-            && args.host.as_ref().is_none_or(|host| of(&|owner| owner.host == *host))
-    }
-
-    fn held(&self) -> Option<Duration> {
-        self.snapshot.holders.first().map(|entry| entry.age)
-    }
-
-    fn left(&self) -> Option<Duration> {
-        let Self { snapshot, beside, .. } = self;
-        let shut = snapshot.closed.as_ref().map(|closed| closed.left);
-        let held = snapshot.holders.first().map(|entry| entry.left);
-        held.or(beside.paused.as_ref().map(|mark| mark.lasting)).or(shut)
-    }
-
-    /// Returns who paused the lock or started its cooldown, and how long ago if that is known.
-    fn shut_by(&self) -> Option<(String, Option<Duration>)> {
-        let Self { snapshot, beside, .. } = self;
-        let paused = beside.paused.as_ref().map(|mark| (pause::by(mark), Some(mark.age)));
-        paused.or(snapshot.closed.as_ref().map(|closed| (closed.by.host.clone(), None)))
-    }
-}
-
-/// Returns whether a renewal is late or the lock has been held far longer than usual.
-fn is_stale(snapshot: &Snapshot, usual: Option<Duration>) -> bool {
-    let limit = usual.map(|usual| usual * FAR_LONGER + AND_MORE);
-    matches!(State::of(snapshot), State::Suspect | State::Expired)
-        || limit.is_some_and(|limit| snapshot.holders.iter().any(|entry| entry.age > limit))
-}
-
-/// Sorts the locks. They arrive in name order, which the stable sort keeps for ties.
-pub(crate) fn sort(shown: &mut [Shown], order: Order) {
-    match order {
-        Order::Name => {}
-        Order::Held => shown.sort_by_key(|lock| Reverse(lock.held())),
-        Order::Left => shown.sort_by_key(|lock| lock.left().unwrap_or(Duration::MAX)),
-        Order::Wait => shown.sort_by_key(|lock| Reverse(lock.snapshot.waiters.len())),
-    }
 }
 
 fn table(client: &Leasehold, shown: &[Shown]) -> String {
@@ -198,52 +104,12 @@ fn table(client: &Leasehold, shown: &[Shown]) -> String {
     columns(header, shown.iter().map(|lock| row(client, lock)).collect())
 }
 
-/// Returns the table cells for a lock.
-pub(crate) fn row(client: &Leasehold, lock: &Shown) -> [String; 9] {
+pub(crate) fn is_asked_for(lock: &Shown, args: &ListArgs, me: &Owner) -> bool {
     let Shown { snapshot, beside, .. } = lock;
-    let entry = snapshot.holders.first();
-    let first = entry.and_then(|entry| view::holder(client, entry));
-    let stranger = entry.filter(|entry| view::is_foreign(entry)).map(|entry| entry.owner.host.clone());
-    let shut = if entry.is_none() { lock.shut_by() } else { None };
-    let dash = || "-".to_owned();
-    let more = snapshot.holders.len().saturating_sub(1);
-    let more = if more == 0 { String::new() } else { format!(" +{more}") };
-    let state = State::with(snapshot, beside);
-    let note = match entry {
-        // A lease is renewed after a third of its TTL.
-        Some(entry) if state == State::Suspect => {
-            Some(format!("renewal is {} late", rough(entry.renewed.saturating_sub(entry.ttl / 3))))
-        }
-        Some(entry) => {
-            let reserved = lock
-                .waiting_for
-                .as_ref()
-                .map(|other| human::harmless(&format!("reserved: waiting for {other}")));
-            reserved.or_else(|| entry.note.text().map(|note| format!("{note:?}")))
-        }
-        None => look_beside::note(snapshot, beside),
+    let of = |is: &dyn Fn(&Owner) -> bool| {
+        snapshot.holders.iter().chain(&snapshot.waiters).any(|entry| is(&entry.owner))
     };
-    [
-        view::typed(client, snapshot.name.as_str()).to_owned(),
-        state.shown(),
-        first
-            .as_ref()
-            .map(|holder| format!("{}/{}{more}", holder.host, holder.pid))
-            .or(stranger)
-            .or(shut.as_ref().map(|(by, _)| by.clone()))
-            .unwrap_or_else(dash),
-        first
-            .as_ref()
-            .map(|holder| holder.held)
-            .or(shut.and_then(|(_, since)| since))
-            .map_or_else(dash, on_a_clock),
-        match lock.left() {
-            Some(Duration::MAX) => "never".to_owned(),
-            left => left.map_or_else(dash, on_a_clock),
-        },
-        snapshot.waiters.len().to_string(),
-        first.as_ref().map_or_else(dash, |holder| holder.token.to_string()),
-        beside.history.ok.as_ref().map_or_else(dash, |good| ago(good.ago)),
-        note.unwrap_or_default(),
-    ]
+    (!args.stale || is_stale(snapshot, beside.history.usual()))
+        && (!args.mine || of(&|owner| owner.user == me.user && owner.host == me.host))
+        && args.host.as_ref().is_none_or(|host| of(&|owner| owner.host == *host))
 }

@@ -1,88 +1,57 @@
 //! `leasehold status`: prints one lock in detail. Data goes to stdout and messages to stderr.
 
+use std::ffi::OsString;
 use std::time::Duration;
 
-use leasehold::config::{Config, Pattern, exact};
+use clap::Args;
+use leasehold::config::exact;
 use leasehold::{Clock, Entry, Leasehold, Snapshot};
 
-use crate::advice::{self, Advice};
-use crate::args::{Global, StatusArgs};
-use crate::books;
-use crate::failure::{Failure, rows_at};
-use crate::human::{self, clock as on_a_clock, harmless, rough};
-use crate::options::Once;
-use crate::talk::{Talk, print};
-use crate::view::{self, State, reserved};
-use crate::{exit, hold, look_beside, settings, watch};
+use crate::context::connect::{self, NOTHING_SHOWN, open_read_only};
+use crate::context::global::Global;
+use crate::context::settings;
+use crate::output::error::{Failure, rows_at};
+use crate::output::exit;
+use crate::output::format::{self, clock as on_a_clock, harmless, rough};
+use crate::output::printer::{Talk, print};
+use crate::query::advice::{self, Advice};
+use crate::query::once::Once;
+use crate::query::view::{self, State, ledger_rows};
+use crate::query::{ledger, reservation};
+
+pub(crate) const STATUS_HELP: &str = "\
+Exit code: 0 held · 1 free · 2 paused (-q prints nothing)
+
+Examples:
+  leasehold status report:daily
+  leasehold status report:daily --json | jq .holders[0].host";
 
 /// The column where row values start.
 const COLUMN: usize = 10;
 
-pub(crate) const NOTHING_SHOWN: &str = "the state of the locks is unknown";
-
-/// Opens the store. Returns the client and the timeout for closing it.
-pub(crate) async fn open(
-    config: &Config,
-    name: Option<&str>,
-    talk: Talk,
-) -> Result<(Leasehold, Duration), Failure> {
-    let (client, choice) = hold::connect(config, name, NOTHING_SHOWN, talk).await?;
-    Ok((client, choice.timeout.value))
-}
-
-/// Opens the store of these patterns, or the default store if they differ. Names any other store that may
-/// have matches.
-pub(crate) async fn open_matching(
-    config: &Config,
-    patterns: &[Pattern],
-    talk: Talk,
-) -> Result<(Leasehold, Duration), Failure> {
-    let shared = in_one_store(config, patterns)?;
-    let name = patterns.first().filter(|_| shared).map(Pattern::as_str);
-    let (client, choice) = hold::connect(config, name, NOTHING_SHOWN, talk).await?;
-    for (rule, other) in config.rule_stores() {
-        let in_scope = patterns.is_empty() || patterns.iter().any(|pattern| watch::meet(pattern, &rule));
-        // A later rule may override it for everything that was asked for.
-        let decided = shared && !patterns.is_empty() && patterns.iter().all(watch::is_name);
-        let other = match other {
-            _ if !in_scope || decided => continue,
-            Ok(other) if other.url == choice.url => continue,
-            Ok(other) => format!("the store {}", other.name.clone().unwrap_or_else(|| other.to_string())),
-            Err(error) => format!("a store that cannot be used ({})", error.message),
-        };
-        let rule = human::quoted(rule.as_str().as_ref());
-        talk.notice(
-            "",
-            format_args!("locks that match {rule} are in {other} and are not shown; query {rule} separately"),
-        );
-    }
-    Ok((client, choice.timeout.value))
-}
-
-/// Whether the configuration selects the same store for all of these patterns.
-pub(crate) fn in_one_store(config: &Config, patterns: &[Pattern]) -> Result<bool, Failure> {
-    let urls = patterns.iter().map(|pattern| config.store(Some(pattern.as_str())).map(|choice| choice.url));
-    let urls: Vec<_> = urls.collect::<Result<_, _>>()?;
-    Ok(urls.windows(2).all(|pair| pair[0] == pair[1]))
+#[derive(Debug, Clone, Args)]
+pub(crate) struct StatusArgs {
+    /// The lock
+    pub(crate) name: OsString,
 }
 
 /// Runs `status`. Exits with 0 if the lock is taken, 1 if it is free, or 2 if it is paused.
 pub(crate) async fn status(args: StatusArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let name = settings::name(&args.name, global.raw_name)?;
     let config = settings::config(global)?;
-    let (client, timeout) = open(&config, Some(name.as_str()), talk).await?;
+    let (client, timeout) = open_read_only(&config, Some(name.as_str()), talk).await?;
     let clock = Clock::system();
     let asked = clock.now();
     let snapshot =
-        client.inspect(&name).await.map_err(|error| hold::failure(&error, NOTHING_SHOWN, false))?;
+        client.inspect(&name).await.map_err(|error| connect::failure(&error, NOTHING_SHOWN, false))?;
     let took = clock.now().since(asked);
-    let beside = books::look(&client, &name, None, true)
+    let beside = ledger::look(&client, &name, None, true)
         .await
-        .map_err(|error| hold::failure(&error, NOTHING_SHOWN, false))?;
+        .map_err(|error| connect::failure(&error, NOTHING_SHOWN, false))?;
     let rules = config.lock(name.as_str());
     let once = Once::new(None, None, &rules)?;
     let state = State::with(&snapshot, &beside);
-    let waiting_for = if talk.level < 0 { None } else { reserved::waiting_for(&client, &snapshot).await };
+    let waiting_for = if talk.level < 0 { None } else { reservation::waiting_for(&client, &snapshot).await };
     if talk.level < 0 {
         // With `-q`, the exit code is the only output.
     } else if talk.json {
@@ -103,7 +72,7 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, talk: Talk) -> Res
                 format!("{}   ends the cooldown", settings::command(global, &["break", name.as_str()])),
             ));
         }
-        more.extend(look_beside::rows(&beside, once.as_ref(), limit, &clock));
+        more.extend(ledger_rows::rows(&beside, once.as_ref(), limit, &clock));
         let advice = Advice::of(&advice::good_runs(&client, &name).await);
         more.extend(advice.map(|advice| ("advice", advice.text())));
         print(&format!("{}\n", in_full(&client, &snapshot, state, more, took)));
@@ -113,7 +82,7 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, talk: Talk) -> Res
         State::Paused => exit::PAUSED,
         _ => exit::OK,
     };
-    hold::close(client, timeout, talk).await;
+    connect::close(client, timeout, talk).await;
     Ok(code)
 }
 
@@ -164,7 +133,7 @@ fn in_full(
         rows.push(("waiting", format!("{}     {}", waiters.len(), waiters.join("   "))));
     }
     rows.extend(more);
-    let (store, scope) = (human::store(client.store()), view::scope(client.capabilities().reach));
+    let (store, scope) = (format::store(client.store()), view::scope(client.capabilities().reach));
     let millis = took.as_secs_f64() * 1000.0;
     rows.push(("store", format!("{store} · {scope}-wide · responded in {millis:.1} ms")));
     let rows: Vec<_> = rows.into_iter().map(|(label, text)| (label, harmless(&text))).collect();

@@ -1,30 +1,48 @@
 //! `leasehold top`: a read-only, full-screen view of holders and events.
 
+mod screen;
+
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
+use clap::Args;
 use leasehold::config::{Config, Pattern};
 use leasehold::{Clock, Code, Leasehold};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyModifiers};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use crate::args::Global;
-use crate::events::What;
-use crate::failure::Failure;
-use crate::list::{self, Shown};
-use crate::look::open_matching;
-use crate::look_args::TopArgs;
-use crate::screen::{Row, Screen};
-use crate::talk::Talk;
-use crate::view::State;
-use crate::watch::{Told, Watch};
-use crate::{exit, hold, human, settings, signals};
+use self::screen::{Row, Screen};
+use crate::context::connect::{self, open_matching};
+use crate::context::global::Global;
+use crate::context::settings;
+use crate::output::error::Failure;
+use crate::output::printer::Talk;
+use crate::output::{exit, format};
+use crate::query::events::What;
+use crate::query::listing::{self, Shown};
+use crate::query::view::State;
+use crate::query::watcher::{Told, Watch};
+use crate::sys::signals;
+
+pub(crate) const TOP_HELP: &str = "\
+The view is read-only. Keys: q quits, s changes the sort order, the arrows scroll.
+
+Examples:
+  leasehold top
+  leasehold top 'order:*' 'report:*'";
 
 /// Minimum interval between polls.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The interval is also at least this multiple of the last poll's duration.
 const TIMES_A_LOOK: u32 = 9;
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct TopArgs {
+    /// Names or patterns; * matches any text
+    #[arg(value_name = "PATTERN")]
+    pub(crate) patterns: Vec<String>,
+}
 
 /// Shows the screen until the user quits.
 pub(crate) async fn top(args: TopArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
@@ -41,7 +59,7 @@ pub(crate) async fn top(args: TopArgs, global: &Global, talk: Talk) -> Result<u8
     let config = settings::config(global)?;
     let (client, silence) = open_matching(&config, &patterns, talk).await?;
     let ascii = !speaks_unicode(|name| std::env::var(name).ok());
-    let mut screen = Screen::new(human::store(client.store()), talk.paint, ascii);
+    let mut screen = Screen::new(format::store(client.store()), talk.paint, ascii);
     // Suppress warnings, which would corrupt the screen.
     let live =
         Live { client: &client, config: &config, patterns: &patterns, talk: Talk { level: -2, ..talk } };
@@ -53,7 +71,7 @@ pub(crate) async fn top(args: TopArgs, global: &Global, talk: Talk) -> Result<u8
         }
         Err(error) => Err(error),
     };
-    hold::close(client, silence, talk).await;
+    connect::close(client, silence, talk).await;
     shown.map_err(|error| Failure::usage(Code::VALUE, format!("cannot use this terminal: {error}")))?;
     Ok(exit::OK)
 }
@@ -81,7 +99,7 @@ impl Live<'_> {
         let clock = Clock::system();
         let mut typed = typed();
         tokio::pin!(interrupted);
-        let watch = Watch::of(self.client, self.config, self.patterns, self.talk);
+        let watch = Watch::of(self.client, self.config, self.patterns);
         let mut told = Told::default();
         let mut pause = Duration::ZERO;
         loop {
@@ -89,7 +107,7 @@ impl Live<'_> {
             let work = async {
                 due.await;
                 let asked = clock.now();
-                let locks = list::look(self.client, self.config, self.patterns, false, self.talk).await;
+                let locks = listing::look(self.client, self.config, self.patterns, false, self.talk).await;
                 let events = told.since(&watch).await;
                 (locks, events, clock.now().since(asked))
             };
@@ -115,7 +133,7 @@ impl Live<'_> {
             screen.trouble = None;
             match locks {
                 Ok(mut locks) => {
-                    list::sort(&mut locks, screen.order);
+                    listing::sort(&mut locks, screen.order);
                     screen.locks = locks.iter().map(|lock| row(self.client, lock)).collect();
                 }
                 Err(failure) => screen.trouble = Some(failure.message),
@@ -129,7 +147,7 @@ impl Live<'_> {
 
 fn row(client: &Leasehold, lock: &Shown) -> Row {
     // Omit the token, which is long and mainly useful to programs.
-    let [name, state, holder, held, left, wait, _token, ok, note] = list::row(client, lock);
+    let [name, state, holder, held, left, wait, _token, ok, note] = listing::row(client, lock);
     let cells = [name, state, holder, held, left, wait, ok, note];
     Row { state: State::with(&lock.snapshot, &lock.beside), cells }
 }

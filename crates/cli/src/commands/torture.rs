@@ -6,22 +6,42 @@ mod verdict;
 
 use std::ffi::OsString;
 use std::process::Stdio;
+use std::str::FromStr;
 use std::time::Duration;
 
+use clap::Args;
+pub(crate) use contender::main;
 use leasehold::config::exact;
-use leasehold::{Code, Leasehold, Reach};
+use leasehold::{Code, ConfigError, Leasehold, Reach};
 use leasehold_witness::Trouble;
 use leasehold_witness::contender::Part;
 use leasehold_witness::fight::{Fight, fight};
 use tokio::process::Command;
 
-use crate::args::Global;
-use crate::care_args::TortureArgs;
-use crate::failure::Failure;
-use crate::talk::{Talk, print};
-use crate::{exit, hold, human, settings, signals};
-pub(crate) use contender::main;
-use verdict::Verdict;
+use self::verdict::Verdict;
+use crate::context::global::Global;
+use crate::context::value_parsers::duration_within;
+use crate::context::{connect, settings};
+use crate::output::error::Failure;
+use crate::output::printer::{Talk, print};
+use crate::output::{exit, format};
+use crate::sys::signals;
+
+/// Contention needs two processes. More than 1024 would stress this machine rather than the store.
+const CONTENDERS: std::ops::RangeInclusive<u32> = 2..=1024;
+
+pub(crate) const TORTURE_HELP: &str = "\
+Exit code: 0 all guarantees held · 1 a guarantee was violated, or the test was inconclusive
+
+Processes contend for one test lock, leasehold-torture:.., and are killed and frozen at random. Each
+records when it believed it held the lock, and the records are then compared. During the test you
+can stop, kill, restart or disconnect the store's servers. For the guarantees under such faults, see
+leasehold explain LH0212.
+
+Examples:
+  leasehold torture
+  leasehold torture --store redis://redis.internal --for 10m --ttl 5s
+  leasehold torture --processes 100 --json | jq '.checks[] | select(.verdict != \"ok\")'";
 
 /// The first argument of a contender process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--contender";
@@ -29,11 +49,27 @@ pub(crate) const FLAG: &str = "--contender";
 const HOLD: Duration = Duration::from_millis(5);
 const NOTHING_TRIED: &str = "the test did not complete; any lease that it acquired expires within seconds";
 
+#[derive(Debug, Clone, Args)]
+pub(crate) struct TortureArgs {
+    /// Number of contending processes
+    #[arg(long, value_name = "N", default_value = "16", value_parser = some_contenders)]
+    pub(crate) processes: u32,
+    /// Test duration
+    #[arg(long = "for", value_name = "DUR", default_value = "30s", value_parser = some_fight)]
+    pub(crate) lasting: Duration,
+    /// TTL of each lease; adjusted to the range that the store supports
+    #[arg(long, value_name = "DUR", default_value = "2s", value_parser = some_ttl)]
+    pub(crate) ttl: Duration,
+    /// Reuse the random seed of an earlier test; process timing still varies
+    #[arg(long, value_name = "N")]
+    pub(crate) seed: Option<u64>,
+}
+
 /// Runs the test and prints the verdict. Exits with 0 if all guarantees held, or 1 if one failed or the test
 /// was inconclusive.
 pub(crate) async fn torture(args: TortureArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
     let config = settings::config(global)?;
-    let (client, choice) = hold::connect(&config, None, NOTHING_TRIED, talk).await?;
+    let (client, choice) = connect::connect(&config, None, NOTHING_TRIED, talk).await?;
     let can = client.capabilities();
     if can.reach == Reach::Process {
         return Err(Failure::usage(
@@ -66,7 +102,7 @@ pub(crate) async fn torture(args: TortureArgs, global: &Global, talk: Talk) -> R
             exact(plan.lasting),
             plan.processes,
             plan.name,
-            human::store(client.store()),
+            format::store(client.store()),
         ),
     );
     let code = tokio::select! {
@@ -84,7 +120,7 @@ pub(crate) async fn torture(args: TortureArgs, global: &Global, talk: Talk) -> R
         // All contenders are killed, and there is no verdict.
         signal = interrupted => exit::signalled(signal),
     };
-    hold::close(client, choice.timeout.value, talk).await;
+    connect::close(client, choice.timeout.value, talk).await;
     Ok(code)
 }
 
@@ -108,4 +144,21 @@ async fn fought(client: &Leasehold, plan: &Fight, global: &Global) -> Result<Ver
     };
     let fought = fight(plan, client, folder.path(), &command).await?;
     Ok(Verdict::of(&fought, plan))
+}
+
+fn some_contenders(text: &str) -> Result<u32, ConfigError> {
+    match u32::from_str(text) {
+        Ok(processes) if CONTENDERS.contains(&processes) => Ok(processes),
+        _ => Err(ConfigError::new(format!("expected {} to {}", CONTENDERS.start(), CONTENDERS.end()))
+            .code(Code::VALUE)
+            .help("write a number such as 16")),
+    }
+}
+
+fn some_fight(text: &str) -> Result<Duration, ConfigError> {
+    duration_within(text, Duration::from_secs(5), Duration::from_secs(48 * 3600), "expected 5s to 48h", "1m")
+}
+
+fn some_ttl(text: &str) -> Result<Duration, ConfigError> {
+    duration_within(text, Duration::from_secs(1), Duration::from_secs(60), "expected 1s to 1m", "2s")
 }

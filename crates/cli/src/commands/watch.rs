@@ -1,23 +1,47 @@
 //! `leasehold watch`: prints lock events as they happen, or waits for a condition.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::str::FromStr;
 use std::time::Duration;
 
-use leasehold::config::{Config, Pattern, exact};
-use leasehold::{BootTime, Clock, Code, Error, Leasehold, LockName, MarkerKind, Record, RecordId, Snapshot};
+use clap::Args;
+use leasehold::config::{Pattern, exact, parse_duration};
+use leasehold::{BootTime, Code, ConfigError, Error, LockName, Period, Snapshot};
 use serde_json::json;
 
-use crate::args::Global;
-use crate::books::{self, Records, Standing};
-use crate::events::{Event, Events, What};
-use crate::failure::Failure;
-use crate::human::millis;
-use crate::look::{NOTHING_SHOWN, in_one_store, open_matching};
-use crate::look_args::{Until, WatchArgs};
-use crate::options::Once;
-use crate::talk::{Talk, print, print_on};
-use crate::view::{self, State, reserved};
-use crate::{exit, hold, list, pause, settings};
+use crate::context::connect::{self, NOTHING_SHOWN, in_one_store, open_matching};
+use crate::context::global::Global;
+use crate::context::patterns::is_name;
+use crate::context::settings;
+use crate::context::value_parsers::not_a_choice;
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::millis;
+use crate::output::printer::{Talk, print, print_on};
+use crate::query::ledger;
+use crate::query::once::Once;
+use crate::query::view::State;
+use crate::query::watcher::{Told, Watch};
+
+pub(crate) const WATCH_HELP: &str = "\
+Events:
+  held        the lock was already held when the watch began
+  acquired    a client acquired the lock
+  reserved    a `run --also` holds it while waiting for another lock; held follows when it starts
+  skipped     a run was skipped, for example because the lock was held or the work was done
+  suspect     the holder's renewal is late; renewed follows if it arrives
+  released    the lock was released; shows the hold time and the command's outcome
+  lost        the holder had to stop, or stopped renewing
+  broken, paused, resumed     caused by break, pause and resume
+
+With --until it prints no events. It exits with 0 once the condition holds, or 75 at --timeout.
+It retries through a store outage. If --timeout expires during one, the exit code is 69.
+
+Examples:
+  leasehold watch 'report:*'
+  leasehold watch deploy:prod --until free --timeout 10m && ./next.sh
+  leasehold watch report:daily --until done=daily && ./publish.sh";
 
 /// Minimum interval between polls.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -25,8 +49,55 @@ const PAUSE: Duration = Duration::from_millis(100);
 const TIMES_A_LOOK: u32 = 9;
 /// Maximum interval between polls.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// Maximum number of new records to read per lock and poll. Some stores read them all to find the new ones.
-const OF_A_NAME: usize = 100;
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct WatchArgs {
+    /// Names or patterns; * matches any text
+    #[arg(required = true, value_name = "PATTERN")]
+    pub(crate) patterns: Vec<String>,
+    /// Wait until: all are free · one is held · one is held by HOST · all are done (run --once)
+    #[arg(long, value_name = "free|held|held-by=HOST|done=PERIOD", value_parser = Until::from_str)]
+    pub(crate) until: Option<Until>,
+    // This overrides the global `--timeout` and limits the watch instead, so the field must have the same
+    // name.
+    /// Stop after this long [default: forever]
+    #[arg(long, value_name = "DUR", value_parser = parse_duration)]
+    pub(crate) timeout: Option<Duration>,
+}
+
+/// The condition of `--until`.
+#[derive(Debug, Clone)]
+pub(crate) enum Until {
+    Free,
+    Held,
+    HeldBy(String),
+    Done(Period),
+}
+
+impl FromStr for Until {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        match text.split_once('=') {
+            None if text == "free" => Ok(Self::Free),
+            None if text == "held" => Ok(Self::Held),
+            Some(("held-by", host)) if !host.is_empty() => Ok(Self::HeldBy(host.to_owned())),
+            Some(("done", period)) => Ok(Self::Done(period.parse()?)),
+            _ => Err(not_a_choice(text, "write free, held, held-by=web-2 or done=daily")),
+        }
+    }
+}
+
+impl fmt::Display for Until {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Free => f.write_str("free"),
+            Self::Held => f.write_str("held"),
+            Self::HeldBy(host) => write!(f, "held by {host}"),
+            Self::Done(period) => write!(f, "done ({period})"),
+        }
+    }
+}
 
 /// Prints events, or waits for the `--until` condition.
 pub(crate) async fn watch(args: WatchArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
@@ -49,22 +120,19 @@ pub(crate) async fn watch(args: WatchArgs, global: &Global, talk: Talk) -> Resul
         return Err(failure.hint("run one watch for each store"));
     }
     let (client, silence) = open_matching(&config, &patterns, talk).await?;
-    let mut watch = Watch::of(&client, &config, &patterns, talk);
-    watch.end = timeout.map(|timeout| watch.clock.now().after(timeout));
+    let watch = Watch::of(&client, &config, &patterns);
+    let end = timeout.map(|timeout| watch.clock.now().after(timeout));
+    let poller = Poller { watch, end, talk };
     let done = match &until {
-        Some(until) => watch.wait(until, timeout.unwrap_or_default(), global).await,
-        None => watch.tell().await,
+        Some(until) => poller.wait(until, timeout.unwrap_or_default(), global).await,
+        None => poller.tell().await,
     };
-    hold::close(client, silence, talk).await;
+    connect::close(client, silence, talk).await;
     done.map(|()| exit::OK)
 }
 
-pub(crate) fn is_name(pattern: &Pattern) -> bool {
-    pattern.prefix() == pattern.as_str()
-}
-
 fn failed(error: &Error) -> Failure {
-    hold::failure(error, NOTHING_SHOWN, false)
+    connect::failure(error, NOTHING_SHOWN, false)
 }
 
 /// Keeps a watch running through outages of a store that has responded before.
@@ -103,32 +171,25 @@ impl Outage {
     }
 }
 
-/// The settings of a watch.
-pub(crate) struct Watch<'a> {
-    client: &'a Leasehold,
-    config: &'a Config,
-    patterns: &'a [Pattern],
-    clock: Clock,
+/// Polls a watch until its timeout.
+struct Poller<'a> {
+    watch: Watch<'a>,
     end: Option<BootTime>,
     talk: Talk,
 }
 
-impl<'a> Watch<'a> {
-    pub(crate) fn of(client: &'a Leasehold, config: &'a Config, patterns: &'a [Pattern], talk: Talk) -> Self {
-        Self { client, config, patterns, clock: Clock::system(), end: None, talk }
-    }
-
+impl Poller<'_> {
     /// Waits until the condition holds.
     async fn wait(&self, until: &Until, timeout: Duration, global: &Global) -> Result<(), Failure> {
-        let started = self.clock.now();
-        let shown: Vec<_> = self.patterns.iter().map(Pattern::as_str).collect();
+        let started = self.watch.clock.now();
+        let shown: Vec<_> = self.watch.patterns.iter().map(Pattern::as_str).collect();
         let shown = shown.join(" ");
         let mut outage = Outage::default();
         loop {
-            let asked = self.clock.now();
+            let asked = self.watch.clock.now();
             if outage.check(self.is_true(until).await, self.talk)? == Some(true) {
                 if self.talk.json {
-                    let waited = millis(self.clock.now().since(started));
+                    let waited = millis(self.watch.clock.now().since(started));
                     let value =
                         json!({"v": 1, "watched": shown, "until": until.to_string(), "waited_ms": waited});
                     print(&format!("{value}\n"));
@@ -142,7 +203,7 @@ impl<'a> Watch<'a> {
                 let mut failure = Failure::new(Code::TIMED_OUT, exit::TEMPFAIL, message);
                 failure.retryable = true;
                 let words: Vec<_> =
-                    ["list"].into_iter().chain(self.patterns.iter().map(Pattern::as_str)).collect();
+                    ["list"].into_iter().chain(self.watch.patterns.iter().map(Pattern::as_str)).collect();
                 return Err(
                     failure.hint(format!("{}   shows the holders", settings::command(global, &words)))
                 );
@@ -152,21 +213,22 @@ impl<'a> Watch<'a> {
 
     async fn is_true(&self, until: &Until) -> Result<bool, Failure> {
         if let Until::Done(period) = until {
-            for pattern in self.patterns {
+            for pattern in self.watch.patterns {
                 let name = LockName::parse(pattern.as_str())?;
-                let Some(once) = Once::new(Some(period.clone()), None, &self.config.lock(name.as_str()))?
+                let Some(once) =
+                    Once::new(Some(period.clone()), None, &self.watch.config.lock(name.as_str()))?
                 else {
                     return Ok(false);
                 };
-                let slot = once.slot(self.clock.wall_micros());
-                let look = books::look(self.client, &name, Some(&slot), false).await;
+                let slot = once.slot(self.watch.clock.wall_micros());
+                let look = ledger::look(self.watch.client, &name, Some(&slot), false).await;
                 if look.map_err(|error| failed(&error))?.done.is_none() {
                     return Ok(false);
                 }
             }
             return Ok(true);
         }
-        let locks = self.look(&BTreeSet::new()).await.map_err(|error| failed(&error))?;
+        let locks = self.watch.look(&BTreeSet::new()).await.map_err(|error| failed(&error))?;
         let of_host = |lock: &Snapshot, host: &str| lock.holders.iter().any(|entry| entry.owner.host == host);
         Ok(match until {
             // Ignore pauses here: after pausing a lock, a script uses this to wait for its holders to finish.
@@ -177,30 +239,9 @@ impl<'a> Watch<'a> {
         })
     }
 
-    /// Inspects the matching locks in use, the locks requested by name, and those in `known`.
-    async fn look(&self, known: &BTreeSet<String>) -> leasehold::Result<BTreeMap<String, Snapshot>> {
-        let (names, patterns): (Vec<_>, Vec<_>) = self.patterns.iter().cloned().partition(is_name);
-        let mut names: BTreeSet<String> = names.iter().map(|name| name.as_str().to_owned()).collect();
-        names.extend(known.iter().cloned());
-        if !patterns.is_empty() {
-            let listed = list::names(self.client, &patterns, false).await?;
-            names.extend(listed.iter().map(|full| view::typed(self.client, full.as_str()).to_owned()));
-        }
-        let mut locks = BTreeMap::new();
-        for name in names {
-            match self.client.inspect(&name).await {
-                Ok(snapshot) => drop(locks.insert(name, snapshot)),
-                // Foreign data under one name must not hide the other locks.
-                Err(error) if error.code() == Code::FOREIGN => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(locks)
-    }
-
     /// Sleeps until the next poll. Returns `false` if the watch has timed out.
     async fn pause(&self, asked: BootTime) -> bool {
-        let now = self.clock.now();
+        let now = self.watch.clock.now();
         let pause = (now.since(asked) * TIMES_A_LOOK).clamp(PAUSE, LONGEST_PAUSE);
         let left = self.end.map_or(pause, |end| end.since(now));
         if left.is_zero() {
@@ -213,12 +254,12 @@ impl<'a> Watch<'a> {
     /// Prints events until the timeout or until stdout is closed.
     async fn tell(&self) -> Result<(), Failure> {
         let mut told = Told::default();
-        let mut width = self.patterns.iter().map(|pattern| pattern.as_str().len()).max().unwrap_or(0);
+        let mut width = self.watch.patterns.iter().map(|pattern| pattern.as_str().len()).max().unwrap_or(0);
         let mut outage = Outage::default();
         loop {
-            let asked = self.clock.now();
+            let asked = self.watch.clock.now();
             let mut text = String::new();
-            let events = told.since(self).await.map_err(|error| failed(&error));
+            let events = told.since(&self.watch).await.map_err(|error| failed(&error));
             for event in outage.check(events, self.talk)?.unwrap_or_default() {
                 width = width.max(event.name.len());
                 text.push_str(&if self.talk.json { event.json() } else { event.text(width) });
@@ -227,127 +268,5 @@ impl<'a> Watch<'a> {
                 return outage.finish();
             }
         }
-    }
-}
-
-/// What has been reported so far.
-#[derive(Debug, Default)]
-pub(crate) struct Told {
-    events: Events,
-    records: Written,
-    /// The active pauses and their creators.
-    paused: BTreeMap<String, String>,
-}
-
-impl Told {
-    /// Returns the events since the last call. The first call reports the current holders and pauses.
-    pub(crate) async fn since(&mut self, watch: &Watch<'_>) -> leasehold::Result<Vec<Event>> {
-        // Set the record cursor before the first snapshot, so that every run that ends after it is reported.
-        if !self.records.began {
-            self.records.read(watch).await?;
-        }
-        let known = self.events.names().map(str::to_owned).collect();
-        let locks = watch.look(&known).await?;
-        let now = watch.clock.wall_micros();
-        for (name, lock) in &locks {
-            let token = lock.holders.first().and_then(|holder| holder.token).map(leasehold::Token::get);
-            let token = token.filter(|token| self.events.may_be_reserved(name, *token));
-            self.events.look(name, &lock.holders, now);
-            if let Some(token) = token {
-                let waiting_for = reserved::waiting_for(watch.client, lock).await;
-                self.events.reservation(name, token, waiting_for.as_deref(), now);
-            }
-        }
-        for (id, record) in self.records.read(watch).await? {
-            let name = view::within(watch.client, record.name.as_str());
-            if let Some(name) = name.filter(|name| watch.patterns.iter().any(|pattern| pattern.matches(name)))
-            {
-                self.events.record(name, id, &record, watch.clock.wall_micros());
-            }
-        }
-        self.pauses(watch).await?;
-        Ok(self.events.tell(watch.clock.wall_micros()))
-    }
-
-    /// Queues events for pauses that began or ended.
-    async fn pauses(&mut self, watch: &Watch<'_>) -> leasehold::Result<()> {
-        let standing = Standing { kind: MarkerKind::Pause, name: books::pauses(watch.client)? };
-        let marks = match watch.client.read_ledger(standing).await {
-            Err(Error::Unsupported(_)) => return Ok(()),
-            marks => marks?,
-        };
-        let now = watch.clock.wall_micros();
-        let mut standing = BTreeMap::new();
-        for mark in marks {
-            let touches = Pattern::parse(&mark.key)
-                .is_ok_and(|pattern| watch.patterns.iter().any(|watched| meet(watched, &pattern)));
-            if touches {
-                if !self.paused.contains_key(&mark.key) {
-                    let at = now.saturating_sub(millis(mark.age).saturating_mul(1000));
-                    let said = pause::said(&mark, &watch.clock);
-                    let note = said.strip_prefix("paused ").map(str::to_owned);
-                    self.events.add(Event { note, ..Event::new(at, &mark.key, What::Paused, &mark.by) });
-                }
-                standing.insert(mark.key, mark.by);
-            }
-        }
-        for (key, by) in self.paused.iter().filter(|(key, _)| !standing.contains_key(*key)) {
-            self.events.add(Event::new(now, key, What::Resumed, by));
-        }
-        self.paused = standing;
-        Ok(())
-    }
-}
-
-/// Returns whether some name may match both patterns.
-pub(crate) fn meet(one: &Pattern, other: &Pattern) -> bool {
-    match (is_name(one), is_name(other)) {
-        (_, true) => one.matches(other.as_str()),
-        (true, _) => other.matches(one.as_str()),
-        _ => one.prefix().starts_with(other.prefix()) || other.prefix().starts_with(one.prefix()),
-    }
-}
-
-/// A cursor over the history records.
-#[derive(Debug, Default)]
-struct Written {
-    began: bool,
-    /// The highest ids read in the last two polls. A database may commit records out of id order, but is
-    /// assumed to do so within one poll.
-    upto: [RecordId; 2],
-    seen: BTreeSet<RecordId>,
-}
-
-impl Written {
-    /// Returns the records written since the last call, oldest first. The first call only sets the cursor.
-    async fn read(&mut self, watch: &Watch<'_>) -> leasehold::Result<Vec<(RecordId, Record)>> {
-        let [before, last] = self.upto;
-        // If all patterns are plain names, read only their records.
-        let names = watch.patterns.iter().map(|pattern| {
-            let name = LockName::parse(pattern.as_str()).ok().filter(|_| is_name(pattern))?;
-            name.within(watch.client.namespace()).ok()
-        });
-        let names: Option<Vec<_>> = names.collect();
-        let names = names.map_or_else(|| vec![None], |names| names.into_iter().map(Some).collect());
-        let mut records = Vec::new();
-        for name in names {
-            let most = match name {
-                _ if !self.began => 1,
-                Some(_) => OF_A_NAME,
-                None => books::ALL,
-            };
-            match watch.client.read_ledger(Records { name, after: before, most }).await {
-                Ok(found) => records.extend(found),
-                Err(Error::Unsupported(_)) => return Ok(Vec::new()),
-                Err(error) => return Err(error),
-            }
-        }
-        records.sort_by_key(|(id, _)| *id);
-        records.retain(|(id, _)| self.seen.insert(*id));
-        let newest = self.seen.last().copied().unwrap_or(last);
-        self.upto = [if self.began { last } else { newest }, newest];
-        self.began = true;
-        self.seen.retain(|id| *id >= last);
-        Ok(records)
     }
 }

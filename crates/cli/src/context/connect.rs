@@ -1,23 +1,20 @@
-//! The CLI's interface to the library: opens clients, acquires leases and converts store errors.
+//! Opens and closes the store, and converts its errors.
 
-mod acquire;
-pub(crate) mod silence;
-mod wanted;
-
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use acquire::{acquire_within, is_unclaimed, remaining};
-use leasehold::config::{Config, Scope, StoreChoice, exact};
+use leasehold::config::{Config, Pattern, Scope, StoreChoice, exact};
 use leasehold::{Builder, Clock, Code, Error, Leasehold, Reach, Result, Scheme, StoreErrorKind};
-pub(crate) use wanted::Asked;
 
-use crate::failure::Failure;
-use crate::human;
-use crate::listener::Listener;
-use crate::plan::Plan;
-use crate::talk::Talk;
+use crate::context::observer::Listener;
+use crate::context::{patterns, settings, store_activity};
+use crate::output::error::Failure;
+use crate::output::format;
+use crate::output::printer::Talk;
+
+pub(crate) const NOTHING_SHOWN: &str = "the state of the locks is unknown";
+
+pub(crate) const NOTHING_DONE: &str = "nothing was changed";
 
 /// Opens the store and prints any notices about it.
 pub(crate) async fn open(
@@ -66,7 +63,7 @@ async fn open_for(
     runs: bool,
     shape: impl FnOnce(Builder) -> Builder,
 ) -> Result<Leasehold> {
-    crate::settings::warn_of_fallback(config, choice, talk);
+    settings::warn_of_fallback(config, choice, talk);
     let scope = config.scope().map(|scope| scope.value);
     // Check the scope first, to avoid creating a database file that is then refused.
     refuse_narrow(scope, reach_of(choice), &choice.to_string())?;
@@ -85,7 +82,7 @@ async fn open_for(
     // On a terminal, the "held" message of `run` already names the store.
     let is_told_anyway = runs && choice.is_default() && talk.told() && !talk.json;
     if let Some(file) = client.created_store().filter(|_| !is_told_anyway) {
-        let file = human::store(&format!("sqlite:{file}"));
+        let file = format::store(&format!("sqlite:{file}"));
         let advice =
             if choice.is_default() { "; set LEASEHOLD_STORE to share locks with others" } else { "" };
         talk.notice("", format_args!("created {file}; it locks on this machine only{advice}"));
@@ -113,7 +110,8 @@ fn refuse_narrow(scope: Option<Scope>, reach: Option<Reach>, store: &str) -> Res
 /// Finishes pending releases and closes the store, within `most` but given at least a second. Warns if a lock may remain.
 pub(crate) async fn close(client: Leasehold, most: Duration, talk: Talk) {
     // A store that is known to be down has had its timeout.
-    let most = if silence::is_failing() { Duration::ZERO } else { most.max(silence::slow_request()) };
+    let most =
+        if store_activity::is_failing() { Duration::ZERO } else { most.max(store_activity::slow_request()) };
     match client.close_within(most).await {
         Ok(()) => {}
         Err(error) if may_leave_lock(&error) => talk.warn(error),
@@ -124,12 +122,6 @@ pub(crate) async fn close(client: Leasehold, most: Duration, talk: Talk) {
 /// Whether an error of [`Leasehold::close`] reports an unacknowledged release.
 pub(crate) fn may_leave_lock(error: &Error) -> bool {
     matches!(error, Error::Store(error) if error.message.contains("may remain"))
-}
-
-/// Returns the program name to record for the holder: the command's file name.
-pub(crate) fn program(plan: &Plan) -> Option<String> {
-    let path = Path::new(plan.command.first()?);
-    Some(human::harmless(&path.file_name()?.to_string_lossy()))
 }
 
 /// Converts a library error to a [`Failure`], adding its effect and hints.
@@ -182,4 +174,55 @@ fn reason(message: &str) -> &str {
 /// `--store-down` applies only to this case.
 pub(crate) fn is_down(error: &Error) -> bool {
     matches!(error, Error::Store(store) if store.kind == StoreErrorKind::Unavailable)
+}
+
+/// Opens the store. Returns the client and the timeout for closing it.
+pub(crate) async fn open_read_only(
+    config: &Config,
+    name: Option<&str>,
+    talk: Talk,
+) -> Result<(Leasehold, Duration), Failure> {
+    let (client, choice) = connect(config, name, NOTHING_SHOWN, talk).await?;
+    Ok((client, choice.timeout.value))
+}
+
+/// Opens the store of these patterns, or the default store if they differ. Names any other store that may
+/// have matches.
+pub(crate) async fn open_matching(
+    config: &Config,
+    patterns: &[Pattern],
+    talk: Talk,
+) -> Result<(Leasehold, Duration), Failure> {
+    let shared = in_one_store(config, patterns)?;
+    let name = patterns.first().filter(|_| shared).map(Pattern::as_str);
+    let (client, choice) = connect(config, name, NOTHING_SHOWN, talk).await?;
+    for (rule, other) in config.rule_stores() {
+        let in_scope = patterns.is_empty() || patterns.iter().any(|pattern| patterns::meet(pattern, &rule));
+        // A later rule may override it for everything that was asked for.
+        let decided = shared && !patterns.is_empty() && patterns.iter().all(patterns::is_name);
+        let other = match other {
+            _ if !in_scope || decided => continue,
+            Ok(other) if other.url == choice.url => continue,
+            Ok(other) => format!("the store {}", other.name.clone().unwrap_or_else(|| other.to_string())),
+            Err(error) => format!("a store that cannot be used ({})", error.message),
+        };
+        let rule = format::quoted(rule.as_str().as_ref());
+        talk.notice(
+            "",
+            format_args!("locks that match {rule} are in {other} and are not shown; query {rule} separately"),
+        );
+    }
+    Ok((client, choice.timeout.value))
+}
+
+/// Whether the configuration selects the same store for all of these patterns.
+pub(crate) fn in_one_store(config: &Config, patterns: &[Pattern]) -> Result<bool, Failure> {
+    let urls = patterns.iter().map(|pattern| config.store(Some(pattern.as_str())).map(|choice| choice.url));
+    let urls: Vec<_> = urls.collect::<Result<_, _>>()?;
+    Ok(urls.windows(2).all(|pair| pair[0] == pair[1]))
+}
+
+/// Converts a write error. `maybe` is the effect to report if the store may have applied the write.
+pub(crate) fn write_failure(error: &Error, maybe: &str) -> Failure {
+    failure(error, if error.outcome_unknown() { maybe } else { NOTHING_DONE }, false)
 }

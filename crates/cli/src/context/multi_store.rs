@@ -5,16 +5,18 @@ use std::sync::Arc;
 use leasehold::config::{Config, Pattern, StoreChoice};
 use leasehold::{ConfigError, Leasehold};
 
-use super::NOTHING_DONE;
-use crate::args::Global;
-use crate::failure::Failure;
-use crate::listener::Listener;
-use crate::talk::Talk;
-use crate::{hold, settings};
+use crate::context::connect::{self, NOTHING_DONE};
+use crate::context::global::Global;
+use crate::context::observer::Listener;
+use crate::context::patterns::overlap;
+use crate::context::settings;
+use crate::output::error::Failure;
+use crate::output::format;
+use crate::output::printer::Talk;
 
 /// Runs `work` in each store, and returns the stores and their results. A store that fails does not stop the others:
 /// the failure then lists, under the label `done`, the stores in which the change was made.
-pub(super) async fn in_each<T>(
+pub(crate) async fn in_each<T>(
     pattern: &Pattern,
     done: &'static str,
     global: &Global,
@@ -29,14 +31,14 @@ pub(super) async fn in_each<T>(
         let attempt = async {
             let choice = choice?;
             let store = choice.to_string();
-            let opened = hold::open(&config, &choice, None, &Arc::new(Listener::new(talk)), talk).await;
+            let opened = connect::open(&config, &choice, None, &Arc::new(Listener::new(talk)), talk).await;
             let result = match opened {
                 Ok(client) => {
                     let result = work(&client).await;
-                    hold::close(client, choice.timeout.value, talk).await;
+                    connect::close(client, choice.timeout.value, talk).await;
                     result
                 }
-                Err(error) => Err(hold::failure(&error, NOTHING_DONE, false)),
+                Err(error) => Err(connect::failure(&error, NOTHING_DONE, false)),
             };
             match result {
                 Ok(result) => Ok::<_, Failure>((store, result)),
@@ -92,20 +94,8 @@ fn choices(config: &Config, pattern: &Pattern) -> Vec<Result<StoreChoice, Config
     choices
 }
 
-/// Whether some name matches both patterns.
-fn overlap(a: &str, b: &str) -> bool {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    // `rest[i][j]`: whether `a[i..]` and `b[j..]` overlap.
-    let mut rest = vec![vec![false; b.len() + 2]; a.len() + 2];
-    for i in (0..=a.len()).rev() {
-        for j in (0..=b.len()).rev() {
-            rest[i][j] = match (a.get(i), b.get(j)) {
-                (None, None) => true,
-                (Some('*'), _) | (_, Some('*')) => rest[i + 1][j] || rest[i][j + 1],
-                (Some(x), Some(y)) => (x == y || *x == '?' || *y == '?') && rest[i + 1][j + 1],
-                _ => false,
-            };
-        }
-    }
-    rest[0][0]
+/// Names the stores, if there are several.
+pub(crate) fn store_lines(stores: &[String]) -> String {
+    let several = stores.iter().filter(|_| stores.len() > 1);
+    several.map(|store| format!("  in {}\n", format::store(store))).collect()
 }

@@ -4,10 +4,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use leasehold::{Error, Event, Observer};
 
-use crate::hold;
-use crate::human::{self, millis, rough};
-use crate::talk::Talk;
-use crate::view::reserved;
+use crate::context::{connect, leases, store_activity};
+use crate::output::format::{self, millis, rough};
+use crate::output::printer::Talk;
 
 /// The observer of one client.
 #[derive(Debug)]
@@ -51,7 +50,7 @@ impl Observer for Listener {
             | Event::Acquired { name, .. }
             | Event::Renewed { name, .. }
             | Event::RenewalFailed { name, .. }
-                if reserved::is_hidden(name.as_str()) => {}
+                if leases::is_hidden(name.as_str()) => {}
             Event::Waiting { ahead, name } => {
                 self.lock().ahead = *ahead;
                 let ahead = ahead.map_or_else(|| "some".to_owned(), |ahead| ahead.to_string());
@@ -67,14 +66,14 @@ impl Observer for Listener {
                 talk.trace(format_args!("{name}: renewed, {} left", rough(*remaining)));
             }
             Event::RenewalFailed { name, error, remaining, .. } => {
-                let (unreachable, said) = (hold::is_down(error), said(error));
+                let (unreachable, said) = (connect::is_down(error), said(error));
                 let mut heard = self.lock();
                 (heard.renewal_error, heard.unreachable) = (Some(said), unreachable);
                 drop(heard);
                 talk.trace(format_args!("{name}: renewal failed, {} left: {error}", rough(*remaining)));
             }
             Event::Asked { op, name, took, error } => {
-                hold::silence::observe(*took, error.as_ref());
+                store_activity::observe(*took, error.as_ref());
                 let name = name.as_ref().map_or("the store", |name| name.as_str());
                 let answer = error.as_ref().map_or_else(|| "ok".to_owned(), ToString::to_string);
                 talk.trace(format_args!("request to {op} {name}: {answer} ({} ms)", millis(*took)));
@@ -89,7 +88,7 @@ impl Observer for Listener {
 fn said(error: &Error) -> String {
     match error {
         Error::Store(error) if !error.message.is_empty() => {
-            format!("{}: {}", human::store(&error.store), error.message)
+            format!("{}: {}", format::store(&error.store), error.message)
         }
         _ => error.to_string(),
     }

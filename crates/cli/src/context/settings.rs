@@ -5,11 +5,11 @@ use std::ffi::OsStr;
 use leasehold::config::{Config, LogTo, Origin, Overrides, Setting, StoreChoice};
 use leasehold::{Code, LockName};
 
-use crate::args::{Color, Global};
-use crate::failure::Failure;
-use crate::log::Log;
-use crate::talk::Talk;
-use crate::{human, usage};
+use crate::context::global::{self, Color, Global};
+use crate::output::error::Failure;
+use crate::output::format;
+use crate::output::log::Log;
+use crate::output::printer::Talk;
 
 /// The environment variable for `--log`.
 pub(crate) const LOG: &str = "LEASEHOLD_LOG";
@@ -25,7 +25,7 @@ pub(crate) fn warn_of_fallback(config: &Config, choice: &StoreChoice, talk: Talk
     if choice.is_default()
         && let Some(reason) = config.ineffective_store_setting()
     {
-        let file = human::store(&choice.to_string());
+        let file = format::store(&choice.to_string());
         talk.warn(format_args!("{reason}; using {file}, which locks on this machine only"));
     }
 }
@@ -40,7 +40,7 @@ pub(crate) fn command(global: &Global, words: &[&str]) -> String {
     ];
     let flags = flags.into_iter().filter_map(|(flag, value)| Some([flag, value?])).flatten();
     let line = ["leasehold"].into_iter().chain(words.iter().copied()).chain(flags);
-    human::command_line(line.chain(global.raw_name.then_some("--raw-name")).map(OsStr::new))
+    format::command_line(line.chain(global.raw_name.then_some("--raw-name")).map(OsStr::new))
 }
 
 /// Sets the log destination from the flag or the environment. Commands that take a lock apply the config
@@ -77,7 +77,7 @@ pub(crate) fn talk(global: &Global) -> Talk {
     Talk {
         level: small(global.verbose).saturating_sub(small(global.quiet)),
         tty: rustix::termios::isatty(&stderr),
-        json: global.json || usage::json_variable(),
+        json: global.json || global::json_variable(),
         paint,
     }
 }

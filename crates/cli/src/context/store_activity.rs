@@ -8,19 +8,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use leasehold::config::{Wait, exact};
-use leasehold::{BootTime, Clock, Error, Op, Result, StoreError, StoreErrorKind};
+use leasehold::{BootTime, Clock, Error};
 
-use crate::human::rough;
-use crate::plan::Plan;
-use crate::sys;
+use crate::context::connect::is_down;
+use crate::sys::ffi;
 
 /// A store that sends nothing for this long counts as silent. Twice the slowest supported round trip.
 pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(2);
 /// Requests are further apart on a slow link, so the threshold grows with their duration, up to this.
 const MAX_SILENT_AFTER: Duration = Duration::from_secs(5);
-/// Lets the library's own deadline expire first, because its error is more specific.
-const MARGIN: Duration = Duration::from_millis(200);
+
 /// How long a store that keeps sending can postpone a deadline.
 pub(crate) const MAX_OVERRUN: Duration = Duration::from_secs(30);
 /// A timer this late means that the process was stopped or starved, and could not read responses.
@@ -47,13 +44,13 @@ pub(crate) fn observe(took: Duration, error: Option<&Error>) {
             *contact() =
                 Contact { answer: Some((Clock::system().now(), took)), error: None, abandoned: false };
         }
-        Some(error) if super::is_down(error) => contact().error = Some(error.clone()),
+        Some(error) if is_down(error) => contact().error = Some(error.clone()),
         Some(_) => {}
     }
 }
 
 /// Whether any request has succeeded.
-pub(super) fn has_answered() -> bool {
+pub(crate) fn has_answered() -> bool {
     contact().answer.is_some()
 }
 
@@ -61,6 +58,11 @@ pub(super) fn has_answered() -> bool {
 pub(crate) fn is_failing() -> bool {
     let contact = contact();
     contact.error.is_some() || contact.abandoned
+}
+
+/// The last outage error since the last successful request.
+pub(crate) fn last_outage() -> Option<Error> {
+    contact().error.clone()
 }
 
 /// A generous estimate of the time that a request takes on this link.
@@ -79,7 +81,7 @@ fn since_last_data() -> Option<Duration> {
     let sockets = descriptors.filter(|entry| std::fs::read_link(entry.path()).is_ok_and(is_socket));
     let numbers = sockets.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     // Standard input and output may be sockets, but not to the store.
-    let idle = numbers.filter(|number| *number > 2).filter_map(sys::tcp_idle_time).min();
+    let idle = numbers.filter(|number| *number > 2).filter_map(ffi::tcp_idle_time).min();
     RECEIVED.fetch_or(idle.is_some(), Ordering::Relaxed);
     idle
 }
@@ -128,43 +130,5 @@ pub(crate) async fn bounded<T>(
             contact().abandoned = true;
             None
         }
-    }
-}
-
-/// Runs `work`, and fails as an outage if the store is silent once `limit` has passed since `start`.
-pub(crate) async fn within<T>(
-    plan: &Plan,
-    start: BootTime,
-    limit: Duration,
-    work: impl Future<Output = Result<T>>,
-) -> Result<T> {
-    let timeout = plan.store.timeout.value;
-    if let Some(done) = bounded(start.after(limit).after(MARGIN), SILENT_AFTER.min(timeout), work).await {
-        return done;
-    }
-    let (message, help) = if limit == timeout {
-        (format!("no response in {}", exact(timeout)), "raise --timeout to wait longer for a response")
-    } else {
-        let waited = rough(Clock::system().now().since(start));
-        (
-            format!("no response when the wait ended, after {waited}"),
-            "raise --wait to outlast a longer outage",
-        )
-    };
-    let error = StoreError::new(StoreErrorKind::Unavailable, Op::Claim, &plan.store).about(&plan.name);
-    let seen = contact().error.clone();
-    Err(seen.unwrap_or_else(|| error.saying(message).help(help).into()))
-}
-
-/// Runs `work`, and fails as an outage if the store is silent at the end of a wait that began at `start`.
-pub(crate) async fn within_wait<T>(
-    plan: &Plan,
-    start: BootTime,
-    wait: Option<Wait>,
-    work: impl Future<Output = Result<T>>,
-) -> Result<T> {
-    match wait {
-        Some(Wait::For(wait)) => within(plan, start, wait.max(SILENT_AFTER), work).await,
-        Some(Wait::Forever) | None => work.await,
     }
 }

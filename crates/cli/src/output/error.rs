@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use leasehold::{Code, ConfigError, Error, NameError, StoreErrorKind};
 use serde_json::json;
 
-use crate::exit;
+use crate::output::exit;
 
 /// The column where the text of a row starts, unless a label is longer.
 const COLUMN: usize = 9;

@@ -126,6 +126,11 @@ pub(crate) fn ordinal(number: u32) -> String {
     format!("{number}{ending}")
 }
 
+/// Returns the host part of `host/pid/tag`.
+pub(crate) fn host_of(id: &str) -> &str {
+    id.split('/').next().unwrap_or(id)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,9 +1,9 @@
-//! Writes this process's messages to stderr, the journal, syslog or a file. `talk` produces the messages.
+//! Writes this process's messages to stderr, the journal, syslog or a file. `printer` produces the messages.
 //!
 //! The destination is reopened for each message. A command may run for weeks, during which log files are
 //! rotated and syslog is restarted.
 
-mod form;
+mod encode;
 
 use std::ffi::OsStr;
 use std::fs::OpenOptions;
@@ -19,8 +19,9 @@ use std::time::Duration;
 use leasehold::config::{Config, LogTo, Origin, Setting};
 use leasehold::{Clock, Code, Token};
 
-use crate::failure::Failure;
-use crate::{exit, pass};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::sys::fd_passing;
 
 /// The sockets of journald and syslog.
 const JOURNAL: &str = "/run/systemd/journal/socket";
@@ -172,17 +173,17 @@ impl Place {
             LogTo::Journal => {
                 let About { name, token, holder } = about;
                 let fields = [("LEASE_NAME", name), ("LEASE_TOKEN", token), ("LEASE_HOLDER", holder)];
-                let entry = form::entry(message, fields);
+                let entry = encode::entry(message, fields);
                 match self.send(&entry, patient) {
                     Err(error) if is_too_long(&error) => {
-                        pass::send(connect(&self.path)?, &[], Some(form::sealed(&entry)?.as_fd()))
+                        fd_passing::send(connect(&self.path)?, &[], Some(encode::sealed(&entry)?.as_fd()))
                     }
                     sent => sent,
                 }
             }
-            LogTo::Syslog => form::syslog_lines(message, pid, wall)
+            LogTo::Syslog => encode::syslog_lines(message, pid, wall)
                 .try_for_each(|line| self.send(line.as_bytes(), patient)),
-            _ => self.open_file()?.write_all(form::file_lines(message, pid, wall).as_bytes()),
+            _ => self.open_file()?.write_all(encode::file_lines(message, pid, wall).as_bytes()),
         }
     }
 
@@ -194,10 +195,10 @@ impl Place {
 
     fn send(&self, bytes: &[u8], patient: bool) -> io::Result<()> {
         let socket = connect(&self.path)?;
-        match pass::send(&socket, bytes, None) {
+        match fd_passing::send(&socket, bytes, None) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock && patient => {
                 wait_until_writable(&socket);
-                pass::send(&socket, bytes, None)
+                fd_passing::send(&socket, bytes, None)
             }
             sent => sent,
         }
@@ -292,7 +293,7 @@ mod tests {
         }
         let long = "x".repeat(4 << 20);
         assert!(log.keep(message(&long), |why| panic!("{why}")));
-        let (count, file) = pass::receive(&journal, &mut [0; 16]).unwrap();
+        let (count, file) = fd_passing::receive(&journal, &mut [0; 16]).unwrap();
         let mut text = String::new();
         io::Read::read_to_string(&mut std::fs::File::from(file.unwrap()), &mut text).unwrap();
         assert!(count == 0 && text.contains(&long) && text.contains("\nLEASE_TOKEN=42\n"));

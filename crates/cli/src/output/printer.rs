@@ -9,9 +9,9 @@ use std::io::Write as _;
 
 use serde_json::json;
 
-use crate::exit;
-use crate::failure::Failure;
-use crate::log::{Log, Message, Weight};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::log::{Log, Message, Weight};
 
 /// Output settings. Cheap to copy.
 #[derive(Debug, Clone, Copy)]

@@ -2,7 +2,7 @@
 
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 
-use crate::human::harmless;
+use crate::output::format::harmless;
 
 /// Numeric columns, which are right-aligned.
 const NUMBERS: [&str; 3] = ["WAIT", "TOKEN", "WAITED"];

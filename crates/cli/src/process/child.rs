@@ -1,6 +1,6 @@
 //! The command's process. The guard starts it; signals go to its group, and a kill to its whole tree.
 
-mod job_control;
+mod suspend;
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,11 +13,11 @@ use leasehold::{BootTime, Clock};
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::guard::{self, Deadline, Guard, KillSwitch, Order, Precautions, Release, orphans};
-use crate::signals;
-use crate::sys::{Ignored, Victim};
-pub(crate) use crate::terminal::stdin_in_foreground as in_foreground;
-use crate::terminal::{Placement, Terminal};
+use crate::process::guard::{self, Deadline, Guard, KillSwitch, Order, Precautions, Release, orphans};
+pub(crate) use crate::process::terminal::stdin_in_foreground as in_foreground;
+use crate::process::terminal::{Placement, Terminal};
+use crate::sys::ffi::{Ignored, Victim};
+use crate::sys::signals;
 
 /// Timeout for the guard to take over a lease or hand it back.
 const MOST_CARRYING: Duration = Duration::from_secs(3);
@@ -154,7 +154,7 @@ impl Child {
                 }
             },
         };
-        let ignored = job_control::ignore_signals(placement);
+        let ignored = suspend::ignore_signals(placement);
         match (started, pid) {
             (Ok(()), Some(pid)) => Ok(Self {
                 guard: Some(guard),

@@ -3,17 +3,16 @@
 //! The guard is `run`'s child and the command's parent. It ensures that the command is dead before the lease
 //! expires, whatever happens to `run`. See `docs/design/guard.md`.
 
-mod birth;
-mod carry;
 mod cgroup;
-mod clockwork;
+mod event_loop;
 mod frame;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzz;
 mod kill_switch;
-mod link;
-mod main;
 pub(crate) mod orphans;
+mod protocol;
+mod spawn;
+mod takeover;
 mod tree;
 
 use std::ffi::OsString;
@@ -22,14 +21,14 @@ use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
+pub(crate) use event_loop::main;
 pub(crate) use kill_switch::KillSwitch;
-pub(crate) use link::{Carry, Deadline, News, Order, Release};
-pub(crate) use main::main;
+pub(crate) use protocol::{Carry, Deadline, News, Order, Release};
 use rustix::process::{Pid, getpid};
 use tokio::net::UnixStream;
 pub(crate) use tree::is_stopped;
 
-use crate::sys;
+use crate::sys::ffi;
 
 /// The first argument of a guard process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--guard";
@@ -51,8 +50,8 @@ pub(crate) struct Precautions {
 
 impl Precautions {
     fn send(&self, to: impl AsFd) -> io::Result<()> {
-        self.switch.ends().try_for_each(|end| link::send_order(&to, &Order::HoldSwitch, Some(end)))?;
-        link::send_order(&to, &Order::OnDeath(self.release.clone()), None)
+        self.switch.ends().try_for_each(|end| protocol::send_order(&to, &Order::HoldSwitch, Some(end)))?;
+        protocol::send_order(&to, &Order::OnDeath(self.release.clone()), None)
     }
 }
 
@@ -99,14 +98,14 @@ impl Guard {
         guard.arg0("leasehold").arg(FLAG).arg(theirs.as_raw_fd().to_string()).process_group(0);
         match role {
             Role::Starts(command) => {
-                sys::inherit_sigpipe(&mut guard).arg("--").args(command);
+                ffi::inherit_sigpipe(&mut guard).arg("--").args(command);
             }
             Role::Attaches(order, life, precautions) => {
                 guard.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
                 // Send before spawning, so that the guard knows what to kill even if this process dies at
                 // once.
                 precautions.send(&ours)?;
-                link::send_order(&ours, order, life)?;
+                protocol::send_order(&ours, order, life)?;
             }
         }
         // This process spawns nothing else at this point, so only the guard inherits the socket.
@@ -117,7 +116,7 @@ impl Guard {
 
     /// Returns the guard's pid.
     pub(crate) fn pid(&self) -> Option<Pid> {
-        sys::pid_of(&self.process)
+        ffi::pid_of(&self.process)
     }
 
     /// Tells a guard that is about to start the command what to do if this process is killed.
@@ -127,7 +126,7 @@ impl Guard {
 
     /// Sends an order. [`news`](Self::news) detects a dead guard.
     pub(crate) fn order(&self, order: &Order, life: Option<BorrowedFd<'_>>) -> io::Result<()> {
-        link::send_order(&self.link, order, life)
+        protocol::send_order(&self.link, order, life)
     }
 
     /// Returns the next message, or `None` once the guard is gone.
@@ -137,10 +136,10 @@ impl Guard {
     /// This method is cancel safe.
     pub(crate) async fn news(&mut self) -> Option<News> {
         loop {
-            match link::next_news(&mut self.heard) {
-                link::Heard::News(news) => return Some(news),
-                link::Heard::Noise => return None,
-                link::Heard::More => {}
+            match protocol::next_news(&mut self.heard) {
+                protocol::Heard::News(news) => return Some(news),
+                protocol::Heard::Noise => return None,
+                protocol::Heard::More => {}
             }
             self.link.readable().await.ok()?;
             let mut bytes = [0; 1024];

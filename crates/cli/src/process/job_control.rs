@@ -5,12 +5,12 @@ use std::rc::Rc;
 
 use leasehold::{Leasehold, LostReason};
 
-use crate::child::Child;
-use crate::guard::{Carry, Order};
-use crate::human::rough;
-use crate::leases::Leases;
-use crate::supervise::{State, Watch, deadline};
-use crate::timetable::StopDeadlines;
+use crate::context::leases::Leases;
+use crate::output::format::rough;
+use crate::process::child::Child;
+use crate::process::deadlines::StopDeadlines;
+use crate::process::guard::{Carry, Order};
+use crate::process::supervisor::{State, Watch, deadline};
 
 /// The run's current leases. They are replaced by new objects after Ctrl-Z and `fg`.
 #[derive(Debug)]

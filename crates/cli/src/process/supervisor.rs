@@ -10,16 +10,16 @@ use leasehold::config::{Descendants, OnLost, exact};
 use leasehold::{BootTime, Clock, LostReason};
 pub(crate) use state::State;
 
-use crate::alarm::Alarm;
-use crate::child::{Child, News, Reach};
-use crate::exit;
-use crate::guard::Deadline;
-use crate::human::rough;
-use crate::job::{Elsewhere, Held};
-use crate::listener::Listener;
-use crate::signals::{Arrived, Signals};
-use crate::talk::Talk;
-use crate::timetable::{StopDeadlines, grace_when_gone};
+use crate::context::observer::Listener;
+use crate::output::exit;
+use crate::output::format::rough;
+use crate::output::printer::Talk;
+use crate::process::child::{Child, News, Reach};
+use crate::process::deadlines::{StopDeadlines, grace_when_gone};
+use crate::process::guard::Deadline;
+use crate::process::job_control::{Elsewhere, Held};
+use crate::sys::signals::{Arrived, Signals};
+use crate::sys::timer::Alarm;
 
 /// After a lost lease, stop waiting for processes that survive SIGKILL this long. They belong to another user
 /// or are stuck in the kernel.

@@ -74,7 +74,7 @@ pub(crate) fn stdin_in_foreground() -> bool {
 
 /// Whether a shell with job control can resume `group` after it stops. None is above a session leader's group.
 pub(crate) fn is_resumable(group: Pid) -> bool {
-    crate::sys::session() != Some(group)
+    crate::sys::ffi::session() != Some(group)
 }
 
 fn owns(terminal: BorrowedFd<'_>) -> bool {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use leasehold::config::exact;
 use leasehold::{Leasehold, LockName};
 
-use crate::books;
-use crate::human::rough;
-use crate::runs::{good, runs};
+use crate::output::format::rough;
+use crate::query::ledger;
+use crate::query::runs::{good, runs};
 
 const fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -37,7 +37,7 @@ const ASKED: usize = 200;
 /// Returns the durations of recent successful runs, shortest first. Returns none if the history is
 /// unreadable.
 pub(crate) async fn good_runs(client: &Leasehold, name: &LockName) -> Vec<Duration> {
-    let records = books::records(client, name, ASKED).await.unwrap_or_default();
+    let records = ledger::records(client, name, ASKED).await.unwrap_or_default();
     good(&runs(&records, &[], 0))
 }
 

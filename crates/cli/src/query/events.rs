@@ -10,8 +10,8 @@ use std::time::Duration;
 use leasehold::{Entry, Record, RecordId, RecordKind};
 use serde_json::{Value, json};
 
-use crate::human::{harmless, millis, rough, time_of_day, utc};
-use crate::runs::runs;
+use crate::output::format::{harmless, millis, rough, time_of_day, utc};
+use crate::query::runs::runs;
 
 /// How long to wait for a run's record after its release, in microseconds.
 const RECORD_COMES: u64 = 1_000_000;

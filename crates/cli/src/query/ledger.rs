@@ -12,8 +12,8 @@ use leasehold::{
 };
 use serde_json::Value;
 
-use crate::history::{History, WINDOW};
-use crate::view;
+use crate::query::summary::{History, WINDOW};
+use crate::query::view;
 
 /// All pauses are stored under this name, so one read finds every matching pause.
 const PAUSES: &str = "lh:pauses";

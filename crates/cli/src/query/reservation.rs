@@ -8,25 +8,19 @@ use std::time::Duration;
 
 use leasehold::{Busy, Leasehold, LockMode, LockName, Note, Snapshot};
 
-use crate::human::harmless;
-use crate::view;
+use crate::context::leases::HIDDEN_PREFIX;
+use crate::output::format::harmless;
+use crate::query::view;
 
-/// The start of a hidden lease's name. The owner id follows.
-const PREFIX: &str = "lh:waiting:";
 const TTL: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The longest time spent on finding out whether a lock is reserved.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Whether this name, with or without a namespace, is that of a hidden lease.
-pub(crate) fn is_hidden(name: &str) -> bool {
-    name.contains(PREFIX)
-}
-
 /// Runs `wait`, and meanwhile lets others see that this client is waiting for all of `names`.
 pub(crate) async fn announce<T>(client: &Leasehold, names: &[LockName], wait: impl Future<Output = T>) -> T {
     let allowed = &client.capabilities().ttl;
-    let lock = client.lock(format!("{PREFIX}{}", client.owner().id()));
+    let lock = client.lock(format!("{HIDDEN_PREFIX}{}", client.owner().id()));
     let lock = lock.ttl(TTL.clamp(*allowed.start(), *allowed.end())).note(note(names));
     let hold = async {
         loop {
@@ -72,7 +66,7 @@ pub(crate) async fn explain(client: &Leasehold, busy: &Busy) -> Option<String> {
 /// The first announced name that this owner does not hold yet.
 async fn missing(client: &Leasehold, owner_id: &str) -> Option<String> {
     let lookup = async {
-        let hidden = client.inspect(format!("{PREFIX}{owner_id}")).await.ok()?;
+        let hidden = client.inspect(format!("{HIDDEN_PREFIX}{owner_id}")).await.ok()?;
         let names: Vec<String> = serde_json::from_str(hidden.holders.first()?.note.text()?).ok()?;
         for name in names {
             let holders = client.inspect(&name).await.ok()?.holders;

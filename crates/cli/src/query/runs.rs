@@ -9,7 +9,7 @@ use std::time::Duration;
 use leasehold::{Entry, Record, RecordId, RecordKind};
 use serde_json::Value;
 
-use crate::human::millis;
+use crate::output::format::millis;
 
 /// Tolerance for comparing ages. Some stores report whole seconds, and a command starts slightly after its
 /// lease.
@@ -66,7 +66,7 @@ impl Run {
         match (self.outcome.as_str(), self.code, self.signal) {
             ("failed", Some(code), _) => format!("exit {code}"),
             ("failed", None, Some(signal)) => format!("signal {signal}"),
-            ("at_most", ..) => format!("at-most ({})", crate::exit::AT_MOST),
+            ("at_most", ..) => format!("at-most ({})", crate::output::exit::AT_MOST),
             ("broken", ..) => format!("broken by {}", self.broken_by.as_deref().unwrap_or("?")),
             (outcome, ..) => outcome.replace('_', " "),
         }

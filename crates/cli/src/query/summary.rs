@@ -9,7 +9,7 @@ use std::time::Duration;
 use leasehold::{Record, RecordId, RecordKind};
 use serde_json::{Value, json};
 
-use crate::human::millis;
+use crate::output::format::millis;
 
 /// Number of recent records to read. Concurrent writers miss each other's records, and this window recovers
 /// them unless more than this many write at once.

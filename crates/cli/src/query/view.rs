@@ -1,14 +1,15 @@
 //! A lock as the read-only commands show it: its state and its versioned JSON format.
 
-pub(crate) mod reserved;
+pub(crate) mod ledger_rows;
 
 use leasehold::marks::PeriodSlot;
 use leasehold::{Clock, Entry, Holder, Leasehold, LockMode, Marker, Reach, Snapshot};
 use serde_json::{Value, json};
 
-use crate::books::Look;
-use crate::human::{millis, utc};
-use crate::options::Once;
+use crate::context::leases;
+use crate::output::format::{millis, utc};
+use crate::query::ledger::Look;
+use crate::query::once::Once;
 
 /// The displayed state of a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,7 +112,7 @@ pub(crate) fn typed<'a>(client: &Leasehold, name: &'a str) -> &'a str {
 pub(crate) fn within<'a>(client: &Leasehold, name: &'a str) -> Option<&'a str> {
     let typed = typed(client, name);
     let is_here = client.namespace().is_empty() || typed.len() < name.len();
-    (is_here && !typed.starts_with("lh:") && !reserved::is_hidden(typed)).then_some(typed)
+    (is_here && !typed.starts_with("lh:") && !leases::is_hidden(typed)).then_some(typed)
 }
 
 /// Builds the `--json` object. Every key is always present, unknown values are null, and claim ids are

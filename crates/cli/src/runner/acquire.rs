@@ -1,15 +1,19 @@
 //! Acquires the lease of a plan. Retries through outages while waiting, and reports "busy" only with
 //! evidence.
 
+pub(crate) mod request;
+
 use std::time::Duration;
 
 use leasehold::config::{Origin, StoreDown, Wait};
 use leasehold::{Busy, Entry, Error, Leasehold, Result};
 
-use super::wanted::{Asked, Wanted};
-use super::{is_down, silence};
-use crate::leases::Leases;
-use crate::plan::Plan;
+use self::request::{Asked, Wanted};
+use crate::context::connect::is_down;
+use crate::context::leases::Leases;
+use crate::context::store_activity;
+use crate::runner::plan::Plan;
+use crate::runner::store_timeout;
 
 /// The delay before the lock is requested again.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -26,7 +30,7 @@ pub(crate) async fn acquire_within(client: &Leasehold, plan: &Plan, wait: Option
         None => without_wait(client, plan, &wanted).await,
         Some(longest) => {
             let waiting = with_wait(client, plan, &wanted, longest);
-            silence::within_wait(plan, client.clock().now(), wait, waiting).await
+            store_timeout::within_wait(plan, client.clock().now(), wait, waiting).await
         }
     }
 }
@@ -45,11 +49,11 @@ async fn without_wait(client: &Leasehold, plan: &Plan, wanted: &Wanted) -> Resul
     let mut first_refusal = None;
     loop {
         // The library retries an unresponsive store, which would cost a second timeout.
-        let busy = match silence::within(plan, clock.now(), timeout, wanted.attempt()).await {
+        let busy = match store_timeout::within(plan, clock.now(), timeout, wanted.attempt()).await {
             Err(Error::Busy(busy)) if !has_cause(&busy) || may_be_unclaimed(&busy) => busy,
             answer => return answer,
         };
-        let look = silence::within(plan, clock.now(), timeout, client.inspect(plan.typed(&busy.name)));
+        let look = store_timeout::within(plan, clock.now(), timeout, client.inspect(plan.typed(&busy.name)));
         // The store's refusal stands. Reporting an outage would let `--store-down run` start beside the holder.
         let Ok(snapshot) = look.await else { return Err(Error::Busy(busy)) };
         let busy = Box::new(Busy::from_snapshot(&snapshot, busy.ahead, client.owner()));
@@ -92,7 +96,7 @@ async fn with_wait(client: &Leasehold, plan: &Plan, wanted: &Wanted, wait: Wait)
 /// has a retry loop of its own.
 fn rides_out_outages(plan: &Plan) -> bool {
     let has_policy = plan.store.timeout.origin != Origin::Default || plan.store_down != StoreDown::Fail;
-    !has_policy && !plan.leads && silence::has_answered()
+    !has_policy && !plan.leads && store_activity::has_answered()
 }
 
 /// Whether a holder is a waiter that was granted the lock and has not renewed it yet. It may be dead.

@@ -1,6 +1,6 @@
 //! The bookkeeping of a `run`: checks pauses and `--once` markers, writes markers, and records the outcome.
 
-mod markers;
+mod once_marker;
 
 use std::cell::{Cell, Ref, RefCell};
 use std::sync::Arc;
@@ -14,19 +14,20 @@ use leasehold::{
 };
 use serde_json::json;
 
-use crate::account::{Account, Seen, Skipped};
-use crate::books::{self, Conclude, Look};
-use crate::failure::Failure;
-use crate::history::History;
-use crate::leases::Leases;
-use crate::options::Once;
-use crate::overdue;
-use crate::pause;
-use crate::plan::Plan;
-use crate::run::NOT_RUN;
-use crate::supervise::Ended;
-use crate::talk::Talk;
-use crate::{exit, hold, human};
+use crate::context::connect;
+use crate::context::leases::Leases;
+use crate::output::error::Failure;
+use crate::output::printer::Talk;
+use crate::output::{exit, format};
+use crate::process::supervisor::Ended;
+use crate::query::ledger::{self, Conclude, Look};
+use crate::query::once::Once;
+use crate::query::pauses;
+use crate::query::summary::History;
+use crate::runner::overdue;
+use crate::runner::plan::Plan;
+use crate::runner::report::{Account, Seen, Skipped};
+use crate::runner::run::NOT_RUN;
 
 /// The state of one run, apart from its lease.
 pub(crate) struct Beside<'a> {
@@ -92,7 +93,7 @@ impl<'a> Beside<'a> {
         match self.may_run(client).await {
             Ok(may_run) => !may_run,
             Err(error) if matches!(&error, Error::Store(error) if error.kind == StoreErrorKind::Protocol) => {
-                self.refusal.replace(Some(hold::failure(&error, NOT_RUN, true)));
+                self.refusal.replace(Some(connect::failure(&error, NOT_RUN, true)));
                 true
             }
             // The lock is busy, so the command does not run anyway.
@@ -102,12 +103,12 @@ impl<'a> Beside<'a> {
 
     /// Returns `false` and reports the skip if a lock is paused or the `--once` slot is done.
     async fn may_run(&self, client: &Leasehold) -> Result<bool> {
-        let look = books::look(client, &self.plan.name, self.slot.as_ref(), false).await?;
+        let look = ledger::look(client, &self.plan.name, self.slot.as_ref(), false).await?;
         let Look { paused, done, .. } = look;
         let mut paused = paused.map(|mark| (&self.plan.name, mark));
         for name in &self.plan.also {
             if paused.is_none() {
-                paused = books::look(client, name, None, false).await?.paused.map(|mark| (name, mark));
+                paused = ledger::look(client, name, None, false).await?.paused.map(|mark| (name, mark));
             }
         }
         if let Some((name, mark)) = paused {
@@ -125,10 +126,10 @@ impl<'a> Beside<'a> {
     fn tell_paused(&self, name: &LockName, mark: &Marker, done: bool) {
         let plan = self.plan;
         self.skip(Skipped::Paused);
-        let paused = format!("{name} is {}", pause::said(mark, &self.clock));
+        let paused = format!("{name} is {}", pauses::said(mark, &self.clock));
         let matters = !plan.leads && !done;
         if matters && plan.options.paused == OnPaused::Fail {
-            let pattern = human::quoted(human::harmless(&mark.key).as_ref());
+            let pattern = format::quoted(format::harmless(&mark.key).as_ref());
             let mut failure = Failure::new(Code::BUSY, exit::TEMPFAIL, paused)
                 .row("effect", NOT_RUN)
                 .hint(format!("leasehold resume {pattern}   ends the pause"));
@@ -168,11 +169,11 @@ impl<'a> Beside<'a> {
     /// Records the start of a leader's term. Standbys do not poll the leader, so a leader that dies would
     /// otherwise leave no record. Terms are rare, so the write is cheap.
     async fn lead(&self, client: &Leasehold, lease: &Leases) {
-        let (host, started_at) = (&client.owner().host, human::utc(self.clock.wall_micros()));
+        let (host, started_at) = (&client.owner().host, format::utc(self.clock.wall_micros()));
         let term = json!({"host": host, "token": lease.token().get(), "started_at": started_at, "ms": 0});
         let text = json!({"v": 1, "event": "leads", "held_by": term});
         // Spend at most a tenth of the TTL on this.
-        let written = tokio::time::timeout(self.plan.ttl / 10, books::event(client, &self.plan.name, &text));
+        let written = tokio::time::timeout(self.plan.ttl / 10, ledger::event(client, &self.plan.name, &text));
         match written.await {
             Ok(Ok(())) => {}
             // After this short timeout the write goes on in the background.
@@ -253,11 +254,16 @@ impl<'a> Beside<'a> {
 
     /// Returns the lock's history for use in a message, or an empty one if it is unreadable.
     pub(crate) async fn history(&self, client: &Leasehold) -> History {
-        books::look(client, &self.plan.name, None, true).await.map(|look| look.history).unwrap_or_default()
+        ledger::look(client, &self.plan.name, None, true).await.map(|look| look.history).unwrap_or_default()
     }
 
     /// Writes the `--report` output.
-    pub(crate) fn report(&self, report: crate::report::Report, store: &str, result: &Result<u8, Failure>) {
+    pub(crate) fn report(
+        &self,
+        report: crate::runner::report::destination::Report,
+        store: &str,
+        result: &Result<u8, Failure>,
+    ) {
         let period = self.once().map(|once| once.spec.period().to_string());
         let account = self.account.borrow().report(result, self.plan.name.as_str(), store, period.as_deref());
         if let Err(error) = report.write(&account) {
@@ -273,7 +279,7 @@ impl<'a> Beside<'a> {
             let Some(kind) = account.kind(result) else { return };
             (kind, account.record(result, &owner.host, self.clock.now()), account.busy.clone())
         };
-        let Ok(name) = books::full(client, &self.plan.name) else { return };
+        let Ok(name) = ledger::full(client, &self.plan.name) else { return };
         let (by, host, limit) = (owner.id(), owner.host.clone(), self.plan.options.overdue);
         let request = Conclude { kind, name, by, host, text, limit, after: Arc::default() };
         // A run's record is retried, because `--overdue` raises a false alarm without it.
@@ -298,7 +304,7 @@ impl<'a> Beside<'a> {
             && let Ok(Some(warning)) =
                 tokio::time::timeout(end.since(self.clock.now()), eviction_warning(client, "marker")).await
         {
-            let warning = human::harmless(&warning);
+            let warning = format::harmless(&warning);
             self.talk.warn(format_args!("{} may run again: {warning}", self.plan.name));
         }
     }
@@ -313,9 +319,4 @@ impl<'a> Beside<'a> {
             self.talk.warn(text);
         }
     }
-}
-
-/// Returns the host part of `host/pid/tag`.
-pub(crate) fn host_of(id: &str) -> &str {
-    id.split('/').next().unwrap_or(id)
 }

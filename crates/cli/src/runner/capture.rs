@@ -7,10 +7,11 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::thread::JoinHandle;
 
-use buffer::Buffer;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fd::OwnedFd;
 use rustix::stdio::{dup2_stderr, dup2_stdout, stderr, stdout};
+
+use self::buffer::Buffer;
 
 /// The hidden first argument of a process that discards its stdin.
 pub(crate) const DISCARD_FLAG: &str = "--discard";
@@ -149,7 +150,7 @@ fn has_writers(source: &PipeReader) -> bool {
 pub(crate) fn discard() -> u8 {
     let _ = rustix::thread::set_name(c"leasehold-null");
     drop(io::copy(&mut io::stdin().lock(), &mut io::sink()));
-    crate::exit::OK
+    crate::output::exit::OK
 }
 
 /// Whether stdout and stderr lead to the same pipe, file or terminal.

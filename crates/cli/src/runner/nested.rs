@@ -14,12 +14,13 @@ use leasehold::config::{Config, StoreChoice};
 use leasehold::{Code, LockName, Scheme, StoreUrl};
 use serde_json::{Value, json};
 
-use crate::ask::{self, Question};
-use crate::failure::Failure;
-use crate::human::harmless;
-use crate::plan::Plan;
-use crate::script::exports;
-use crate::{exit, sys};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::harmless;
+use crate::runner::control::client::{self, Question};
+use crate::runner::plan::Plan;
+use crate::runner::script_lease::exports;
+use crate::sys::ffi;
 
 /// The environment variable that lists the enclosing runs. Its format is private.
 pub(crate) const VARIABLE: &str = "LEASE_CHAIN";
@@ -73,7 +74,7 @@ pub(crate) async fn around(plan: &Plan, config: &Config) -> Option<Around> {
             let details = json!({"name": full.as_str(), "store": store, "token": token});
             let holds = Question { line: "POST /holds", details: Some(&details) };
             // Ignore a `run` that is unresponsive, is gone or denies holding the lock.
-            match ask::ask(&path, holds, ask::SOON).await {
+            match client::ask(&path, holds, client::SOON).await {
                 Ok(answer) if answer["yes"] == true => held.push((name.clone(), answer)),
                 Ok(_) => missing = Some(name.clone()),
                 Err(_) => break,
@@ -146,7 +147,7 @@ impl Around {
                 None => command.env_remove(name),
             };
         }
-        sys::inherit_sigpipe(&mut command)
+        ffi::inherit_sigpipe(&mut command)
             .args(arguments)
             .env("LEASE_NAME", names.join(","))
             .env("LEASE_TOKEN", text("token"))

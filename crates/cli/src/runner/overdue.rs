@@ -3,10 +3,10 @@
 use leasehold::config::exact;
 use leasehold::{Busy, Clock, Code, LockName};
 
-use crate::books::Overdue;
-use crate::failure::rows_text;
-use crate::human::{harmless, rough, utc_seconds};
-use crate::talk::Talk;
+use crate::output::error::rows_text;
+use crate::output::format::{harmless, rough, utc_seconds};
+use crate::output::printer::Talk;
+use crate::query::ledger::Overdue;
 
 /// Prints the warning.
 pub(crate) fn complain(name: &LockName, overdue: &Overdue, busy: Option<&Busy>, clock: &Clock, talk: Talk) {
@@ -79,7 +79,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::history::{Good, History, Past};
+    use crate::query::summary::{Good, History, Past};
 
     #[test]
     fn it_says_since_when_why_and_what_to_do() {

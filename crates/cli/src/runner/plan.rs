@@ -1,6 +1,10 @@
 //! Merges and validates the flags, config rules and defaults of a `run`, before any store access.
 
+pub(crate) mod lock_mode;
+pub(crate) mod options;
+
 use std::ffi::{OsStr, OsString};
+use std::path::Path;
 use std::time::Duration;
 
 use leasehold::config::{
@@ -9,14 +13,15 @@ use leasehold::config::{
 };
 use leasehold::{Busy, Code, LockMode, LockName, Note};
 
-use crate::args::{Global, RunArgs};
-use crate::failure::Failure;
-use crate::options::Options;
-use crate::script_args::Nested;
-use crate::{exit, human, settings, share, timetable, waiting};
-
-/// The shortest TTL that leaves enough time to stop a command.
-pub(crate) const LEAST_TTL: Duration = Duration::from_secs(1);
+use self::options::Options;
+use crate::context::global::Global;
+use crate::context::settings;
+use crate::context::value_parsers::LEAST_TTL;
+use crate::output::error::Failure;
+use crate::output::{exit, format};
+use crate::process::deadlines;
+use crate::runner::args::{Nested, RunArgs};
+use crate::runner::wait;
 
 /// The shell for `-c`.
 const SHELL: &str = "/bin/sh";
@@ -95,8 +100,8 @@ impl Plan {
         let name = settings::name(&name, global.raw_name)?;
         let rules = shape(config.lock(name.as_str()));
         let wanted = share;
-        let share = share::share(&wanted, &rules)?;
-        let also = share::also(&wanted, &share, &name, config, global.raw_name)?;
+        let share = lock_mode::share(&wanted, &rules)?;
+        let also = lock_mode::also(&wanted, &share, &name, config, global.raw_name)?;
         let LockSettings {
             ttl: file_ttl,
             wait: file_wait,
@@ -128,7 +133,7 @@ impl Plan {
             None => Note::NONE,
         };
         let grace = match flag(grace, "--grace").or(file_grace) {
-            None => timetable::default_grace(ttl.value),
+            None => deadlines::default_grace(ttl.value),
             Some(grace) => checked_grace(&grace, &ttl)?,
         };
         let busy = busy.or(file_busy.map(|busy| busy.value)).unwrap_or(DEFAULTS.1);
@@ -136,7 +141,7 @@ impl Plan {
             store: config.store(Some(name.as_str()))?,
             // This comes last because it truncates the previous report, which an invalid plan must not do.
             options: {
-                let file = share::check(&share, &options, rules)?;
+                let file = lock_mode::check(&share, &options, rules)?;
                 Options::new(options, file)?
             },
             // `--busy replace` implies waiting for the lock.
@@ -188,7 +193,7 @@ impl Plan {
     pub(crate) fn refused(&self, busy: &Busy) -> Failure {
         let mut failure = Failure::new(Code::BUSY, exit::TEMPFAIL, busy.to_string());
         failure.retryable = true;
-        failure.rows = waiting::holder_rows(busy);
+        failure.rows = wait::holder_rows(busy);
         failure.hint(self.busy_hint(busy))
     }
 
@@ -215,7 +220,7 @@ impl Plan {
             words.extend(["--store".to_owned(), store.name.clone().unwrap_or_else(|| store.to_string())]);
         }
         words.push(name.to_string());
-        human::command_line(words.iter().map(OsStr::new))
+        format::command_line(words.iter().map(OsStr::new))
     }
 }
 
@@ -226,7 +231,7 @@ fn flag<T>(value: Option<T>, name: &'static str) -> Option<Setting<T>> {
 /// Checks that the grace period fits in the TTL. An oversized flag is an error. An oversized config value is
 /// clamped, because the TTL may be set elsewhere and every run would fail.
 fn checked_grace(grace: &Setting<Duration>, ttl: &Setting<Duration>) -> Result<Duration, Failure> {
-    let most = timetable::StopDeadlines::most_grace(ttl.value);
+    let most = deadlines::StopDeadlines::most_grace(ttl.value);
     if grace.value <= most || !matches!(grace.origin, Origin::Flag(_)) {
         return Ok(grace.value.min(most));
     }
@@ -238,4 +243,10 @@ fn wrong(setting: &Setting<Duration>, message: &str) -> Failure {
     let text = format!("{} {}: {message}", setting.origin, exact(setting.value));
     let exit = if matches!(setting.origin, Origin::File { .. }) { exit::CONFIG } else { exit::USAGE };
     Failure::new(Code::VALUE, exit, text)
+}
+
+/// Returns the program name to record for the holder: the command's file name.
+pub(crate) fn program(plan: &Plan) -> Option<String> {
+    let path = Path::new(plan.command.first()?);
+    Some(format::harmless(&path.file_name()?.to_string_lossy()))
 }

@@ -13,18 +13,18 @@ use leasehold::{
 };
 use serde_json::Value;
 
-use crate::breaking;
-use crate::history::WINDOW;
-use crate::hold;
-use crate::plan::Plan;
-use crate::share;
-use crate::talk::Talk;
-use crate::timetable;
+use crate::output::printer::Talk;
+use crate::process::deadlines;
+use crate::query::breaks;
+use crate::query::summary::WINDOW;
+use crate::runner::acquire;
+use crate::runner::plan::{Plan, lock_mode};
 
 /// The note of the cooldown, and of the history record of each lease that is ended.
 const WHY: &str = "--busy replace";
 /// The shortest cooldown: the time that a command gets to stop, plus one second.
-const MIN_COOLDOWN: Duration = timetable::WHEN_GONE.saturating_add(Duration::from_secs(1));
+const MIN_COOLDOWN: Duration = deadlines::WHEN_GONE.saturating_add(Duration::from_secs(1));
+
 /// How long waiters at a free lock get to take it or to expire.
 const HANDOVER: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -44,7 +44,7 @@ pub(crate) async fn make_way(client: &Leasehold, plan: &Plan, talk: Talk) -> Res
         let (mut all, mut missed) = (Vec::new(), false);
         for (name, snapshot) in plan.names().zip(settled(client, plan).await?) {
             // A third-party lock has no token, so breaking it could hit a newer holder.
-            let holders = share::in_the_way(plan.share, &snapshot).into_iter();
+            let holders = lock_mode::in_the_way(plan.share, &snapshot).into_iter();
             let holders: Vec<_> = holders.filter(|entry| entry.token.is_some()).cloned().collect();
             let Some(cooldown) = holders.iter().map(cooldown_for).max() else { continue };
             let mut ended = false;
@@ -98,7 +98,8 @@ fn is_being_replaced(snapshot: &Snapshot) -> bool {
 /// Whether a waiter is about to take the lock, or has taken it and not yet started its command.
 fn is_changing_hands(snapshot: &Snapshot) -> bool {
     let Snapshot { holders, waiters, closed, .. } = snapshot;
-    holders.iter().any(hold::is_unclaimed) || (holders.is_empty() && closed.is_none() && !waiters.is_empty())
+    holders.iter().any(acquire::is_unclaimed)
+        || (holders.is_empty() && closed.is_none() && !waiters.is_empty())
 }
 
 /// Breaks one lease and starts a cooldown. Returns whether the lease was still held.
@@ -115,7 +116,7 @@ async fn end_lease(
     talk.tell(format_args!(
         "ended the lease of {holder} on {name} (token {token}); waiting for its command to stop"
     ));
-    if let Err(error) = breaking::record(client, name, token, &holder.id, Some(WHY)).await {
+    if let Err(error) = breaks::record(client, name, token, &holder.id, Some(WHY)).await {
         talk.warn(format_args!("{name}: ended a lease, but cannot record that in the history: {error}"));
     }
     Ok(true)

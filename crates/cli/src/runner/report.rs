@@ -1,5 +1,7 @@
 //! Collects the facts about one run for `--report` and the history record.
 
+pub(crate) mod destination;
+
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -7,10 +9,10 @@ use std::time::Duration;
 use leasehold::{BootTime, Busy, Clock, Code, RecordKind};
 use serde_json::{Value, json};
 
-use crate::exit;
-use crate::failure::Failure;
-use crate::human::{millis, utc};
-use crate::supervise::Why;
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::{millis, utc};
+use crate::process::supervisor::Why;
 
 /// Why a command was skipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

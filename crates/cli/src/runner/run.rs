@@ -1,102 +1,45 @@
-//! `leasehold run`: acquires the lock, runs the command and computes the exit code.
+//! One run: acquires the lock, runs the command and computes the exit code.
 
 mod acquire;
+mod cleanup;
 mod command;
-mod ends;
-mod finish;
-mod under;
+mod environment;
+mod errors;
+pub(crate) mod outer_lease;
+mod with_lease;
 
 use std::cell::{Cell, RefCell};
 use std::ffi::OsString;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use ends::bug;
-use leasehold::config::{OnBusy, Origin, StoreDown, exact};
+use leasehold::config::{OnBusy, Origin, StoreDown};
 use leasehold::{BootTime, Busy, Clock, Error, Leasehold, Lost};
 use tracing::Instrument as _;
 
-use crate::account::Skipped;
-use crate::args::{Global, RunArgs};
-use crate::beside::Beside;
-use crate::child::Child;
-use crate::failure::{Failure, rows_text};
-use crate::guard::Guard;
-use crate::human::{self, rough};
-use crate::leases::Leases;
-use crate::listener::Listener;
-use crate::log::Log;
-use crate::only_errors::Kept;
-use crate::plan::Plan;
-use crate::signals::Signals;
-use crate::supervise::Ended;
-use crate::talk::Talk;
-use crate::timetable::StopDeadlines;
-use crate::view::reserved;
-use crate::{dry_run, exit, hold, settings, traces, waiting};
+use self::errors::bug;
+use crate::context::connect;
+use crate::context::global::Global;
+use crate::context::leases::Leases;
+use crate::context::observer::Listener;
+use crate::output::error::{Failure, rows_text};
+use crate::output::exit;
+use crate::output::format::{self, rough};
+use crate::output::log::Log;
+use crate::output::printer::Talk;
+use crate::process::child::Child;
+use crate::process::deadlines::StopDeadlines;
+use crate::process::guard::Guard;
+use crate::process::supervisor::Ended;
+use crate::query::reservation;
+use crate::runner::bookkeeping::Beside;
+use crate::runner::capture::Kept;
+use crate::runner::plan::Plan;
+use crate::runner::report::Skipped;
+use crate::runner::{store_timeout, traces, wait};
+use crate::sys::signals::Signals;
 
 pub(crate) const NOT_RUN: &str = "the command was not run";
-
-/// Runs a command under a lock.
-pub(crate) async fn run(
-    args: RunArgs,
-    global: &Global,
-    words: &[OsString],
-    talk: Talk,
-) -> Result<u8, Failure> {
-    let mut signals = catch_signals()?;
-    let config = settings::config(global)?;
-    Log::ours().is_about(&args.name, &config)?;
-    let mut plan = Plan::new(args, global, &config)?;
-    let report = plan.options.report.take();
-    let listener = Arc::new(Listener::new(talk));
-    talk.explain(format_args!("{}: ttl {}, grace {}", plan.name, exact(plan.ttl), exact(plan.grace)));
-    if let Some(result) = ends::under_outer_lease(&mut plan, &config, words, global, &mut signals, talk).await
-    {
-        return result;
-    }
-    // Spawn the guard first, so that its startup overlaps with the store request.
-    let later = plan.options.only_errors || plan.options.dry_run;
-    let guard = if later { None } else { Some(start_guard(&plan)?) };
-    let run = Run::new(&plan, words, global, &listener, talk, guard);
-    let opened = {
-        let program = hold::program(&plan);
-        let open = hold::open(&config, &plan.store, program.as_deref(), &listener, talk);
-        let open = hold::silence::within_wait(&plan, run.began, plan.wait, open);
-        tokio::select! {
-            biased;
-            signal = signals.next_ending() => Err(Ok(exit::signalled(signal))),
-            opened = open => opened.map_err(Err),
-        }
-    };
-    let (client, result) = match opened {
-        Ok(client) if plan.options.dry_run => {
-            let shown = dry_run::show(&client, &plan, &run.clock, talk).await;
-            hold::close(client, plan.store.timeout.value, talk).await;
-            return shown.map(|()| exit::OK).map_err(|error| hold::failure(&error, NOT_RUN, false));
-        }
-        Ok(client) => {
-            let result = run.with(&client, &mut signals).await;
-            (Some(client), result)
-        }
-        Err(Err(error)) if plan.options.dry_run => return Err(hold::failure(&error, NOT_RUN, false)),
-        Err(Err(error)) => (None, run.traced(run.without_store(&error, &mut signals)).await),
-        Err(Ok(signalled)) => (None, Ok(signalled)),
-    };
-    // Print the error first, because the remaining store requests may be slow.
-    let code = result.as_ref().copied().unwrap_or_else(|failure| {
-        talk.fail(failure);
-        failure.exit
-    });
-    if let Some(report) = report {
-        run.beside.report(report, &plan.store.to_string(), &result);
-    }
-    if let Some(client) = client {
-        run.conclude(&client, &result).await;
-        run.close(client).await;
-    }
-    Ok(code)
-}
 
 /// Installs this process's signal handlers.
 pub(crate) fn catch_signals() -> Result<Signals, Failure> {
@@ -108,7 +51,7 @@ pub(crate) struct Run<'a> {
     plan: &'a Plan,
     words: &'a [OsString],
     listener: &'a Arc<Listener>,
-    clock: Clock,
+    pub(crate) clock: Clock,
     talk: Talk,
     pub(crate) beside: Beside<'a>,
     global: &'a Global,
@@ -117,7 +60,7 @@ pub(crate) struct Run<'a> {
     /// The liveness fd, if the stand-in process acquired the lease. It stays open until the run ends.
     life: RefCell<Option<OwnedFd>>,
     /// When `--wait` began to count.
-    began: BootTime,
+    pub(crate) began: BootTime,
     /// Whether the lock was requested, so that there may be something to release.
     requested: Cell<bool>,
     /// The end of the one timeout that all requests share once the outcome is known.
@@ -127,7 +70,7 @@ pub(crate) struct Run<'a> {
 /// A running command, its stop deadlines and its output capture, if any.
 type Started = (Child, Option<StopDeadlines>, Option<Kept>);
 
-fn start_guard(plan: &Plan) -> Result<Guard, Failure> {
+pub(crate) fn start_guard(plan: &Plan) -> Result<Guard, Failure> {
     Guard::start(&plan.command)
         .map_err(|error| bug(&format!("cannot start the guard process: {error}")).row("effect", NOT_RUN))
 }
@@ -183,7 +126,10 @@ impl Run<'_> {
     }
 
     /// Runs `work` in a span that records the outcome.
-    async fn traced(&self, work: impl Future<Output = Result<u8, Failure>>) -> Result<u8, Failure> {
+    pub(crate) async fn traced(
+        &self,
+        work: impl Future<Output = Result<u8, Failure>>,
+    ) -> Result<u8, Failure> {
         let span = traces::span(self.plan);
         let result = work.instrument(span.clone()).await;
         traces::ended(&span, &self.beside.account(), &result);
@@ -194,7 +140,7 @@ impl Run<'_> {
         let (plan, talk) = (self.plan, self.talk);
         // Clear the token of an earlier term of `lead`.
         Log::ours().is_about_lease(plan.title(), None, None);
-        let may_ask = hold::silence::within_wait(plan, self.began, plan.wait, self.beside.may_ask(client));
+        let may_ask = store_timeout::within_wait(plan, self.began, plan.wait, self.beside.may_ask(client));
         let may_run = tokio::select! {
             biased;
             signal = signals.next_ending() => return Ok(exit::signalled(signal)),
@@ -205,35 +151,34 @@ impl Run<'_> {
             Ok(false) => return Ok(exit::OK),
             Err(error) => return self.without_store(&error, signals).await,
         }
-        match waiting::acquire(client, plan, Box::pin(self.acquire(client)), signals, self.listener, talk)
-            .await
+        match wait::acquire(client, plan, Box::pin(self.acquire(client)), signals, self.listener, talk).await
         {
-            waiting::Ended::Signalled(signal) => Ok(exit::signalled(signal)),
-            waiting::Ended::Held(lease, seen) => {
+            wait::Ended::Signalled(signal) => Ok(exit::signalled(signal)),
+            wait::Ended::Held(lease, seen) => {
                 self.beside.saw(seen);
                 self.under(client, lease, signals).await
             }
-            waiting::Ended::Refused(Error::Busy(busy)) => self.busy(client, &busy).await,
-            waiting::Ended::Refused(Error::TimedOut { waited, busy, .. }) => {
+            wait::Ended::Refused(Error::Busy(busy)) => self.busy(client, &busy).await,
+            wait::Ended::Refused(Error::TimedOut { waited, busy, .. }) => {
                 self.beside.held_by(&busy);
                 let waited = waited.max(self.clock.now().since(self.began));
-                Err(waiting::ran_out(client, plan, waited, &busy).await)
+                Err(wait::ran_out(client, plan, waited, &busy).await)
             }
-            waiting::Ended::Refused(error) => self.without_store(&error, signals).await,
+            wait::Ended::Refused(error) => self.without_store(&error, signals).await,
         }
     }
 
     /// Handles a store error, applying `--store-down` if it is an outage.
-    async fn without_store(&self, error: &Error, signals: &mut Signals) -> Result<u8, Failure> {
+    pub(crate) async fn without_store(&self, error: &Error, signals: &mut Signals) -> Result<u8, Failure> {
         let (plan, talk) = (self.plan, self.talk);
         match plan.store_down {
-            StoreDown::Skip if hold::is_down(error) => {
+            StoreDown::Skip if connect::is_down(error) => {
                 self.note_failure(error);
                 self.beside.skip(Skipped::StoreDown);
                 talk.tell(format_args!("skipped, --store-down skip: {error}"));
                 Ok(exit::OK)
             }
-            StoreDown::Run if hold::is_down(error) => {
+            StoreDown::Run if connect::is_down(error) => {
                 talk.warn(format_args!("running {} WITHOUT A LOCK, --store-down run: {error}", plan.name));
                 Ok(match self.command(None, None, "", signals).await? {
                     Done::Signalled(signal) => exit::signalled(signal),
@@ -242,7 +187,7 @@ impl Run<'_> {
             }
             _ => {
                 self.note_failure(error);
-                Err(hold::failure(error, NOT_RUN, true))
+                Err(connect::failure(error, NOT_RUN, true))
             }
         }
     }
@@ -252,7 +197,7 @@ impl Run<'_> {
         if self.cleanup(self.beside.is_paused_too(client)).await == Some(true) {
             return Ok(exit::OK);
         }
-        let reservation = self.cleanup(reserved::explain(client, busy)).await.flatten();
+        let reservation = self.cleanup(reservation::explain(client, busy)).await.flatten();
         if reservation.is_some() {
             // Nothing runs under that lease, so it does not belong in the history.
             self.beside.saw(None);
@@ -274,7 +219,7 @@ impl Run<'_> {
                 .map(|holder| ("ends", format!("within {} unless renewed{usual}", rough(holder.left))));
             let shut = busy.closed.as_ref().map(|closed| {
                 let why = closed.note.text().map_or_else(String::new, |note| format!(" ({note})"));
-                ("cooldown", human::harmless(&format!("by {}{why}", closed.by.host)))
+                ("cooldown", format::harmless(&format!("by {}{why}", closed.by.host)))
             });
             let rows = ends
                 .or(shut)
@@ -284,7 +229,7 @@ impl Run<'_> {
                 .chain(busy.closed.as_ref().map(|_| ("end it", self.plan.command_line("break", Some(busy)))));
             let rows: Vec<_> = rows.collect();
             let rows = rows_text(rows.iter().map(|(label, text)| (*label, text)));
-            self.talk.tell(format_args!("skipped, {}{rows}", human::harmless(&busy.to_string())));
+            self.talk.tell(format_args!("skipped, {}{rows}", format::harmless(&busy.to_string())));
         }
         Ok(exit::OK)
     }
@@ -299,8 +244,8 @@ impl Run<'_> {
     fn with_wait(&self) -> String {
         let dashes = self.words.iter().position(|word| word == "--").unwrap_or(self.words.len());
         let (before, after) = self.words.split_at(dashes);
-        let before = human::command_line(before.iter().skip(1).map(OsString::as_os_str));
-        let after = human::command_line(after.iter().map(OsString::as_os_str));
+        let before = format::command_line(before.iter().skip(1).map(OsString::as_os_str));
+        let after = format::command_line(after.iter().map(OsString::as_os_str));
         format!("leasehold {before} --wait 10m {after}").trim_end().to_owned()
     }
 }

@@ -1,5 +1,4 @@
-//! Leases that a script holds across processes. Finds them by `LEASE_NAME` and `LEASE_TOKEN`, and implements
-//! `renew` and `release`.
+//! Leases that a script holds across processes, identified by `LEASE_NAME` and `LEASE_TOKEN`.
 
 pub(crate) mod exports;
 
@@ -11,15 +10,14 @@ use leasehold::config::{Config, StoreChoice};
 use leasehold::{Builder, Code, Error, Lease, Leasehold, LockName, Token};
 
 use self::exports::Exported;
-use crate::args::Global;
-use crate::check::{self, Least};
-use crate::failure::Failure;
-use crate::human::rough;
-use crate::listener::Listener;
-use crate::log::Log;
-use crate::script_args::HeldArgs;
-use crate::talk::Talk;
-use crate::{breaking, exit, hold, settings};
+use crate::context::global::Global;
+use crate::context::observer::Listener;
+use crate::context::{connect, settings};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::log::Log;
+use crate::output::printer::Talk;
+use crate::query::breaks;
 
 const NOTHING_CHANGED: &str = "the state of the lease is unknown; it expires unless it is renewed";
 
@@ -66,7 +64,7 @@ impl Held {
     }
 
     /// Like `new`, but requires a name if the environment lists several locks.
-    fn one(typed: Option<&OsString>, raw: bool) -> Result<Self, Failure> {
+    pub(crate) fn one(typed: Option<&OsString>, raw: bool) -> Result<Self, Failure> {
         if typed.is_none() && several_tokens().is_some() {
             return Err(which("LEASE_NAME lists several locks").hint("pass the name of one of them"));
         }
@@ -83,7 +81,7 @@ impl Held {
 
     /// Explains why the store no longer has this lease.
     pub(crate) async fn missing(&self, client: &Leasehold) -> Failure {
-        let broken = breaking::broken_by(client, &self.name, self.token).await;
+        let broken = breaks::broken_by(client, &self.name, self.token).await;
         self.gone(broken.as_deref().unwrap_or("it expired, was released, or was broken"))
     }
 
@@ -97,7 +95,7 @@ impl Held {
     pub(crate) fn failed(&self, error: &Error) -> Failure {
         match error {
             Error::Lost(lost) => self.gone(&lost.reason.to_string()),
-            error => with_password_hint(hold::failure(error, NOTHING_CHANGED, false)),
+            error => with_password_hint(connect::failure(error, NOTHING_CHANGED, false)),
         }
     }
 
@@ -133,45 +131,7 @@ pub(crate) async fn open(
     talk: Talk,
 ) -> Result<(Leasehold, Duration), Failure> {
     let listener = Arc::new(Listener::new(talk));
-    let client = hold::open_as(config, choice, &listener, talk, Builder::detached).await;
-    let client = client.map_err(|error| hold::failure(&error, NOTHING_CHANGED, false))?;
+    let client = connect::open_as(config, choice, &listener, talk, Builder::detached).await;
+    let client = client.map_err(|error| connect::failure(&error, NOTHING_CHANGED, false))?;
     Ok((client, choice.timeout.value))
-}
-
-/// Renews a lease. An enclosing `run` renews its own lease, because on some stores renewing transfers
-/// ownership.
-pub(crate) async fn renew(args: HeldArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
-    let held = Held::one(args.name.as_ref(), global.raw_name)?;
-    if let Some(left) = check::of_the_run(&held, Least::Renewed, global, talk).await {
-        talk.explain(format_args!("{}: renewed by the outer run, {} left", held.name, rough(left?)));
-        return Ok(exit::OK);
-    }
-    let (client, timeout) = held.open(global, talk).await?;
-    let renewed = held.resume(&client).await.map(|lease| {
-        talk.explain(format_args!("{}: renewed, {} left", held.name, rough(lease.remaining())));
-        lease.keep();
-    });
-    hold::close(client, timeout, talk).await;
-    renewed.map(|()| exit::OK)
-}
-
-/// Releases a lease.
-pub(crate) async fn release(args: HeldArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
-    let held = Held::one(args.name.as_ref(), global.raw_name)?;
-    let (client, timeout) = held.open(global, talk).await?;
-    let released = match held.resume(&client).await {
-        Ok(lease) => {
-            // Resuming it has renewed it.
-            let effect = format!("the lease may remain for up to {}", rough(lease.remaining()));
-            lease.release().await.map_err(|error| match error {
-                Error::Lost(_) => held.failed(&error),
-                error => hold::failure(&error, &effect, false),
-            })
-        }
-        Err(failure) => Err(failure),
-    };
-    hold::close(client, timeout, talk).await;
-    released?;
-    talk.explain(format_args!("{}: released", held.name));
-    Ok(exit::OK)
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use leasehold::{Leasehold, Snapshot};
 
-use crate::human::harmless;
-use crate::plan::Plan;
+use crate::output::format::harmless;
+use crate::runner::plan::Plan;
 
 /// The sd_notify variables. They are removed from the command's environment, because this process is the
 /// service.

@@ -9,10 +9,10 @@ mod otlp;
 
 use tracing::{Span, field};
 
-use crate::account::Account;
-use crate::failure::Failure;
-use crate::plan::Plan;
-use crate::talk::Talk;
+use crate::output::error::Failure;
+use crate::output::printer::Talk;
+use crate::runner::plan::Plan;
+use crate::runner::report::Account;
 
 /// Starts exporting spans if a collector is configured. Export stops when the result is dropped.
 #[cfg(feature = "otel")]
@@ -27,6 +27,7 @@ pub(crate) fn send(_: Talk) {}
 /// Creates the span for a run or a leader's term.
 pub(crate) fn span(plan: &Plan) -> Span {
     let span = tracing::info_span!(
+        target: "leasehold_cli::traces",
         "run under a lock",
         lease.name = plan.title(),
         lease.token = field::Empty,
@@ -42,7 +43,7 @@ pub(crate) fn span(plan: &Plan) -> Span {
 /// Records the outcome on the span.
 pub(crate) fn ended(span: &Span, account: &Account, result: &Result<u8, Failure>) {
     let (exit, failed) = match result {
-        Ok(code) => (*code, account.status.is_some() && *code != crate::exit::OK),
+        Ok(code) => (*code, account.status.is_some() && *code != crate::output::exit::OK),
         Err(failure) => (failure.exit, true),
     };
     span.record("lease.token", account.token).record("outcome", account.outcome(result));

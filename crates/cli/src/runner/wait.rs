@@ -1,22 +1,24 @@
 //! Waits for a lease, showing progress and handling the signals that end the wait.
 
+pub(crate) mod helper;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::config::{OnBusy, Wait, exact};
 use leasehold::{BootTime, Busy, Clock, Code, Entry, Error, Holder, Leasehold, Snapshot};
 
-use crate::account::Seen;
-use crate::exit;
-use crate::failure::Failure;
-use crate::hold::silence;
-use crate::human::{clock as on_a_clock, harmless, ordinal, rough};
-use crate::leases::Leases;
-use crate::listener::Listener;
-use crate::plan::Plan;
-use crate::replace;
-use crate::signals::Signals;
-use crate::talk::Talk;
+use crate::context::leases::Leases;
+use crate::context::observer::Listener;
+use crate::context::store_activity;
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::{clock as on_a_clock, harmless, ordinal, rough};
+use crate::output::printer::Talk;
+use crate::runner::plan::Plan;
+use crate::runner::replace;
+use crate::runner::report::Seen;
+use crate::sys::signals::Signals;
 
 /// When to print progress without a terminal: at these times, then every `PLAIN_AGAIN`.
 const PLAIN: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(10), Duration::from_secs(60)];
@@ -162,7 +164,7 @@ impl Show<'_> {
         if let Some(Wait::For(longest)) = self.plan.wait {
             text.push_str(&format!(" / {}", on_a_clock(longest)));
         }
-        if silence::is_failing() {
+        if store_activity::is_failing() {
             // The position and the holder were seen before the outage.
             return harmless(&format!("{text} · the store is unreachable, retrying"));
         }
@@ -225,8 +227,9 @@ pub(crate) async fn ran_out(client: &Leasehold, plan: &Plan, waited: Duration, b
     let message = format!("still busy after {after}: {name}");
     let mut failure = Failure { retryable: true, ..Failure::new(Code::TIMED_OUT, exit::TEMPFAIL, message) };
     let deadline = client.clock().now().after(LAST_LOOK);
-    let seen =
-        silence::bounded(deadline, silence::SILENT_AFTER, client.inspect(name)).await.and_then(Result::ok);
+    let seen = store_activity::bounded(deadline, store_activity::SILENT_AFTER, client.inspect(name))
+        .await
+        .and_then(Result::ok);
     let us = client.owner();
     let holder = seen.as_ref().and_then(|snapshot| {
         snapshot.holders.iter().find_map(|entry| Some((snapshot, entry, Holder::of(entry, us)?)))

@@ -8,8 +8,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::exit;
-use crate::sys::{self, Sender};
+use crate::sys::ffi::{self, Sender};
 
 /// Signals forwarded to the command. The first four also interrupt a wait.
 const PASSED: [i32; 8] = [
@@ -46,12 +45,11 @@ pub(crate) fn relay_to_caller(number: i32) {
     }
 }
 
-/// Dies of SIGINT if `code` is the result of a Ctrl-C. A shell continues its script after a child that merely exits with
+/// Dies of SIGINT if there was a Ctrl-C. A shell continues its script after a child that merely exits with
 /// 130, because it assumes that the child handled the interrupt.
-pub(crate) fn die_if_interrupted(code: u8) {
+pub(crate) fn die_if_interrupted() {
     // As process 1, a process cannot be killed by its own signal.
-    if code == exit::signalled(libc::SIGINT)
-        && (INTERRUPTED.load(Ordering::SeqCst) || sys::take_sender(libc::SIGINT) == Sender::Terminal)
+    if (INTERRUPTED.load(Ordering::SeqCst) || ffi::take_sender(libc::SIGINT) == Sender::Terminal)
         && !rustix::process::getpid().is_init()
     {
         let _ = signal_hook::low_level::emulate_default_handler(libc::SIGINT);
@@ -88,11 +86,11 @@ pub(crate) struct Signals {
 impl Signals {
     /// Installs the handlers.
     pub(crate) fn catch() -> io::Result<Self> {
-        sys::record_senders();
+        ffi::record_senders();
         let (sender, arrived) = mpsc::channel(ROOM);
         let asked_to_end = Arc::new(AtomicUsize::new(0));
         for (index, number) in PASSED.into_iter().enumerate() {
-            if sys::is_ignored(number) {
+            if ffi::is_ignored(number) {
                 continue;
             }
             if index < ENDING {
@@ -115,7 +113,7 @@ impl Signals {
     /// This method is cancel safe.
     pub(crate) async fn next(&mut self) -> Arrived {
         while let Some(number) = self.arrived.recv().await {
-            let sender = sys::take_sender(number);
+            let sender = ffi::take_sender(number);
             let typed = sender == Sender::Terminal;
             INTERRUPTED.fetch_or(typed && number == libc::SIGINT, Ordering::SeqCst);
             // Our own copy of a relayed signal: the command has had it already.

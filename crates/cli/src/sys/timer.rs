@@ -21,7 +21,7 @@ impl Alarm {
         use rustix::time::{TimerfdClockId, TimerfdFlags, timerfd_create};
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let timer = timerfd_create(TimerfdClockId::Boottime, flags).ok();
-        Self { timer: timer.and_then(|timer| crate::sys::readable(timer).ok()) }
+        Self { timer: timer.and_then(|timer| crate::sys::ffi::readable(timer).ok()) }
     }
 
     /// Creates an unset timer.

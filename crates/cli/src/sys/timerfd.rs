@@ -10,16 +10,16 @@ use rustix::time::{
 
 /// Becomes readable at a given boot-clock time, and stays readable until it is set again.
 #[derive(Debug)]
-pub(super) struct Alarm(OwnedFd);
+pub(crate) struct Alarm(OwnedFd);
 
 impl Alarm {
-    pub(super) fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         Ok(Self(timerfd_create(TimerfdClockId::Boottime, flags)?))
     }
 
     /// Sets the timer to `at`, or disarms it.
-    pub(super) fn set(&self, at: Option<BootTime>) {
+    pub(crate) fn set(&self, at: Option<BootTime>) {
         let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
         let at = at.map(|at| {
             // Zero would disarm it.

@@ -5,16 +5,18 @@ use std::io::{self, Read as _, Write as _};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use clap::Args;
 use leasehold::{Code, Error, LeaseTicket, LockName};
 
-use crate::ancestry;
-use crate::args::Global;
-use crate::failure::Failure;
-use crate::log::Log;
-use crate::plan::Plan;
-use crate::script_args::KeeperArgs;
-use crate::talk::Talk;
-use crate::{exit, hold, script, settings};
+use crate::context::global::Global;
+use crate::context::{connect, settings};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::log::Log;
+use crate::output::printer::Talk;
+use crate::runner::plan::Plan;
+use crate::runner::script_lease;
+use crate::sys::procfs;
 
 /// The renewer's response once it has resumed the lease.
 const READY: &str = "ready";
@@ -22,6 +24,19 @@ const READY: &str = "ready";
 const MOST_BYTES: u64 = 64 << 10;
 /// Startup time allowed to the renewer, in addition to store timeouts.
 const TO_START: Duration = Duration::from_secs(5);
+
+/// The arguments of the background renewer. The lease ticket arrives on stdin.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct KeeperArgs {
+    /// The process to wait for
+    #[arg(long)]
+    pub(crate) pid: u32,
+    /// That process's start time, in clock ticks
+    #[arg(long)]
+    pub(crate) started: u64,
+    /// The lock name as typed, which selects the store
+    pub(crate) name: String,
+}
 
 /// The watched process. The start time guards against pid reuse.
 #[derive(Debug, Clone, Copy)]
@@ -36,7 +51,7 @@ impl Watched {
         if cfg!(not(target_os = "linux")) {
             return Err(failure("supported only on Linux").hint("leasehold renew   renews a lease"));
         }
-        match ancestry::look(pid) {
+        match procfs::look(pid) {
             Some(process) => Ok(Self { pid, started: process.started }),
             None => Err(failure("there is no such process").hint("--while-pid $$   is the script itself")),
         }
@@ -125,7 +140,7 @@ pub(crate) async fn keep(args: KeeperArgs, global: &Global, talk: Talk) -> Resul
     let ended = go_on(&args, global, talk).await;
     if let Err(failure) = &ended {
         // Send the error to the parent, if it is still reading.
-        crate::talk::print(&failure.message);
+        crate::output::printer::print(&failure.message);
     }
     ended
 }
@@ -145,8 +160,8 @@ async fn go_on(args: &KeeperArgs, global: &Global, talk: Talk) -> Result<u8, Fai
     let ticket = LeaseTicket::from_bytes(&bytes)?;
     let name = LockName::parse(&args.name)?;
     let config = settings::config(global)?;
-    let (client, timeout) = script::open(&config, &config.store(Some(name.as_str()))?, talk).await?;
-    let failed = |error: &Error| hold::failure(error, "the lease remains until it expires", false);
+    let (client, timeout) = script_lease::open(&config, &config.store(Some(name.as_str()))?, talk).await?;
+    let failed = |error: &Error| connect::failure(error, "the lease remains until it expires", false);
     let lease = client.resume(ticket).await.map_err(|error| failed(&error))?;
     let process = Process::open(args).map_err(|error| bug("cannot watch the process", &error))?;
     say_ready().map_err(|error| bug("cannot notify the parent process", &error))?;
@@ -157,7 +172,7 @@ async fn go_on(args: &KeeperArgs, global: &Global, talk: Talk) -> Result<u8, Fai
     }
     // Usually the script has already released the lease, and this does nothing.
     let released = lease.release().await;
-    hold::close(client, timeout, talk).await;
+    connect::close(client, timeout, talk).await;
     released.map(|()| exit::OK).map_err(|error| failed(&error))
 }
 
@@ -187,10 +202,10 @@ impl Process {
             Err(error) => return Err(error.into()),
         };
         // The pidfd now pins one process. Its start time shows whether the pid was reused.
-        if ancestry::look(args.pid).is_none_or(|process| process.started != args.started) {
+        if procfs::look(args.pid).is_none_or(|process| process.started != args.started) {
             return Ok(Self(None));
         }
-        Ok(Self(Some(crate::sys::readable(process)?)))
+        Ok(Self(Some(crate::sys::ffi::readable(process)?)))
     }
 
     /// Waits for the process to exit.

@@ -6,19 +6,22 @@ use leasehold::config::Origin;
 use leasehold::{BootTime, Code, Leasehold, Marker};
 
 use super::NOTHING_TAKEN;
-use crate::args::Global;
-use crate::failure::Failure;
-use crate::plan::Plan;
-use crate::talk::Talk;
-use crate::{books, exit, hold, human, pause, settings};
+use crate::context::global::Global;
+use crate::context::{connect, settings};
+use crate::output::error::Failure;
+use crate::output::printer::Talk;
+use crate::output::{exit, format};
+use crate::query::{ledger, pauses};
+use crate::runner::plan::Plan;
+use crate::runner::store_timeout;
 
 /// How often to poll a pause. It can be resumed early, and no store sends a notification for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the pause that currently covers the lock. An unresponsive store costs one timeout.
 pub(super) async fn current(client: &Leasehold, plan: &Plan) -> leasehold::Result<Option<Marker>> {
-    let look = books::look(client, &plan.name, None, false);
-    Ok(hold::silence::within(plan, client.clock().now(), plan.store.timeout.value, look).await?.paused)
+    let look = ledger::look(client, &plan.name, None, false);
+    Ok(store_timeout::within(plan, client.clock().now(), plan.store.timeout.value, look).await?.paused)
 }
 
 /// Returns once the lock is no longer paused, or fails when the plan's wait ends at `deadline`.
@@ -35,14 +38,14 @@ pub(super) async fn wait_out(
     if plan.wait.is_none() || left().is_zero() {
         return Err(refused(client, plan, &first, global));
     }
-    talk.notice("", format_args!("waiting: {} is {}", plan.name, pause::said(&first, clock)));
+    talk.notice("", format_args!("waiting: {} is {}", plan.name, pauses::said(&first, clock)));
     loop {
         tokio::time::sleep(POLL_INTERVAL.min(left())).await;
         match current(client, plan).await {
             Ok(None) => return Ok(()),
             Ok(Some(mark)) if left().is_zero() => return Err(refused(client, plan, &mark, global)),
-            Err(error) if left().is_zero() || !hold::is_down(&error) || !rides_out_outages(plan) => {
-                return Err(hold::failure(&error, NOTHING_TAKEN, false));
+            Err(error) if left().is_zero() || !connect::is_down(&error) || !rides_out_outages(plan) => {
+                return Err(connect::failure(&error, NOTHING_TAKEN, false));
             }
             Ok(Some(_)) | Err(_) => {}
         }
@@ -57,8 +60,8 @@ fn rides_out_outages(plan: &Plan) -> bool {
 
 fn refused(client: &Leasehold, plan: &Plan, mark: &Marker, global: &Global) -> Failure {
     let code = if plan.wait.is_some() { Code::TIMED_OUT } else { Code::BUSY };
-    let message = format!("{} is {}", plan.name, pause::said(mark, client.clock()));
+    let message = format!("{} is {}", plan.name, pauses::said(mark, client.clock()));
     let failure = Failure { retryable: true, ..Failure::new(code, exit::TEMPFAIL, message) };
-    let resume = settings::command(global, &["resume", &human::harmless(&mark.key)]);
+    let resume = settings::command(global, &["resume", &format::harmless(&mark.key)]);
     failure.row("effect", NOTHING_TAKEN).hint(format!("{resume}   ends the pause"))
 }

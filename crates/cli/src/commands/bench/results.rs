@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold::config::exact;
 use serde_json::{Value, json};
 
-use crate::human::{self, millis};
+use crate::output::format::{self, millis};
 
 /// The measurements for one concurrency level.
 #[derive(Debug, Default)]
@@ -73,7 +73,7 @@ impl Row {
 pub(crate) fn text(store: &str, lasting: Duration, rows: &[Row], interrupted: bool) -> String {
     let early = if interrupted { ", interrupted" } else { "" };
     let mut text =
-        format!("{} · {}{early} · times in ms: p50 / p99 / max\n", human::store(store), exact(lasting));
+        format!("{} · {}{early} · times in ms: p50 / p99 / max\n", format::store(store), exact(lasting));
     let mut pairs = 0;
     for row in rows {
         let who = if row.at_once == 1 { "1 client".to_owned() } else { format!("{} clients", row.at_once) };

@@ -4,10 +4,12 @@ use leasehold::{Code, Cooldown};
 use serde_json::json;
 
 use super::Breaking;
-use crate::failure::Failure;
-use crate::human::{harmless, millis, rough};
-use crate::talk::print;
-use crate::{books, exit, hold};
+use crate::context::connect;
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::{harmless, millis, rough};
+use crate::output::printer::print;
+use crate::query::ledger;
 
 impl Breaking<'_> {
     pub(super) async fn end_cooldown(&self, cooldown: &Cooldown, asks: bool) -> Result<u8, Failure> {
@@ -23,8 +25,8 @@ impl Breaking<'_> {
         let by = client.owner();
         let ended = client.end_cooldown(name, &cooldown.by).await.map_err(|error| {
             let effect =
-                if hold::is_down(&error) { "the cooldown may have ended" } else { "the cooldown remains" };
-            hold::failure(&error, effect, false).also(&self.status_hint())
+                if connect::is_down(&error) { "the cooldown may have ended" } else { "the cooldown remains" };
+            connect::failure(&error, effect, false).also(&self.status_hint())
         })?;
         if !ended {
             let message = format!("there is nothing to break: the cooldown of {name} has ended already");
@@ -34,7 +36,7 @@ impl Breaking<'_> {
             "event": "broken", "token": null, "holder": started_by, "user": by.user, "host": by.host,
             "note": self.note.text(), "cooldown_ms": millis(cooldown.left),
         });
-        let recorded = self.recorded(books::event(client, name, &text).await);
+        let recorded = self.recorded(ledger::event(client, name, &text).await);
         if talk.json {
             let object = json!({
                 "v": 1, "name": name.as_str(), "token": null, "holder": started_by,

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use leasehold::{Check, Code};
 
-use crate::args::{Cli, Command};
-use crate::failure::Failure;
-use crate::settings;
-use crate::shell_line::{Word, commands};
-use crate::usage::{self, Asked};
+use super::shell_words::{Word, commands};
+use crate::context::global::Global;
+use crate::context::settings;
+use crate::output::error::Failure;
+use crate::runner::plan::options::OptionArgs;
 
 /// The name of the check.
 const NAME: &str = "cron";
@@ -45,6 +45,17 @@ const BEFORE: [&str; 12] = [
 /// Shell keywords that can precede a command.
 const GRAMMAR: [&str; 8] = ["!", "{", "do", "else", "elif", "if", "then", "while"];
 
+/// The parsed arguments of a `run` or `lead`.
+pub(crate) struct Invocation {
+    pub(crate) global: Global,
+    pub(crate) name: OsString,
+    /// `None` for `lead`.
+    pub(crate) options: Option<OptionArgs>,
+}
+
+/// Parses a command line. Returns `None` if it is valid but neither a `run` nor a `lead`.
+pub(crate) type Parser = fn(&[OsString]) -> Result<Option<Invocation>, Failure>;
+
 /// Facts about this machine and the current user.
 #[derive(Debug, Clone)]
 pub(crate) struct Here<'a> {
@@ -55,6 +66,7 @@ pub(crate) struct Here<'a> {
     /// The current user, if a multi-host store is set only in that user's environment, which cron does not
     /// see.
     pub(crate) only_told: Option<&'a str>,
+    pub(crate) parser: Parser,
 }
 
 /// Returns a warning per problem, or one passing check if there is none. Returns nothing if no line runs
@@ -196,12 +208,12 @@ impl<'a> Job<'a> {
             let (before, words) = words.split_at(at);
             let has_path = before.iter().any(|word| word.text == "sudo") || line.contains("PATH=");
             faults.extend(not_found(&words[0].text, &table.path, here).filter(|_| !has_path));
-            faults.extend(misread(words));
+            faults.extend(misread(words, here.parser));
             let mut zones = table.zones.clone();
             for (name, value) in before.iter().filter_map(|word| word.text.split_once('=')) {
                 zones.set(name, value);
             }
-            faults.extend(once::fault(self.schedule, words, &zones));
+            faults.extend(once::fault(self.schedule, words, &zones, here.parser));
             let says_where = table.has_store || line.contains("LEASEHOLD_") || names_store(words);
             if here.only_told.is_some_and(|user| self.user == Some(user)) && !says_where {
                 faults.push(fault(
@@ -246,12 +258,12 @@ fn not_found(word: &str, path: &str, here: &Here<'_>) -> Option<Fault> {
 }
 
 /// Returns a problem if leasehold would reject the arguments.
-fn misread(words: &[Word]) -> Option<Fault> {
+fn misread(words: &[Word], parser: Parser) -> Option<Fault> {
     let ours = words.split(|word| word.text == "--").next().unwrap_or_default();
     let is_open = ours.iter().any(|word| word.is_open);
-    let failure = match parse(words) {
-        Ok(Asked::Work(cli)) => wrong_name(*cli)?,
-        Ok(Asked::Text(_)) => return None,
+    let failure = match parse(words, parser) {
+        Ok(Some(Invocation { global, name, .. })) => settings::name(&name, global.raw_name).err()?,
+        Ok(None) => return None,
         Err(failure) => failure,
     };
     // A value that the shell expands at run time may be valid.
@@ -263,18 +275,9 @@ fn misread(words: &[Word]) -> Option<Fault> {
     Some(fault(message, meant.or(hint).unwrap_or_else(|| format!("leasehold explain {code}"))))
 }
 
-fn parse(words: &[Word]) -> Result<Asked, Failure> {
+fn parse(words: &[Word], parser: Parser) -> Result<Option<Invocation>, Failure> {
     let arguments = words[1..].iter().map(|word| word.text.as_str());
-    usage::parse(&std::iter::once(PROGRAM).chain(arguments).map(OsString::from).collect::<Vec<_>>())
-}
-
-fn wrong_name(cli: Cli) -> Option<Failure> {
-    let name = match cli.command? {
-        Command::Run(args) => args.name,
-        Command::Lead(args) => args.name,
-        _ => return None,
-    };
-    settings::name(&name, cli.global.raw_name).err()
+    parser(&std::iter::once(PROGRAM).chain(arguments).map(OsString::from).collect::<Vec<_>>())
 }
 
 /// Returns whether the arguments select a store or a config file.
@@ -302,7 +305,12 @@ mod tests {
             fs::write(path, text).unwrap();
         }
         let program = Path::new("/usr/local/bin/leasehold");
-        let found = checks(&Here { root: root.path(), program, only_told });
+        let found = checks(&Here {
+            root: root.path(),
+            program,
+            only_told,
+            parser: crate::cli::usage::parse_invocation,
+        });
         for check in &found {
             let code = (check.health == Health::Warning).then_some(Code::CRON);
             assert_eq!((check.name, check.code), (NAME, code), "{check:?}");

@@ -9,9 +9,10 @@ use clap::Args;
 use leasehold::config::{Descendants, exact, parse_duration};
 use leasehold::{Code, ConfigError};
 
-use crate::args::{RunArgs, some_ttl};
-use crate::share::{ShareArgs, some_slots};
-use crate::switch::Lines;
+use super::hooks::Lines;
+use crate::context::value_parsers::some_ttl;
+use crate::runner::args::RunArgs;
+use crate::runner::plan::lock_mode::{ShareArgs, some_slots};
 
 pub(crate) const LEAD_HELP: &str = "\
 Start it on every host: one runs the command and the others stand by. If the leader dies or cannot

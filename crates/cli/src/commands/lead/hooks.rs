@@ -11,8 +11,10 @@ use std::process::{Child, Command};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::log::Log;
-use crate::{exit, settings, sys};
+use crate::context::settings;
+use crate::output::exit;
+use crate::output::log::Log;
+use crate::sys::ffi;
 
 /// The first argument of a wrapper process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--switch";
@@ -50,13 +52,13 @@ pub(crate) fn start(line: &OsStr) -> io::Result<Option<Child>> {
     if line.is_empty() {
         return Ok(None);
     }
-    sys::inherit_sigpipe(&mut Command::new(SHELL)).arg("-c").arg(line).spawn().map(Some)
+    ffi::inherit_sigpipe(&mut Command::new(SHELL)).arg("-c").arg(line).spawn().map(Some)
 }
 
 /// Entry point of the wrapper. Returns the exit code of the first step that failed.
 pub(crate) fn main(words: &[OsString]) -> u8 {
     let [_, _, log, on, off, _, command @ ..] = words else {
-        crate::talk::complain(
+        crate::output::printer::complain(
             "this flag is internal: `leasehold lead --on-elected` uses it to run its hooks",
         );
         return exit::USAGE;
@@ -68,7 +70,7 @@ pub(crate) fn main(words: &[OsString]) -> u8 {
     let mut asked = match Asked::listen() {
         Ok(asked) => asked,
         Err(error) => {
-            crate::talk::complain(&format!("cannot catch signals: {error}"));
+            crate::output::printer::complain(&format!("cannot catch signals: {error}"));
             return exit::BUG;
         }
     };
@@ -76,7 +78,7 @@ pub(crate) fn main(words: &[OsString]) -> u8 {
     let worked = match (turned_on, command.split_first()) {
         (exit::OK, _) if asked.already() => exit::OK,
         (exit::OK, Some((program, arguments))) => {
-            ended(sys::inherit_sigpipe(&mut Command::new(program)).args(arguments).spawn().map(Some), program)
+            ended(ffi::inherit_sigpipe(&mut Command::new(program)).args(arguments).spawn().map(Some), program)
         }
         (exit::OK, None) => asked.wait(),
         (failed, _) => failed,
@@ -96,7 +98,7 @@ fn ended(started: io::Result<Option<Child>>, what: &OsStr) -> u8 {
     match status {
         Ok(status) => status.map_or(exit::OK, exit::like),
         Err(error) => {
-            crate::talk::complain(&format!("{}: {error}", crate::human::quoted(what)));
+            crate::output::printer::complain(&format!("{}: {error}", crate::output::format::quoted(what)));
             if error.kind() == io::ErrorKind::NotFound { exit::NOT_FOUND } else { exit::NOT_EXECUTABLE }
         }
     }
@@ -112,7 +114,7 @@ impl Asked {
     fn listen() -> io::Result<Self> {
         let by = Arc::new(AtomicUsize::new(0));
         let (arrived, tells) = UnixStream::pair()?;
-        let caught = ENDING.into_iter().chain(SURVIVED).filter(|number| !sys::is_ignored(*number));
+        let caught = ENDING.into_iter().chain(SURVIVED).filter(|number| !ffi::is_ignored(*number));
         for number in caught {
             let value = if ENDING.contains(&number) { usize::try_from(number).unwrap_or(0) } else { 0 };
             if value > 0 {

@@ -6,17 +6,15 @@ use leasehold::config::{OnBusy, OnPaused, exact};
 use leasehold::{BootTime, Busy, Clock, Leasehold, LockMode, Result, Unsupported};
 use serde_json::json;
 
-use crate::advice::{self, Advice};
-use crate::beside::host_of;
-use crate::books::{self, Look};
-use crate::failure::rows_text;
-use crate::human::{self, harmless, rough};
-use crate::pause;
-use crate::plan::Plan;
-use crate::share;
-use crate::talk::{Talk, print};
-use crate::timetable::StopDeadlines;
-use crate::view::{self, State};
+use crate::output::error::rows_text;
+use crate::output::format::{self, harmless, host_of, rough};
+use crate::output::printer::{Talk, print};
+use crate::process::deadlines::StopDeadlines;
+use crate::query::advice::{self, Advice};
+use crate::query::ledger::{self, Look};
+use crate::query::pauses;
+use crate::query::view::{self, State};
+use crate::runner::plan::{Plan, lock_mode};
 
 /// The library's margin for clock drift.
 const MARGIN_PERCENT: u32 = 1;
@@ -25,13 +23,13 @@ const MARGIN: Duration = Duration::from_millis(2);
 /// Prints the dry run.
 pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: Talk) -> Result<()> {
     let slot = plan.options.once.as_ref().map(|once| once.slot(clock.wall_micros()));
-    let look = books::look(client, &plan.name, slot.as_ref(), false).await?;
+    let look = ledger::look(client, &plan.name, slot.as_ref(), false).await?;
     let slot = slot.as_ref().map(leasehold::marks::PeriodSlot::key);
     let snapshot = client.inspect(&plan.name).await?;
     let state = State::of(&snapshot);
-    let mut free = share::fits(plan.share, &snapshot);
+    let mut free = lock_mode::fits(plan.share, &snapshot);
     for name in &plan.also {
-        free &= share::fits(plan.share, &client.inspect(name).await?);
+        free &= lock_mode::fits(plan.share, &client.inspect(name).await?);
     }
     let would = would(plan, &look, free);
     let allowed = &client.capabilities().ttl;
@@ -41,7 +39,7 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: T
         return Err(refused.help("choose a TTL within that range").into());
     }
     if talk.json {
-        let paused = look.paused.as_ref().map(|mark| pause::said(mark, clock));
+        let paused = look.paused.as_ref().map(|mark| pauses::said(mark, clock));
         let object = json!({
             "v": 1, "name": plan.title(), "key": snapshot.name.as_str(), "store": client.store(),
             "state": state.word(), "share": plan.share.to_string(), "slot": slot, "done": look.done.is_some(), "paused": paused, "would": would,
@@ -52,7 +50,7 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: T
     let mut rows: Vec<(&str, String)> = vec![
         ("store", {
             let scope = view::scope(client.capabilities().reach);
-            format!("{} · {scope}-wide · from {}", human::store(client.store()), plan.store.origin)
+            format!("{} · {scope}-wide · from {}", format::store(client.store()), plan.store.origin)
         }),
         ("key", snapshot.name.to_string()),
         ("state", state.word().to_owned()),
@@ -68,14 +66,14 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: T
         rows.push(("holder", format!("{holder} for {}, {} left", rough(holder.held), rough(holder.left))));
     }
     if let Some(mark) = &look.paused {
-        rows.push(("pause", pause::said(mark, clock)));
+        rows.push(("pause", pauses::said(mark, clock)));
     }
     if let (Some(once), Some(slot)) = (&plan.options.once, &slot) {
         let done = match &look.done {
             Some(mark) => format!("done {} ago by {}", rough(mark.age), host_of(&mark.by)),
             None => "not done yet".to_owned(),
         };
-        let wall = human::utc(clock.wall_micros()).unwrap_or_default();
+        let wall = format::utc(clock.wall_micros()).unwrap_or_default();
         rows.push((
             "once",
             format!(
@@ -85,7 +83,7 @@ pub(crate) async fn show(client: &Leasehold, plan: &Plan, clock: &Clock, talk: T
             ),
         ));
     }
-    rows.push(("command", human::command_line(plan.command.iter().map(std::ffi::OsString::as_os_str))));
+    rows.push(("command", format::command_line(plan.command.iter().map(std::ffi::OsString::as_os_str))));
     rows.push(("would", would.to_owned()));
     let good = advice::good_runs(client, &plan.name).await;
     if let Some(advice) = Advice::of(&good) {
@@ -148,7 +146,7 @@ fn time_line(plan: &Plan) -> String {
         );
     }
     if let Some(at_most) = plan.at_most {
-        let then = format!("SIGTERM, SIGKILL {} later, exit {}", exact(grace), crate::exit::AT_MOST);
+        let then = format!("SIGTERM, SIGKILL {} later, exit {}", exact(grace), crate::output::exit::AT_MOST);
         line(&exact(at_most), &then);
     }
     text

@@ -8,11 +8,11 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Line;
 use ratatui::widgets::Paragraph;
 
-use crate::columns::columns;
-use crate::events::Event;
-use crate::human::{harmless, time_of_day};
-use crate::look_args::Order;
-use crate::view::State;
+use crate::output::format::{harmless, time_of_day};
+use crate::output::table::columns;
+use crate::query::events::Event;
+use crate::query::listing::Order;
+use crate::query::view::State;
 
 /// Maximum number of events to keep; more than a large screen can show.
 const EVENTS: usize = 200;
@@ -162,7 +162,7 @@ mod tests {
     use ratatui::backend::TestBackend;
 
     use super::*;
-    use crate::events::What;
+    use crate::query::events::What;
 
     fn shown(screen: &Screen) -> Vec<String> {
         let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();

@@ -8,7 +8,7 @@ use leasehold::config::{Config, Overrides};
 use leasehold_witness::Trouble;
 use leasehold_witness::contender::Part;
 
-use crate::exit;
+use crate::output::exit;
 
 #[derive(Parser)]
 struct Words {
@@ -19,7 +19,9 @@ struct Words {
 /// Entry point of a contender. The environment selects the store.
 pub(crate) fn main(words: &[OsString]) -> u8 {
     let Ok(Words { part }) = Words::try_parse_from(&words[1..]) else {
-        crate::talk::complain("this flag is internal: `leasehold torture` uses it to start its contenders");
+        crate::output::printer::complain(
+            "this flag is internal: `leasehold torture` uses it to start its contenders",
+        );
         return exit::USAGE;
     };
     // Otherwise `ps` would show the process as `exe`.

@@ -9,8 +9,8 @@ use leasehold_witness::fight::{Fight, Fought};
 use leasehold_witness::handover::after_deaths;
 use serde_json::json;
 
-use crate::doctor::{checks_object, checks_text};
-use crate::human::{self, millis, rough};
+use crate::output::checks::{checks_object, checks_text};
+use crate::output::format::{self, millis, rough};
 
 /// Minimum number of contended grants for a conclusive mutual exclusion check.
 const ENOUGH: u64 = 20;
@@ -48,7 +48,7 @@ impl Verdict {
         format!(
             "{} · {} · ttl {} · seed {}\n{} processes acquired the lock {} times; {kills} were killed, \
              {freezes} frozen beyond their lease\n{}{end}",
-            human::store(store),
+            format::store(store),
             exact(plan.lasting),
             exact(plan.ttl),
             plan.seed,

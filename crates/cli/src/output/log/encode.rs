@@ -96,7 +96,7 @@ fn moment(wall: u64) -> Timestamp {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::Weight;
+    use crate::output::log::Weight;
 
     #[test]
     fn each_form_keeps_lines_apart() {

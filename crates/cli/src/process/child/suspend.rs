@@ -3,9 +3,9 @@
 use rustix::process::{Signal, kill_current_process_group};
 
 use super::Child;
-use crate::guard;
-use crate::sys::Ignored;
-use crate::terminal::{self, Placement, Terminal};
+use crate::process::guard;
+use crate::process::terminal::{self, Placement, Terminal};
+use crate::sys::ffi::Ignored;
 
 /// Ignores the signals that would stop this process while it has to renew the lease. Call it after the command has
 /// started, so that the command does not inherit that.

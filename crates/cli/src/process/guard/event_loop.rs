@@ -4,7 +4,7 @@
 //! about to expire. Its main loop has one thread, no async runtime and no store client, so that it stays
 //! small and does not share their failure modes.
 
-mod ends;
+mod child_status;
 mod kill;
 
 use std::ffi::{OsStr, OsString};
@@ -19,16 +19,17 @@ use leasehold::{BootTime, Clock, fault};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, Signal, getpid, setpgid};
 
-use super::birth;
-use super::carry::Carried;
 use super::cgroup::Shelter;
-use super::clockwork::Alarm;
 use super::kill_switch::KillSwitch;
-use super::link::{Deadline, Link, News, Order, Release};
+use super::protocol::{Deadline, Link, News, Order, Release};
+use super::spawn;
+use super::takeover::Carried;
 use super::tree::Roots;
-use crate::terminal::Placement;
-use crate::timetable::StopDeadlines;
-use crate::{exit, sys};
+use crate::output::exit;
+use crate::process::deadlines::StopDeadlines;
+use crate::process::terminal::Placement;
+use crate::sys::ffi;
+use crate::sys::timerfd::Alarm;
 
 /// A healthy `run` sends SIGTERM itself. The guard sends it only this long after the deadline.
 const FOR_RUN: Duration = Duration::from_millis(100);
@@ -57,9 +58,11 @@ const SURVIVED: [i32; 10] = [
 
 /// Entry point of the guard process. Guards one command until it or `run` has ended.
 pub(crate) fn main(words: &[OsString]) -> u8 {
-    let link = words.get(2).and_then(|word| word.to_str()?.parse().ok()).map(sys::inherited_socket);
+    let link = words.get(2).and_then(|word| word.to_str()?.parse().ok()).map(ffi::inherited_socket);
     let Some(Ok(link)) = link else {
-        crate::talk::complain("this flag is internal: `leasehold run` uses it to start its guard process");
+        crate::output::printer::complain(
+            "this flag is internal: `leasehold run` uses it to start its guard process",
+        );
         return exit::USAGE;
     };
     let command = words.iter().skip(3).skip_while(|word| *word == OsStr::new("--")).cloned().collect();
@@ -126,15 +129,15 @@ impl Guard {
         let _ = rustix::thread::set_name(c"leasehold-guard");
         let (changes, changed) = UnixStream::pair()?;
         changes.set_nonblocking(true)?;
-        sys::record_senders();
-        for number in sys::KEYBOARD.into_iter().filter(|number| !sys::is_ignored(*number)) {
+        ffi::record_senders();
+        for number in ffi::KEYBOARD.into_iter().filter(|number| !ffi::is_ignored(*number)) {
             signal_hook::low_level::pipe::register(number, changed.try_clone()?)?;
         }
         signal_hook::low_level::pipe::register(libc::SIGCHLD, changed)?;
         // Catch these signals instead of ignoring them, because the command would inherit `SIG_IGN`.
         let nobody_asks = Arc::new(AtomicBool::new(false));
         for number in SURVIVED {
-            if !sys::is_ignored(number) {
+            if !ffi::is_ignored(number) {
                 signal_hook::flag::register(number, nobody_asks.clone())?;
             }
         }
@@ -151,7 +154,7 @@ impl Guard {
             carried: None,
             on_death: None,
             switch: KillSwitch::default(),
-            sigchld_was_blocked: sys::set_blocked(libc::SIGCHLD, false),
+            sigchld_was_blocked: ffi::set_blocked(libc::SIGCHLD, false),
             settled: None,
             shelter: None,
             done: false,
@@ -219,7 +222,7 @@ impl Guard {
             let (order, descriptor) = order;
             match descriptor {
                 Some(end) if order == Order::HoldSwitch => self.switch.hold(end),
-                Some(life) => self.life = sys::pass_on(life, HIGH).ok(),
+                Some(life) => self.life = ffi::pass_on(life, HIGH).ok(),
                 None => {}
             }
             match order {
@@ -287,7 +290,7 @@ impl Guard {
         variables: &[(String, Option<String>)],
     ) {
         let Self { link, words, clock, sigchld_was_blocked, .. } = &*self;
-        let news = match birth::spawn(link, words, clock, before, placement, *sigchld_was_blocked, variables)
+        let news = match spawn::spawn(link, words, clock, before, placement, *sigchld_was_blocked, variables)
         {
             Ok(pid) => {
                 if placement == Placement::Foreground {
@@ -296,7 +299,7 @@ impl Guard {
                 }
                 self.guarded = Some(Guarded { pid, attached: false, ended: false });
                 // Readers of the command's pipes must see EOF as soon as the command exits.
-                sys::let_go_of_stdio();
+                ffi::let_go_of_stdio();
                 self.settled = Some(self.clock.now().after(SETTLED));
                 News::Started
             }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use leasehold::BootTime;
 use rustix::process::Pid;
 
-use super::link::{Carry, Deadline, News, Order, Release};
-use crate::terminal::Placement;
+use super::protocol::{Carry, Deadline, News, Order, Release};
+use crate::process::terminal::Placement;
 
 /// Size of the length prefix.
 pub(super) const HEAD: usize = 2;

@@ -1,7 +1,7 @@
 //! Fuzz properties of the frames between `run` and its guard.
 
 use super::frame::HEAD;
-use super::link::{Heard, News, Order, next_news};
+use super::protocol::{Heard, News, Order, next_news};
 
 /// Input limit. Longer input could exceed a frame's text limit once invalid UTF-8 is replaced.
 const MOST: usize = 4096;

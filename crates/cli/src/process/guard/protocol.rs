@@ -10,8 +10,8 @@ use rustix::net::sockopt::socket_peercred;
 use rustix::process::Pid;
 
 use super::frame::HEAD;
-use crate::pass;
-use crate::terminal::Placement;
+use crate::process::terminal::Placement;
+use crate::sys::fd_passing;
 
 /// When the command gets SIGTERM, and when it gets SIGKILL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -135,7 +135,7 @@ pub(super) fn next_news(bytes: &mut Vec<u8>) -> Heard {
 /// Sends an order without blocking. A full socket means hundreds of unread heartbeats, so the guard has
 /// failed.
 pub(super) fn send_order(to: impl AsFd, order: &Order, life: Option<BorrowedFd<'_>>) -> io::Result<()> {
-    pass::send(to, &order.packed(), life)
+    fd_passing::send(to, &order.packed(), life)
 }
 
 /// The guard's end of the socket pair. Reads and writes block.
@@ -167,7 +167,7 @@ impl Link {
         let mut life = None;
         let mut have = 0;
         while have < HEAD {
-            let (got, along) = pass::receive(&self.0, &mut head[have..])?;
+            let (got, along) = fd_passing::receive(&self.0, &mut head[have..])?;
             if got == 0 {
                 return Ok(None);
             }

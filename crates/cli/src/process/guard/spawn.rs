@@ -8,10 +8,10 @@ use std::process::Command;
 use leasehold::{BootTime, Clock};
 use rustix::process::Pid;
 
-use super::link::Link;
+use super::protocol::Link;
 use super::{CANNOT_GO, SIGNALLED, TOO_LATE};
-use crate::sys;
-use crate::terminal::Placement;
+use crate::process::terminal::Placement;
+use crate::sys::ffi;
 
 /// Starts the command in the process group given by `placement`. Fails if `before` has passed or `run`
 /// refuses.
@@ -30,7 +30,7 @@ pub(super) fn spawn(
         Placement::Shared(group) => group.as_raw_nonzero().get(),
         Placement::Background | Placement::Foreground => 0,
     };
-    sys::inherit_sigpipe(&mut command).args(arguments).process_group(group);
+    ffi::inherit_sigpipe(&mut command).args(arguments).process_group(group);
     for (name, value) in variables {
         match value {
             Some(value) => command.env(name, value),
@@ -38,8 +38,8 @@ pub(super) fn spawn(
         };
     }
     let (link, clock) = (link.again()?, clock.clone());
-    sys::before_exec(&mut command, placement == Placement::Foreground, move || {
-        sys::set_blocked(libc::SIGCHLD, block_sigchld);
+    ffi::before_exec(&mut command, placement == Placement::Foreground, move || {
+        ffi::set_blocked(libc::SIGCHLD, block_sigchld);
         let refuse = |number| Err(io::Error::from_raw_os_error(number));
         // `run` learns the pid here, so no signal is lost: it either cancels the start or forwards the
         // signal.
@@ -54,5 +54,5 @@ pub(super) fn spawn(
         }
     });
     let child = command.spawn()?;
-    sys::pid_of(&child).ok_or_else(|| io::ErrorKind::NotFound.into())
+    ffi::pid_of(&child).ok_or_else(|| io::ErrorKind::NotFound.into())
 }

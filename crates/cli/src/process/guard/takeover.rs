@@ -9,9 +9,10 @@ use leasehold::{BootTime, Leasehold, LockName, Token};
 use serde_json::json;
 use tokio::runtime::Runtime;
 
-use super::link::Carry;
-use crate::leases::Leases;
-use crate::{books, human};
+use super::protocol::Carry;
+use crate::context::leases::Leases;
+use crate::output::format;
+use crate::query::ledger;
 
 /// Timeout for closing the client.
 const CLOSING: Duration = Duration::from_secs(1);
@@ -68,11 +69,11 @@ impl Carried {
             // Record the killed run. It wrote no record itself, and no later run will see it as the holder.
             if let Some(age) = age {
                 let started_at =
-                    human::utc(client.clock().wall_micros().saturating_sub(human::millis(age) * 1000));
-                let (host, ms) = (&client.owner().host, human::millis(age));
+                    format::utc(client.clock().wall_micros().saturating_sub(format::millis(age) * 1000));
+                let (host, ms) = (&client.owner().host, format::millis(age));
                 let run = json!({"host": host, "token": token.get(), "started_at": started_at, "ms": ms});
                 let _ =
-                    books::event(&client, &name, &json!({"v": 1, "event": "killed", "held_by": run})).await;
+                    ledger::event(&client, &name, &json!({"v": 1, "event": "killed", "held_by": run})).await;
             }
             tokio::time::timeout(CLOSING, client.close()).await
         });

@@ -5,7 +5,7 @@ use std::process::ExitStatus;
 use leasehold::BootTime;
 
 use super::Why;
-use crate::child::Child;
+use crate::process::child::Child;
 
 /// The supervisor's state.
 #[derive(Debug, Default)]

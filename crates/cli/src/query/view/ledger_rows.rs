@@ -5,13 +5,11 @@ use std::time::Duration;
 use leasehold::config::exact;
 use leasehold::{Clock, Marker, Snapshot};
 
-use crate::beside::host_of;
-use crate::books::Look;
-use crate::history::Past;
-use crate::human::{millis, rough, utc_seconds};
-use crate::options::Once;
-use crate::pause;
-use crate::view;
+use crate::output::format::{host_of, millis, rough, utc_seconds};
+use crate::query::ledger::Look;
+use crate::query::once::Once;
+use crate::query::summary::Past;
+use crate::query::{pauses, view};
 
 /// Returns the additional rows of `status`.
 pub(crate) fn rows(
@@ -22,7 +20,7 @@ pub(crate) fn rows(
 ) -> Vec<(&'static str, String)> {
     let mut rows = Vec::new();
     if let Some(mark) = &look.paused {
-        rows.push(("paused", pause::said(mark, clock)));
+        rows.push(("paused", pauses::said(mark, clock)));
     }
     if let Some(slot) = view::slot(look, once) {
         let now = slot.done.as_ref().map_or_else(|| "not done yet".to_owned(), |mark| done(mark, clock));
@@ -73,7 +71,7 @@ fn past(past: &Past) -> String {
 /// Returns the pause or cooldown note of a lock with no holder.
 pub(crate) fn note(snapshot: &Snapshot, look: &Look) -> Option<String> {
     if let Some(mark) = &look.paused {
-        return pause::note(mark).map(|note| format!("{note:?}"));
+        return pauses::note(mark).map(|note| format!("{note:?}"));
     }
     snapshot.closed.as_ref().and_then(|closed| closed.note.text().map(str::to_owned))
 }

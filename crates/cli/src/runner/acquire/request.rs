@@ -6,9 +6,9 @@ use leasehold::config::{OnFail, Wait};
 use leasehold::{Leasehold, Lock, LockAll, LockMode, LockName, Note, Result};
 
 use super::remaining;
-use crate::leases::Leases;
-use crate::plan::Plan;
-use crate::view::reserved;
+use crate::context::leases::Leases;
+use crate::query::reservation;
+use crate::runner::plan::Plan;
 
 /// The parameters of a lease request.
 pub(crate) struct Asked<'a> {
@@ -123,11 +123,11 @@ impl Wanted {
             (Locks::One(lock), Wait::For(longest)) => lock.acquire_within(longest).await.map(Leases::from),
             (Locks::One(lock), Wait::Forever) => lock.acquire().await.map(Leases::from),
             (Locks::All(all, name), Wait::For(longest)) => Leases::of(
-                reserved::announce(&self.client, &self.names, all.acquire_within(longest)).await?,
+                reservation::announce(&self.client, &self.names, all.acquire_within(longest)).await?,
                 name,
             ),
             (Locks::All(all, name), Wait::Forever) => {
-                Leases::of(reserved::announce(&self.client, &self.names, all.acquire()).await?, name)
+                Leases::of(reservation::announce(&self.client, &self.names, all.acquire()).await?, name)
             }
         }
     }

@@ -6,11 +6,13 @@ use leasehold::config::{OnFail, OnceAfter, exact};
 use leasehold::marks::{self, SlotMarker, Written};
 use leasehold::{Error, Leasehold, Marker, Op, Period, Result, StoreError, StoreErrorKind, Token, Zone};
 
-use super::{Beside, host_of};
-use crate::account::Skipped;
-use crate::leases::Leases;
-use crate::talk::Talk;
-use crate::{books, exit, human};
+use super::Beside;
+use crate::context::leases::Leases;
+use crate::output::exit;
+use crate::output::format::{self, host_of};
+use crate::output::printer::Talk;
+use crate::query::ledger;
+use crate::runner::report::Skipped;
 
 /// Prints a warning if it is dropped unfinished, as happens when a signal ends a retry.
 struct IfInterrupted {
@@ -46,8 +48,8 @@ impl Beside<'_> {
                 "{name} was skipped: {warning}. Use --tz local to follow this host's clock\n  again    {again}"
             ));
         }
-        let (by, ago) = (human::harmless(host_of(&mark.by)), human::rough(mark.age));
-        let key = human::harmless(slot.key());
+        let (by, ago) = (format::harmless(host_of(&mark.by)), format::rough(mark.age));
+        let key = format::harmless(slot.key());
         self.talk
             .tell(format_args!("skipped, {name} is done for {key}, by {by} {ago} ago\n  again    {again}"));
     }
@@ -58,7 +60,7 @@ impl Beside<'_> {
         if let Some(once) = self.once() {
             let (period, flag) =
                 (once.spec.period(), if once.spec.is_literal() { "once-key" } else { "once" });
-            line.push_str(&format!(" --{flag} {}", human::quoted(period.to_string().as_ref())));
+            line.push_str(&format!(" --{flag} {}", format::quoted(period.to_string().as_ref())));
             let needs_zone = match period {
                 Period::Text(_) => false,
                 Period::Cron(_) => true,
@@ -110,7 +112,7 @@ impl Beside<'_> {
         match IfInterrupted::warn(self.talk, interrupted, self.mark(client, || true)).await {
             Ok(None) => {}
             Ok(Some(other)) => {
-                let by = human::harmless(host_of(&other.by));
+                let by = format::harmless(host_of(&other.by));
                 self.talk.warn(format_args!("{name} ran twice: {by} has marked the same slot as done"));
             }
             Err(error) => self.talk.warn(format_args!("{unmarked}: {error}")),
@@ -121,7 +123,7 @@ impl Beside<'_> {
     async fn mark(&self, client: &Leasehold, may_retry: impl Fn() -> bool) -> Result<Option<Marker>> {
         let token = self.account.borrow().token.and_then(Token::new);
         let (Some(once), Some(slot), Some(token)) = (self.once(), &self.slot, token) else { return Ok(None) };
-        let (name, keep) = (books::full(client, &self.plan.name)?, once.keep.unwrap_or_else(|| slot.keep()));
+        let (name, keep) = (ledger::full(client, &self.plan.name)?, once.keep.unwrap_or_else(|| slot.keep()));
         let marker = slot.marker(name, client.owner().id(), token, keep, None);
         self.marker.replace(Some(marker.clone()));
         let mut maybe_stored = false;

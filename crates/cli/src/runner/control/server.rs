@@ -21,12 +21,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::failure::Failure;
-use crate::human::millis;
-use crate::job::Held;
-use crate::leases::Leases;
-use crate::plan::Plan;
-use crate::{ancestry, ask};
+use super::client;
+use crate::context::leases::Leases;
+use crate::output::error::Failure;
+use crate::output::format::millis;
+use crate::process::job_control::Held;
+use crate::runner::plan::Plan;
+use crate::sys::procfs;
 
 /// Maximum length of a Unix socket path.
 const MOST_PATH: usize = 107;
@@ -159,8 +160,8 @@ impl Facts<'_> {
                 let same = details["token"] == token && details["store"] == self.store.as_str();
                 let asked = lease.each().find(|lease| same && details["name"] == lease.name().as_str());
                 // Check ancestry last. The result holds only while the client's ancestors are alive.
-                let yes = lease.check().is_ok()
-                    && pid.is_some_and(|pid| ancestry::descends(pid, std::process::id()));
+                let yes =
+                    lease.check().is_ok() && pid.is_some_and(|pid| procfs::descends(pid, std::process::id()));
                 let Some(lease) = asked.filter(|_| yes) else {
                     return (200, json!({"v": 1, "yes": false}));
                 };
@@ -208,7 +209,7 @@ async fn visit(
     slow: mpsc::Sender<(Asked, Reply)>,
 ) -> io::Result<()> {
     let peer = stream.peer_cred()?;
-    if !ask::is_trusted(peer.uid()) {
+    if !client::is_trusted(peer.uid()) {
         return Ok(());
     }
     let pid = peer.pid().and_then(|pid| u32::try_from(pid).ok());

@@ -8,10 +8,10 @@ use clap::Args;
 use leasehold::config::{Config, LockSettings, Origin, Setting};
 use leasehold::{Code, ConfigError, Entry, LockMode, LockName, Snapshot};
 
-use crate::exit;
-use crate::failure::Failure;
-use crate::options::OptionArgs;
-use crate::settings;
+use super::options::OptionArgs;
+use crate::context::settings;
+use crate::output::error::Failure;
+use crate::output::exit;
 
 /// The lock mode flags.
 #[derive(Debug, Clone, Default, Args)]

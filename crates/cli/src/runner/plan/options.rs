@@ -4,13 +4,13 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::config::{LockSettings, OnFail, OnPaused, OnceAfter, Origin, Setting, parse_duration};
-use leasehold::marks::{OnceSpec, PeriodSlot};
-use leasehold::{Code, ConfigError, Period, Zone};
+use leasehold::config::{LockSettings, OnFail, OnPaused, OnceAfter, Setting, parse_duration};
+use leasehold::marks::OnceSpec;
+use leasehold::{Code, ConfigError, Zone};
 
-use crate::exit;
-use crate::failure::Failure;
-use crate::report::Report;
+use crate::output::error::Failure;
+use crate::query::once::Once;
+use crate::runner::report::destination::Report;
 
 /// The scheduling and reporting flags.
 #[derive(Debug, Clone, Default, Args)]
@@ -66,16 +66,6 @@ pub(crate) struct Options {
     pub(crate) dry_run: bool,
 }
 
-/// The effective `--once` settings.
-#[derive(Debug)]
-pub(crate) struct Once {
-    pub(crate) spec: OnceSpec,
-    pub(crate) zone: Zone,
-    pub(crate) after: OnceAfter,
-    /// The marker's lifetime, if it is not the slot's default.
-    pub(crate) keep: Option<Duration>,
-}
-
 impl Options {
     /// Merges flags and config. Flags take precedence.
     pub(crate) fn new(args: OptionArgs, file: LockSettings) -> Result<Self, Failure> {
@@ -112,54 +102,8 @@ impl Options {
     }
 }
 
-impl Once {
-    /// Returns the requested period and its time zone, if any.
-    pub(crate) fn new(
-        period: Option<Period>,
-        tz: Option<String>,
-        file: &LockSettings,
-    ) -> Result<Option<Self>, Failure> {
-        Self::of(period.map(OnceSpec::from), tz, file)
-    }
-
-    /// Like [`new`](Self::new), but also accepts a key.
-    pub(crate) fn of(
-        spec: Option<OnceSpec>,
-        tz: Option<String>,
-        file: &LockSettings,
-    ) -> Result<Option<Self>, Failure> {
-        let spec: OnceSpec = match (spec, &file.once) {
-            (Some(spec), _) => spec,
-            (None, Some(setting)) => {
-                let parse = if file.once_is_key { OnceSpec::key } else { OnceSpec::from_str };
-                parse(&setting.value).map_err(|error| wrong(setting, error))?
-            }
-            (None, None) => return Ok(None),
-        };
-        let zone = match (tz, &file.tz) {
-            (Some(name), _) => name.parse()?,
-            (None, Some(setting)) => setting.value.parse().map_err(|error| wrong(setting, error))?,
-            (None, None) => spec.period().default_zone(),
-        };
-        Ok(Some(Self { spec, zone, after: OnceAfter::Success, keep: None }))
-    }
-
-    /// Returns the slot that contains this wall-clock time.
-    pub(crate) fn slot(&self, wall_micros: u64) -> PeriodSlot {
-        self.spec.slot(wall_micros, &self.zone)
-    }
-}
-
 fn value<T>(setting: Option<Setting<T>>) -> Option<T> {
     setting.map(|setting| setting.value)
-}
-
-fn wrong(setting: &Setting<String>, error: ConfigError) -> Failure {
-    let exit = if matches!(setting.origin, Origin::File { .. }) { exit::CONFIG } else { exit::USAGE };
-    let mut failure =
-        Failure::new(error.code, exit, format!("{} {}: {}", setting.origin, setting.value, error.message));
-    failure.hint = error.help;
-    failure
 }
 
 fn some_keep(text: &str) -> Result<Duration, ConfigError> {

@@ -6,8 +6,8 @@ use std::io::{self, Write as _};
 use leasehold::Code;
 use serde_json::Value;
 
-use crate::failure::Failure;
-use crate::sys;
+use crate::output::error::Failure;
+use crate::sys::ffi;
 
 /// An open report destination.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ impl Report {
                 let number = number.parse().map_err(|_| {
                     wrong(&"invalid file descriptor: expected a number", "write a descriptor such as fd:3")
                 })?;
-                sys::inherited(number)
+                ffi::inherited(number)
                     .map(File::from)
                     .map_err(|error| wrong(&error, "open it for leasehold, as in 3>report.json"))?
             }

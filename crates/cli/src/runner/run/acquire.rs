@@ -7,9 +7,10 @@ use leasehold::config::{OnBusy, Wait, exact};
 use leasehold::{Expiry, Leasehold, Result};
 
 use super::Run;
-use crate::hold::{self, silence};
-use crate::leases::Leases;
-use crate::{replace, stand_in};
+use crate::context::leases::Leases;
+use crate::context::store_activity;
+use crate::runner::wait::helper;
+use crate::runner::{acquire, replace};
 
 impl Run<'_> {
     pub(super) async fn acquire(&self, client: &Leasehold) -> Result<Leases> {
@@ -19,7 +20,7 @@ impl Run<'_> {
         if plan.busy == OnBusy::Replace {
             stopping = replace::make_way(client, plan, self.talk).await?;
         }
-        let left = plan.wait.map(|wait| hold::remaining(wait, self.clock.now().since(self.began)));
+        let left = plan.wait.map(|wait| acquire::remaining(wait, self.clock.now().since(self.began)));
         if stopping.is_empty() {
             return self.queue(client, left).await;
         }
@@ -28,7 +29,7 @@ impl Run<'_> {
         let wait_ends = async {
             stopped.as_mut().await;
             match left {
-                Some(Wait::For(left)) => tokio::time::sleep(left.max(silence::SILENT_AFTER)).await,
+                Some(Wait::For(left)) => tokio::time::sleep(left.max(store_activity::SILENT_AFTER)).await,
                 _ => std::future::pending().await,
             }
         };
@@ -46,7 +47,7 @@ impl Run<'_> {
     }
 
     async fn queue(&self, client: &Leasehold, wait: Option<Wait>) -> Result<Leases> {
-        let (answer, life) = stand_in::acquire(client, self.plan, wait, self.global, self.talk).await;
+        let (answer, life) = helper::acquire(client, self.plan, wait, self.global, self.talk).await;
         self.life.replace(life);
         answer
     }

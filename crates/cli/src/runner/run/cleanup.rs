@@ -3,13 +3,14 @@
 use leasehold::{BootTime, Error, Leasehold, Token};
 
 use super::Run;
-use crate::account::Skipped;
-use crate::failure::Failure;
-use crate::hold::{self, silence};
-use crate::leases::Leases;
-use crate::script_args::Nested;
-use crate::talk::Talk;
-use crate::{breaking, replace};
+use crate::context::leases::Leases;
+use crate::context::{connect, store_activity};
+use crate::output::error::Failure;
+use crate::output::printer::Talk;
+use crate::query::breaks;
+use crate::runner::args::Nested;
+use crate::runner::replace;
+use crate::runner::report::Skipped;
 
 impl Run<'_> {
     /// The end of the shared timeout, which starts with the first call.
@@ -22,15 +23,15 @@ impl Run<'_> {
 
     /// Counts the shared timeout as spent if `error` is an outage, which has taken one timeout already.
     pub(super) fn note_failure(&self, error: &Error) {
-        if hold::is_down(error) {
+        if connect::is_down(error) {
             self.cleanup_deadline.set(Some(self.clock.now()));
         }
     }
 
     /// Runs a request under the shared timeout. `None` if it was abandoned.
     pub(super) async fn cleanup<T>(&self, request: impl Future<Output = T>) -> Option<T> {
-        let silent_after = silence::SILENT_AFTER.min(self.plan.store.timeout.value);
-        silence::bounded(self.cleanup_deadline(), silent_after, request).await
+        let silent_after = store_activity::SILENT_AFTER.min(self.plan.store.timeout.value);
+        store_activity::bounded(self.cleanup_deadline(), silent_after, request).await
     }
 
     /// Releases a lease under which no command ran.
@@ -54,7 +55,7 @@ impl Run<'_> {
     /// Describes who broke one of the leases, if that was recorded.
     pub(super) async fn broken_by(&self, client: &Leasehold, tokens: &[Token]) -> Option<String> {
         for (name, token) in self.plan.names().zip(tokens) {
-            if let Some(text) = self.cleanup(breaking::broken_by(client, name, *token)).await? {
+            if let Some(text) = self.cleanup(breaks::broken_by(client, name, *token)).await? {
                 return Some(text);
             }
         }
@@ -62,21 +63,21 @@ impl Run<'_> {
     }
 
     /// Closes the client. A store that is down and holds nothing of ours is not waited for.
-    pub(super) async fn close(&self, client: Leasehold) {
-        if !self.requested.get() && silence::is_failing() {
+    pub(crate) async fn close(&self, client: Leasehold) {
+        if !self.requested.get() && store_activity::is_failing() {
             // Dropping it would start to close it, and the process would wait for that at exit.
             return std::mem::forget(client);
         }
         // A store that never completed a handshake was sent no claim, and `--store-down skip` is silent.
         let skipped = self.beside.account().skipped == Some(Skipped::StoreDown);
-        let quiet = skipped && self.talk.level == 0 && silence::was_never_reached();
+        let quiet = skipped && self.talk.level == 0 && store_activity::was_never_reached();
         let talk = if quiet { Talk { level: -1, ..self.talk } } else { self.talk };
-        hold::close(client, self.cleanup_deadline().since(self.clock.now()), talk).await;
+        connect::close(client, self.cleanup_deadline().since(self.clock.now()), talk).await;
     }
 
     /// Writes the history record.
     pub(crate) async fn conclude(&self, client: &Leasehold, result: &Result<u8, Failure>) {
-        let limit = self.plan.store.timeout.value + silence::MAX_OVERRUN;
+        let limit = self.plan.store.timeout.value + store_activity::MAX_OVERRUN;
         let written = self.cleanup(self.beside.conclude(client, result, limit)).await;
         // A failure has been reported already.
         if written.is_none() && result.is_ok() && self.beside.account().status.is_some() {

@@ -7,22 +7,22 @@ use std::time::Duration;
 use leasehold::config::{OnFail, exact};
 use leasehold::{BootTime, Leasehold};
 
-use crate::args::Global;
-use crate::child::{Child, NotStarted, Terms};
-use crate::exit;
-use crate::failure::Failure;
-use crate::guard::{Carry, Release};
-use crate::job::{Elsewhere, Held};
-use crate::leases::Leases;
-use crate::only_errors::{Kept, Output};
-use crate::signals::Signals;
-use crate::sock::Door;
-use crate::supervise::{self, Watch};
-use crate::terminal::{Placement, Terminal};
-use crate::timetable::StopDeadlines;
-
-use super::ends::{answer, bug, lost_failure, not_started, open_door, variables};
+use super::environment::{answer, open_door, variables};
+use super::errors::{bug, lost_failure, not_started};
 use super::{Done, NOT_RUN, Run, Started, start_guard};
+use crate::context::global::Global;
+use crate::context::leases::Leases;
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::process::child::{Child, NotStarted, Terms};
+use crate::process::deadlines::StopDeadlines;
+use crate::process::guard::{Carry, Release};
+use crate::process::job_control::{Elsewhere, Held};
+use crate::process::supervisor::{self, Watch};
+use crate::process::terminal::{Placement, Terminal};
+use crate::runner::capture::{Kept, Output};
+use crate::runner::control::server::Door;
+use crate::sys::signals::Signals;
 
 impl Run<'_> {
     /// Starts and supervises the command. Releases the lease if the command does not start.
@@ -135,7 +135,7 @@ impl Run<'_> {
             let now = clock.now();
             let table = lease.map(|lease| StopDeadlines::new(now, lease.remaining(), plan.grace));
             let before: Option<BootTime> = lease.map(|lease| now.after(lease.remaining()));
-            let deadline = table.and_then(|table| supervise::deadline(table, plan.on_lost));
+            let deadline = table.and_then(|table| supervisor::deadline(table, plan.on_lost));
             let release = carry.clone().map(|lease| self.release_on_death(lease, now));
             let terms = Terms { variables: &variables, before, deadline, life, placement, release };
             match Child::start(guard, terms, clock, signals.watch()).await {

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use leasehold::{Error, Lease, Leasehold, Reach, Token};
 
-use crate::failure::Failure;
-use crate::human::{self, rough};
-use crate::leases::Leases;
-use crate::log::Log;
-use crate::signals::Signals;
-use crate::supervise::Why;
-use crate::{exit, hold};
-
-use super::ends::lost_failure;
+use super::errors::lost_failure;
 use super::{Done, NOT_RUN, Run};
+use crate::context::leases::Leases;
+use crate::context::{connect, store_activity};
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::{self, rough};
+use crate::output::log::Log;
+use crate::process::supervisor::Why;
+use crate::sys::signals::Signals;
 
 impl Run<'_> {
     /// Runs the command under the lease, then releases the lease.
@@ -25,7 +25,7 @@ impl Run<'_> {
         signals: &mut Signals,
     ) -> Result<u8, Failure> {
         let (plan, talk) = (self.plan, self.talk);
-        let store = human::store(client.store());
+        let store = format::store(client.store());
         if let Some(signal) = signals.asked_to_end() {
             drop(lease.unused());
             return Ok(exit::signalled(signal));
@@ -61,7 +61,7 @@ impl Run<'_> {
             Err(error) => {
                 self.note_failure(&error);
                 self.give_back(lease).await;
-                return Err(hold::failure(&error, NOT_RUN, true));
+                return Err(connect::failure(&error, NOT_RUN, true));
             }
         }
         Log::ours().is_about_lease(plan.title(), Some(lease.token()), Some(lease.first().owner_id()));
@@ -108,7 +108,7 @@ impl Run<'_> {
         let interrupted = async {
             signals.next_ending().await;
             // The signal may be the one that ended the command, so the write under way gets to finish.
-            tokio::time::sleep(hold::silence::slow_request().max(Duration::from_secs(1))).await;
+            tokio::time::sleep(store_activity::slow_request().max(Duration::from_secs(1))).await;
         };
         tokio::select! {
             biased;

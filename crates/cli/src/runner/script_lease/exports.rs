@@ -7,10 +7,11 @@ use leasehold::config::{Config, Origin, StoreChoice};
 use leasehold::{LockName, Scheme, Token};
 use serde_json::{Value, json};
 
-use crate::args::Global;
-use crate::failure::Failure;
-use crate::human::shell_text;
-use crate::{nested, settings};
+use crate::context::global::Global;
+use crate::context::settings;
+use crate::output::error::Failure;
+use crate::output::format::shell_text;
+use crate::runner::nested;
 
 const STORE: &str = "LEASE_STORE";
 const NAMESPACE: &str = "LEASE_NAMESPACE";

@@ -23,7 +23,7 @@ use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::FilterFn;
 use tracing_subscriber::layer::SubscriberExt as _;
 
-use crate::talk::Talk;
+use crate::output::printer::Talk;
 
 /// How long to wait for the collector at exit.
 const PATIENCE: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@
 //! rejoins at the back of the queue when this process continues. If the stand-in fails, this process waits by
 //! itself.
 
-mod work;
+mod worker;
 
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -19,14 +19,18 @@ use leasehold::{BootTime, Clock, Error, Leasehold, LockName, Owner};
 use serde_json::{Value, json};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
-pub(crate) use work::main;
+pub(crate) use worker::main;
 
-use crate::alarm::Alarm;
-use crate::args::Global;
-use crate::leases::Leases;
-use crate::plan::Plan;
-use crate::talk::Talk;
-use crate::{child, exit, hold, pass, sys};
+use crate::context::global::Global;
+use crate::context::leases::Leases;
+use crate::output::exit;
+use crate::output::printer::Talk;
+use crate::process::child;
+use crate::runner::acquire::{self, request};
+use crate::runner::plan::Plan;
+use crate::runner::store_timeout;
+use crate::sys::timer::Alarm;
+use crate::sys::{fd_passing, ffi};
 
 /// The first argument of a stand-in process. The parser and the help do not include it.
 pub(crate) const FLAG: &str = "--stand-in";
@@ -59,9 +63,9 @@ pub(crate) async fn acquire(
     talk: Talk,
 ) -> (Result<Leases, Error>, Option<OwnedFd>) {
     let Some(wait) = wait.filter(|_| may_be_stopped()) else {
-        return (hold::acquire_within(client, plan, wait).await, None);
+        return (acquire::acquire_within(client, plan, wait).await, None);
     };
-    let asked = hold::Asked::of(plan);
+    let asked = request::Asked::of(plan);
     let wanted = match asked.wanted(client) {
         Ok(wanted) => wanted,
         Err(error) => return (Err(error), None),
@@ -70,7 +74,7 @@ pub(crate) async fn acquire(
     let start = clock.now();
     // A free lock needs no stand-in. A fair request must always go through the queue.
     if !plan.fair {
-        match hold::silence::within_wait(plan, start, Some(wait), wanted.attempt()).await {
+        match store_timeout::within_wait(plan, start, Some(wait), wanted.attempt()).await {
             Err(Error::Busy(_) | Error::Lost(_)) => {}
             answer => return (answer, None),
         }
@@ -88,13 +92,13 @@ pub(crate) async fn acquire(
         }
     }
     // Wait directly for the remaining time. If none remains, this still finds out who holds the lock.
-    let left = hold::remaining(wait, clock.now().since(start));
-    (hold::acquire_within(client, plan, Some(left)).await, None)
+    let left = acquire::remaining(wait, clock.now().since(start));
+    (acquire::acquire_within(client, plan, Some(left)).await, None)
 }
 
 /// Returns whether a user at the terminal can suspend this process.
 fn may_be_stopped() -> bool {
-    child::in_foreground() && !sys::is_ignored(libc::SIGTSTP)
+    child::in_foreground() && !ffi::is_ignored(libc::SIGTSTP)
 }
 
 /// A stand-in process and the socket connected to it.
@@ -109,7 +113,12 @@ struct StandIn {
 }
 
 impl StandIn {
-    fn start(client: &Leasehold, asked: &hold::Asked<'_>, global: &Global, talk: Talk) -> io::Result<Self> {
+    fn start(
+        client: &Leasehold,
+        asked: &request::Asked<'_>,
+        global: &Global,
+        talk: Talk,
+    ) -> io::Result<Self> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         let mut command = Command::new("/proc/self/exe");
@@ -118,7 +127,7 @@ impl StandIn {
         // Send the request before spawning, so that neither side has to wait.
         let question = question(client.owner(), asked, global).to_string();
         let length = u16::try_from(question.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
-        pass::send(&ours, &[&length.to_le_bytes()[..], question.as_bytes()].concat(), None)?;
+        fd_passing::send(&ours, &[&length.to_le_bytes()[..], question.as_bytes()].concat(), None)?;
         rustix::io::fcntl_setfd(&theirs, rustix::io::FdFlags::empty())?;
         let process = command.spawn()?;
         let link = UnixStream::from_std(ours)?;
@@ -147,7 +156,7 @@ impl StandIn {
                 [TURN] => {
                     // A handover that has begun is completed.
                     deadline = None;
-                    pass::send(&self.link, &[HERE], None)?;
+                    fd_passing::send(&self.link, &[HERE], None)?;
                 }
                 [PASSED] => {
                     deadline = until;
@@ -167,7 +176,7 @@ impl StandIn {
         let ticket = self.bytes(length.into()).await?;
         let ticket = String::from_utf8(ticket).map_err(io::Error::other)?;
         let lease = Leases::resume(client, &ticket).await.map_err(io::Error::other)?;
-        pass::send(&self.link, &[TAKEN], None)?;
+        fd_passing::send(&self.link, &[TAKEN], None)?;
         Ok(Some((lease, self.life.take())))
     }
 
@@ -176,7 +185,8 @@ impl StandIn {
         while self.heard.len() < count {
             let mut into = [0; 1024];
             let link = &self.link;
-            let (got, life) = link.async_io(Interest::READABLE, || pass::receive(link, &mut into)).await?;
+            let (got, life) =
+                link.async_io(Interest::READABLE, || fd_passing::receive(link, &mut into)).await?;
             if got == 0 {
                 return Err(io::Error::new(
                     io::ErrorKind::UnexpectedEof,
@@ -213,9 +223,9 @@ impl Drop for StandIn {
 
 /// Builds the request for the stand-in. It is not passed as arguments, because the store URL may contain a
 /// password.
-fn question(owner: &Owner, asked: &hold::Asked<'_>, global: &Global) -> Value {
+fn question(owner: &Owner, asked: &request::Asked<'_>, global: &Global) -> Value {
     let Owner { host, user, pid, program, tag } = owner;
-    let hold::Asked { name, also, share, ttl, grace, fair, note, at_least } = asked;
+    let request::Asked { name, also, share, ttl, grace, fair, note, at_least } = asked;
     let Global { store, namespace, timeout, config, .. } = global;
     let nanos = |duration: &Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
     json!({

@@ -4,11 +4,9 @@ use leasehold::config::{Config, LockSettings, Overrides, exact};
 use leasehold::marks::first_skipped_firing;
 use leasehold::{Clock, Period, Zone};
 
-use super::{Fault, parse};
-use crate::args::Command;
-use crate::options::Once;
-use crate::shell_line::Word;
-use crate::usage::Asked;
+use super::{Fault, Invocation, Parser, parse};
+use crate::commands::doctor::shell_words::Word;
+use crate::query::once::Once;
 
 /// The variables of a crontab that decide time zones.
 #[derive(Debug, Clone, Default)]
@@ -33,11 +31,12 @@ impl Zones {
 }
 
 /// Returns why `--once` would skip runs that the schedule asks for.
-pub(super) fn fault(schedule: &str, words: &[Word], zones: &Zones) -> Option<Fault> {
-    let Ok(Asked::Work(cli)) = parse(words) else { return None };
-    let has_own_config = zones.has_own_config || cli.global.config.is_some();
-    let Some(Command::Run(args)) = cli.command else { return None };
-    let (name, options) = (args.name.to_string_lossy(), args.options);
+pub(super) fn fault(schedule: &str, words: &[Word], zones: &Zones, parser: Parser) -> Option<Fault> {
+    let Ok(Some(Invocation { global, name, options: Some(options) })) = parse(words, parser) else {
+        return None;
+    };
+    let has_own_config = zones.has_own_config || global.config.is_some();
+    let name = name.to_string_lossy();
     // Do not open a config file that a crontab names: another user may have chosen the path.
     let config = if has_own_config { None } else { Config::load(Overrides::default()).ok() };
     let rules: LockSettings = config.map(|config| config.lock(&name)).unwrap_or_default();
@@ -90,7 +89,7 @@ pub(super) fn fault(schedule: &str, words: &[Word], zones: &Zones) -> Option<Fau
 mod tests {
     use std::path::Path;
 
-    use crate::cron::{Here, lines};
+    use crate::commands::doctor::crontab::{Here, lines};
 
     /// Returns the findings for one crontab line that fires in this zone.
     fn findings(zone: &str, schedule: &str, flags: &str) -> String {
@@ -102,6 +101,7 @@ mod tests {
             root: Path::new("/nowhere"),
             program: Path::new("/opt/leasehold"),
             only_told: Some("app"),
+            parser: crate::cli::usage::parse_invocation,
         };
         let (_, faults) = lines(&table, None, &here).remove(0);
         faults.iter().map(|fault| format!("{} | {}", fault.says, fault.fix)).collect()

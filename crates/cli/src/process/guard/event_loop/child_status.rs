@@ -5,9 +5,9 @@ use std::io::Read as _;
 use rustix::process::Pid;
 
 use super::{Guard, Guarded};
-use crate::guard::link::News;
-use crate::guard::{orphans, tree};
-use crate::sys::{self, Sender};
+use crate::process::guard::protocol::News;
+use crate::process::guard::{orphans, tree};
+use crate::sys::ffi::{self, Sender};
 
 impl Guard {
     pub(super) fn drain_changes(&mut self) {
@@ -32,8 +32,8 @@ impl Guard {
         let (end, left) = orphans::look(pid, &[pid]);
         // Check between polling and reporting: a signal that ended the command has reached this process by
         // now.
-        for signal in sys::KEYBOARD {
-            let typed = match sys::take_sender(signal) {
+        for signal in ffi::KEYBOARD {
+            let typed = match ffi::take_sender(signal) {
                 Sender::Terminal => true,
                 // A nested `run` relays what was typed at its own command.
                 Sender::Process(sender) => {

@@ -7,10 +7,10 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Signal, getpid, getppid, kill_process_group};
 
 use super::{Guard, Guarded};
-use crate::guard::carry::Carried;
-use crate::guard::cgroup::Shelter;
-use crate::guard::link::Release;
-use crate::guard::tree::Roots;
+use crate::process::guard::cgroup::Shelter;
+use crate::process::guard::protocol::Release;
+use crate::process::guard::takeover::Carried;
+use crate::process::guard::tree::Roots;
 
 /// Delay between rounds, because a killed process takes a moment to exit.
 const ROUND: Duration = Duration::from_millis(5);

@@ -9,20 +9,24 @@ use std::sync::Arc;
 use leasehold::config::Config;
 use leasehold::{Builder, Clock, Code, Entry, Lease, Leasehold, LockName, Lost, LostReason};
 
-use super::{is_typed, lost_failure, warn_of_ignored};
-use crate::args::Global;
-use crate::failure::Failure;
-use crate::human::{self, harmless};
-use crate::listener::Listener;
-use crate::plan::Plan;
-use crate::run::{Done, Run};
-use crate::script::exports::Exported;
-use crate::script_args::Nested;
-use crate::signals::Signals;
-use crate::supervise::Why;
-use crate::talk::Talk;
-use crate::timetable::StopDeadlines;
-use crate::{breaking, exit, hold};
+use super::{is_typed, warn_of_ignored};
+use crate::context::connect;
+use crate::context::global::Global;
+use crate::context::observer::Listener;
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::{self, harmless};
+use crate::output::printer::Talk;
+use crate::process::deadlines::StopDeadlines;
+use crate::process::supervisor::Why;
+use crate::query::breaks;
+use crate::runner::args::Nested;
+use crate::runner::plan::Plan;
+use crate::runner::run::errors::lost_failure;
+use crate::runner::run::{Done, Run};
+use crate::runner::script_lease::exports::Exported;
+use crate::runner::store_timeout;
+use crate::sys::signals::Signals;
 
 /// What an inherited lease means for a run.
 enum Found {
@@ -48,11 +52,11 @@ pub(super) async fn run(
     }
     let listener = Arc::new(Listener::new(talk));
     let search = async {
-        let client = hold::open_as(config, &plan.store, &listener, talk, Builder::detached).await?;
+        let client = connect::open_as(config, &plan.store, &listener, talk, Builder::detached).await?;
         let found = find(&client, plan, &inherited, talk).await?;
         leasehold::Result::Ok((client, found))
     };
-    let search = hold::silence::within(plan, Clock::system().now(), plan.store.timeout.value, search);
+    let search = store_timeout::within(plan, Clock::system().now(), plan.store.timeout.value, search);
     let searched = tokio::select! {
         biased;
         signal = signals.next_ending() => return Some(Ok(exit::signalled(signal))),
@@ -93,7 +97,7 @@ pub(super) async fn run(
             Some(supervise(&run, &client, lease, signals).await)
         }
     };
-    hold::close(client, plan.store.timeout.value, talk).await;
+    connect::close(client, plan.store.timeout.value, talk).await;
     result
 }
 
@@ -156,7 +160,7 @@ async fn supervise(
 ) -> Result<u8, Failure> {
     let (name, token, started) = (&run.plan.name, lease.token(), run.clock.now());
     // Without a client, the guard cannot release the lease when this process is killed.
-    let done = run.command(Some(lease.into()), None, &human::store(client.store()), signals).await;
+    let done = run.command(Some(lease.into()), None, &format::store(client.store()), signals).await;
     let (stands, ended, lease) = match done {
         Ok(Done::Ended { stands, ended, lease }) => (stands, ended, lease),
         Ok(Done::Signalled(signal)) => return Ok(exit::signalled(signal)),
@@ -174,7 +178,7 @@ async fn supervise(
         (Some(Why::Gone(reason)), _) | (None, Err(Lost { reason, .. })) => reason,
         (Some(_), _) => LostReason::Expired,
     };
-    let reason = breaking::broken_by(client, name, token).await.unwrap_or_else(|| reason.to_string());
+    let reason = breaks::broken_by(client, name, token).await.unwrap_or_else(|| reason.to_string());
     if stopped.is_none() && ended.code() != exit::OK {
         run.talk.warn(format_args!("{name}: the lease was lost before the command ended: {reason}"));
         return Ok(ended.code());

@@ -13,8 +13,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
 use super::{HERE, LEASE, PASSED, TAKEN, TURN};
-use crate::leases::Leases;
-use crate::{exit, hold, pass, sys};
+use crate::context::connect;
+use crate::context::leases::Leases;
+use crate::output::exit;
+use crate::runner::acquire::request;
+use crate::sys::{fd_passing, ffi};
 
 /// How long to wait for a response before checking whether the parent is stopped.
 const SOON: Duration = Duration::from_millis(100);
@@ -23,9 +26,11 @@ const CLOSING: Duration = Duration::from_secs(3);
 
 /// Entry point of the stand-in. Waits until the lease is handed over or the parent cancels.
 pub(crate) fn main(words: &[OsString]) -> u8 {
-    let link = words.get(2).and_then(|word| word.to_str()?.parse().ok()).map(sys::inherited_socket);
+    let link = words.get(2).and_then(|word| word.to_str()?.parse().ok()).map(ffi::inherited_socket);
     let Some(Ok(link)) = link else {
-        crate::talk::complain("this flag is internal: `leasehold run` uses it to start its queue helper");
+        crate::output::printer::complain(
+            "this flag is internal: `leasehold run` uses it to start its queue helper",
+        );
         return exit::USAGE;
     };
     // Otherwise `ps` would show the process as `exe`.
@@ -62,7 +67,7 @@ async fn stand(link: std::os::unix::net::UnixStream) -> io::Result<u8> {
         std::process::exit(exit::OK.into());
     }
     match client.close_within(CLOSING).await {
-        Err(error) if hold::may_leave_lock(&error) => Ok(exit::UNAVAILABLE),
+        Err(error) if connect::may_leave_lock(&error) => Ok(exit::UNAVAILABLE),
         _ => ended.map(|_| exit::OK),
     }
 }
@@ -106,7 +111,7 @@ async fn take_turns(client: &Leasehold, question: &Value, link: &mut UnixStream)
     let share = LockMode::from_parts(take, of).map_err(io::Error::other)?;
     let (ttl, grace, fair) = (nanos("ttl")?, nanos("grace")?, question["fair"] == true);
     let at_least = nanos("at_least")?;
-    let asked = hold::Asked { name: &name, also: &also, share, ttl, grace, fair, note: &note, at_least };
+    let asked = request::Asked { name: &name, also: &also, share, ttl, grace, fair, note: &note, at_least };
     let wanted = asked.wanted(client).map_err(io::Error::other)?;
     let for_whom = client.owner().pid;
     loop {
@@ -157,7 +162,7 @@ async fn take_turn(
     // Stop renewing before sending the ticket. With two owners, one could release the other's lease.
     lease.keep();
     let bytes = [&[LEASE][..], &length.to_le_bytes(), ticket.as_bytes()].concat();
-    pass::send(&*link, &bytes, life.as_ref().map(|life| life.as_fd()))?;
+    fd_passing::send(&*link, &bytes, life.as_ref().map(|life| life.as_fd()))?;
     if matches!(link.read_u8().await, Ok(TAKEN)) {
         return Ok(Turn::Handed);
     }

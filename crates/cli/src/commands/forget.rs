@@ -1,0 +1,85 @@
+//! `leasehold forget`: deletes a `--once` marker.
+
+use std::ffi::OsString;
+use std::str::FromStr;
+
+use clap::Args;
+use leasehold::marks::{self, OnceSpec};
+use leasehold::{Clock, MarkerKind};
+use serde_json::json;
+
+use crate::context::connect::{self, NOTHING_DONE, write_failure};
+use crate::context::global::Global;
+use crate::context::settings;
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::{harmless, quoted};
+use crate::output::printer::{Talk, print};
+use crate::query::ledger::{self, Standing};
+use crate::query::once::Once;
+
+pub(crate) const FORGET_HELP: &str = "\
+Examples:
+  leasehold forget report:daily --once daily        let today's job run again
+  leasehold forget report:daily --once 2025-06-03   delete the marker of another day
+  leasehold forget import --once order-10017        delete the marker of a key";
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ForgetArgs {
+    /// The lock
+    pub(crate) name: OsString,
+    /// A period (its current slot), a key, or a slot such as 2025-06-03
+    #[arg(long, value_name = "PERIOD|KEY", value_parser = OnceSpec::from_str)]
+    pub(crate) once: Option<OnceSpec>,
+    /// A key that is never read as a period
+    #[arg(long, value_name = "KEY", value_parser = OnceSpec::key, conflicts_with = "once")]
+    pub(crate) once_key: Option<OnceSpec>,
+    /// Time zone of the period: a name, or local [default: UTC; local for a cron expression]
+    #[arg(long, value_name = "ZONE")]
+    pub(crate) tz: Option<String>,
+}
+
+/// Deletes a `--once` marker.
+pub(crate) async fn forget(args: ForgetArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+    let ForgetArgs { name, once, once_key, tz } = args;
+    let name = settings::name(&name, global.raw_name)?;
+    let config = settings::config(global)?;
+    let Some(once) = Once::of(once.or(once_key), tz, &config.lock(name.as_str()))? else {
+        return Err(Failure::usage(
+            leasehold::Code::VALUE,
+            "nothing to forget: --once is not given, and no rule sets it",
+        )
+        .hint(format!("leasehold forget {} --once daily", quoted(name.as_str().as_ref())))
+        .also("use the same --once and --tz as the run"));
+    };
+    let (client, store) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, talk).await?;
+    let slot = once.slot(Clock::system().wall_micros());
+    let stood = marks::forget(&client, &ledger::full(&client, &name)?, &slot).await;
+    let stood = stood.map_err(|error| {
+        write_failure(&error, "the marker may or may not have been removed; run this again")
+    })?;
+    let slot = slot.key();
+    let marker = Standing { kind: MarkerKind::Once, name: ledger::full(&client, &name)? };
+    // Only for a hint: the period or zone may differ from the run's.
+    let others =
+        if stood || talk.json { Vec::new() } else { client.read_ledger(marker).await.unwrap_or_default() };
+    if talk.json {
+        print(&format!("{}\n", json!({"v": 1, "name": name.as_str(), "slot": slot, "was_done": stood})));
+    } else if talk.level >= 0 {
+        print(&if stood {
+            // "on" a date, "for" any other slot or key.
+            let when = if slot.parse::<jiff::civil::Date>().is_ok() { "on" } else { "for" };
+            format!("forgot that {name} was done {when} {slot}; the next run will run it\n")
+        } else {
+            let newest = others.first().map_or_else(String::new, |mark| {
+                format!(
+                    "  its newest marker is {}; give the same --once and --tz as the run\n",
+                    harmless(&mark.key)
+                )
+            });
+            format!("{name} is not marked as done for {slot}; there was nothing to forget\n{newest}")
+        });
+    }
+    connect::close(client, store.timeout.value, talk).await;
+    Ok(exit::OK)
+}

@@ -1,0 +1,46 @@
+//! `leasehold release`: ends a script's lease.
+
+use std::ffi::OsString;
+
+use clap::Args;
+use leasehold::Error;
+
+use crate::context::connect;
+use crate::context::global::Global;
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::rough;
+use crate::output::printer::Talk;
+use crate::runner::script_lease::Held;
+
+pub(crate) const RELEASE_HELP: &str = "\
+LEASE_NAME and LEASE_TOKEN identify the lease. To end another holder's, use `leasehold break`.
+
+Exit code: 0 released · 79 the lease had already ended · 69 the store is unreachable";
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ReleaseArgs {
+    /// The lock [default: LEASE_NAME]
+    pub(crate) name: Option<OsString>,
+}
+
+/// Releases a lease.
+pub(crate) async fn release(args: ReleaseArgs, global: &Global, talk: Talk) -> Result<u8, Failure> {
+    let held = Held::one(args.name.as_ref(), global.raw_name)?;
+    let (client, timeout) = held.open(global, talk).await?;
+    let released = match held.resume(&client).await {
+        Ok(lease) => {
+            // Resuming it has renewed it.
+            let effect = format!("the lease may remain for up to {}", rough(lease.remaining()));
+            lease.release().await.map_err(|error| match error {
+                Error::Lost(_) => held.failed(&error),
+                error => connect::failure(&error, &effect, false),
+            })
+        }
+        Err(failure) => Err(failure),
+    };
+    connect::close(client, timeout, talk).await;
+    released?;
+    talk.explain(format_args!("{}: released", held.name));
+    Ok(exit::OK)
+}

@@ -1,0 +1,11 @@
+//! What every subcommand needs: global flags, settings and a connection to the store.
+
+pub(crate) mod connect;
+pub(crate) mod global;
+pub(crate) mod leases;
+pub(crate) mod multi_store;
+pub(crate) mod observer;
+pub(crate) mod patterns;
+pub(crate) mod settings;
+pub(crate) mod store_activity;
+pub(crate) mod value_parsers;

@@ -1,0 +1,8 @@
+//! Starts, supervises and stops the command's processes.
+
+pub(crate) mod child;
+pub(crate) mod deadlines;
+pub(crate) mod guard;
+pub(crate) mod job_control;
+pub(crate) mod supervisor;
+pub(crate) mod terminal;

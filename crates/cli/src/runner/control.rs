@@ -1,0 +1,5 @@
+//! The control socket, through which a command reaches its enclosing `run`.
+
+pub(crate) mod client;
+pub(crate) mod lease_check;
+pub(crate) mod server;

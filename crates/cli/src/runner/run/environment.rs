@@ -1,0 +1,90 @@
+//! The command's environment variables and control socket.
+
+use std::time::Duration;
+
+use leasehold::{Clock, Scheme};
+
+use crate::context::leases::Leases;
+use crate::output::format::{self, millis};
+use crate::output::printer::Talk;
+use crate::process::job_control::Held;
+use crate::runner::control::server::{Door, Facts};
+use crate::runner::plan::Plan;
+use crate::runner::script_lease::exports;
+use crate::runner::{nested, systemd, traces};
+
+/// Opens the control socket. The command can run without one.
+pub(super) fn open_door(talk: Talk) -> Option<Door> {
+    match Door::open() {
+        Ok(door) => Some(door),
+        Err(error) => {
+            talk.explain(format_args!("no LEASE_SOCK for the command: {error}"));
+            None
+        }
+    }
+}
+
+/// Serves the control socket while the command runs.
+pub(super) async fn answer(door: Option<&Door>, plan: &Plan, held: &Held) {
+    match door {
+        Some(door) => {
+            let ttl = held.now().map_or(plan.ttl, |lease| granted_ttl(plan, &lease));
+            let facts = Facts { plan, store: nested::place(&plan.store), held, ttl };
+            door.serve(&facts).await;
+        }
+        None => std::future::pending().await,
+    }
+}
+
+/// Returns the command's lease variables. Without a lease, those inherited from an outer run are removed.
+pub(super) fn variables(
+    plan: &Plan,
+    lease: Option<&Leases>,
+    door: Option<&Door>,
+    clock: &Clock,
+) -> Vec<(&'static str, Option<String>)> {
+    // Wall-clock time, for display and scripts only. The deadline is enforced on the boot clock.
+    let ends =
+        |most: Duration| format::utc(clock.wall_micros().saturating_add(millis(most).saturating_mul(1000)));
+    let chain = std::env::var(nested::VARIABLE).ok();
+    let longer = door
+        .zip(lease)
+        .and_then(|(door, lease)| nested::longer(chain.as_deref(), lease.token().get(), door.path()));
+    let of_supervisor = systemd::VARIABLES.into_iter().filter(|_| plan.leads).map(|name| (name, None));
+    let of_lease = vec![
+        ("LEASE_SOCK", door.and_then(|door| door.path().to_str()).map(str::to_owned)),
+        // Keep the outer runs in the chain even if this run has no socket.
+        (nested::VARIABLE, longer.or(chain)),
+        ("LEASE_NAME", Some(plan.title())),
+        ("LEASE_TOKEN", lease.map(|lease| lease.token().to_string())),
+        ("LEASE_TOKENS", lease.and_then(|lease| tokens(plan, lease))),
+        ("LEASE_HOLDER", lease.map(|lease| lease.first().owner_id().to_owned())),
+        ("LEASE_TTL_MS", lease.map(|lease| millis(granted_ttl(plan, lease)).to_string())),
+        // Empty rather than missing, so that a script may read it under `set -u`.
+        ("LEASE_AT_MOST_AT", Some(plan.at_most.and_then(ends).unwrap_or_default())),
+    ];
+    of_lease
+        .into_iter()
+        .chain(exports::for_command())
+        .chain(of_supervisor)
+        .chain(traces::for_command())
+        .collect()
+}
+
+/// The TTL of a lease that was just granted or renewed. ZooKeeper may grant less than was requested, which shows
+/// only in the time that remains: the TTL less the library's 1% clock margin.
+fn granted_ttl(plan: &Plan, lease: &Leases) -> Duration {
+    let (requested, remaining) = (lease.first().ttl(), lease.remaining());
+    if !matches!(plan.store.url.scheme, Scheme::Zookeeper | Scheme::Zookeepers)
+        || remaining > requested / 10 * 9
+    {
+        return requested;
+    }
+    Duration::from_secs(millis(remaining * 100 / 99).div_ceil(1000)).min(requested)
+}
+
+/// Returns the value of `LEASE_TOKENS` if the run holds several locks.
+fn tokens(plan: &Plan, lease: &Leases) -> Option<String> {
+    let each = plan.names().zip(lease.each()).map(|(name, lease)| (name.as_str(), lease.token().to_string()));
+    (!plan.also.is_empty()).then(|| nested::tokens(each))
+}

@@ -1,0 +1,41 @@
+//! The errors for a command that did not start or lost its lease.
+
+use std::ffi::OsString;
+use std::io;
+use std::time::Duration;
+
+use leasehold::{Code, LockName, Token};
+
+use crate::output::error::Failure;
+use crate::output::exit;
+use crate::output::format::{self, rough};
+
+pub(super) fn lost_failure(name: &LockName, token: Option<Token>, ran: Duration, reason: &str) -> Failure {
+    let token = token.map_or_else(String::new, |token| format!(" (token {token})"));
+    let message = format!("lost {name}{token} after {}: {reason}", rough(ran));
+    let mut failure = Failure::new(Code::LOST, exit::LOST, message);
+    failure.retryable = true;
+    failure.hint("the work may be incomplete; the next run will retry it")
+}
+
+pub(super) fn not_started(command: &[OsString], error: &io::Error) -> Failure {
+    let program = command.first().map(|word| format::quoted(word)).unwrap_or_default();
+    let (exit, what) = match error.kind() {
+        io::ErrorKind::NotFound => (exit::NOT_FOUND, "not found"),
+        _ => (exit::NOT_EXECUTABLE, "cannot be executed"),
+    };
+    let failure = Failure::new(Code::NOT_STARTED, exit, format!("{program}: {what} ({error})"));
+    let there = command.first().is_some_and(|word| std::path::Path::new(word).is_file());
+    match exit {
+        exit::NOT_FOUND if there => {
+            failure.hint("the file exists: check that the interpreter on its #! line is installed")
+        }
+        exit::NOT_FOUND => failure.hint("use an absolute path; cron has a short PATH"),
+        _ => failure.hint("chmod +x makes a script executable"),
+    }
+    .row("effect", super::NOT_RUN)
+}
+
+pub(super) fn bug(message: &str) -> Failure {
+    Failure::new(Code::BUG, exit::BUG, message)
+}
