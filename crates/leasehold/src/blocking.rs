@@ -37,20 +37,20 @@
 mod builder;
 mod client;
 mod election;
-mod leader;
+mod fallback;
+mod leader_watch;
 mod lease;
 mod lease_set;
-mod lock;
-mod lock_all;
-mod migrate;
 mod mirror;
+mod multi;
+mod mutex;
 mod once;
-mod policy;
+mod pair;
+mod reentrant;
 mod run;
 mod rwlock;
-mod scope;
-mod succession;
 mod term;
+mod transfer;
 
 use std::pin::pin;
 use std::time::Duration;
@@ -58,23 +58,23 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 
 use crate::client::Client;
-use crate::nesting;
+use crate::engine::deadlock::nesting;
 
 pub use builder::Builder;
 pub use client::Leasehold;
 pub use election::Election;
-pub use leader::LeaderWatch;
+pub use fallback::{Backed, BackedLock, Held, OpenLock};
+pub use leader_watch::LeaderWatch;
 pub use lease::Lease;
 pub use lease_set::LeaseSet;
-pub use lock::Lock;
-pub use lock_all::LockAll;
-pub use migrate::{Both, LeasePair};
+pub use multi::LockAll;
+pub use mutex::Lock;
 pub use once::{Once, OnceRun};
-pub use policy::{Backed, BackedLock, Held, OpenLock};
+pub use pair::{Both, LeasePair};
+pub use reentrant::Scope;
 pub use rwlock::RwLock;
-pub use scope::Scope;
-pub use succession::HandOver;
 pub use term::Term;
+pub use transfer::HandOver;
 
 /// Blocks this thread until the future completes.
 fn wait<T>(future: impl Future<Output = T>) -> T {

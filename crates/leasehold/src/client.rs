@@ -1,6 +1,11 @@
 //! The client: a store connection and the background thread that serves its locks.
 
+pub(crate) mod builder;
+mod identity;
+pub(crate) mod ledger;
+
 use std::fmt;
+use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -9,21 +14,22 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use leasehold_core::{
-    Capabilities, Clock, Code, ConfigError, LockName, Op, Owner, Process, Reach, Result, Snapshot, Store,
+    Capabilities, Clock, Code, ConfigError, LockName, Op, Owner, Process, Reach, ReleaseMode, Result,
+    Snapshot, Store,
 };
 use tokio::sync::oneshot;
 
-use crate::builder::Builder;
+use crate::client::builder::Builder;
 use crate::config::{Config, Overrides};
+use crate::engine::panics;
+use crate::engine::release;
+use crate::engine::retry;
+use crate::engine::state::Hold;
+use crate::engine::wait_queue::{Party, Waiter};
 use crate::engine::{self, Command, Engine, Handle, Settings};
-use crate::event::{self, Event};
-use crate::hold::Hold;
-use crate::janitor;
-use crate::lock::Lock;
-use crate::open::Opened;
-use crate::panics;
-use crate::party::{Party, Waiter};
-use crate::patience;
+use crate::store::open::Opened;
+use crate::telemetry::event::Event;
+use crate::telemetry::log;
 
 /// A client for one store, and the entry point of the library. Cloning is cheap, and clones share one
 /// background thread.
@@ -90,6 +96,11 @@ impl Client {
         &self.capabilities
     }
 
+    /// Returns the client's address, which identifies it for as long as it lives.
+    pub(crate) fn id(&self) -> usize {
+        std::ptr::from_ref(self).addr()
+    }
+
     /// Returns the store's display name.
     pub(crate) fn store_name(&self) -> &str {
         &self.store_name
@@ -115,7 +126,7 @@ impl Client {
     /// Like `tell`, for local handoffs. Without observers, it logs the event directly on this thread.
     pub(crate) fn announce(&self, event: &Event) {
         if self.settings.observers.is_empty() {
-            panics::contain(|| event::trace(event));
+            panics::contain(|| log::trace(event));
         } else {
             self.tell(event.clone());
         }
@@ -131,6 +142,27 @@ impl Client {
             return Err(error);
         }
         Ok(party)
+    }
+
+    /// Releases a lease from any thread, by a local handoff if possible and otherwise through the engine. In the
+    /// latter case, returns a receiver for the store's result if `awaited` is set.
+    pub(crate) fn release_lease(
+        &self,
+        hold: &Arc<Hold>,
+        leave: ReleaseMode,
+        awaited: bool,
+    ) -> Result<Option<oneshot::Receiver<Result<()>>>> {
+        let clock = self.clock();
+        let hand_on = |party: Arc<Party>| party.hand_on(hold, clock.now(), |event| self.announce(event));
+        if let Some(next) = hold.party().filter(|_| leave == ReleaseMode::Open).and_then(hand_on) {
+            if next.is_limited {
+                self.send(Command::Look(vec![hold.watch]))?;
+            }
+            return Ok(None);
+        }
+        let (reply, answer) = if awaited { Some(oneshot::channel()).unzip() } else { (None, None) };
+        self.send(Command::Release { hold: hold.clone(), leave, reply })?;
+        Ok(answer)
     }
 
     /// Ensures that this lease's listeners are notified of its expiry even if the engine thread is blocked.
@@ -149,7 +181,7 @@ impl Client {
             Some(handle) => handle,
             None => self.start()?,
         };
-        handle.send(command).map_err(|_| janitor::ended())
+        handle.send(command).map_err(|_| release::ended())
     }
 
     pub(crate) fn check_fork(&self) -> Result<()> {
@@ -169,7 +201,7 @@ impl Client {
             let (handle, _opened) = engine::start(self.settings.clone(), Box::new(move || Ok(store)))?;
             return Ok(self.handle.get_or_init(|| handle));
         }
-        self.handle.get().ok_or_else(janitor::ended)
+        self.handle.get().ok_or_else(release::ended)
     }
 
     /// Returns the scheme of the store's URL.
@@ -193,7 +225,7 @@ impl Client {
             // The caller may have been cancelled.
             async move { drop(reply.send(work.await)) }.boxed_local()
         })))?;
-        answer.await.map_err(|_| janitor::ended())
+        answer.await.map_err(|_| release::ended())
     }
 
     /// Sleeps on the engine thread, so that public futures do not need a timer from the caller's runtime.
@@ -217,7 +249,7 @@ impl Client {
             }
             .boxed_local()
         })))?;
-        passed.await.map_err(|_| janitor::ended())
+        passed.await.map_err(|_| release::ended())
     }
 
     /// Runs a store request on the engine thread, bounded by the client's timeout.
@@ -246,7 +278,7 @@ impl Client {
         work: impl Fn(Arc<dyn Store>) -> BoxFuture<'static, Result<T>> + Send + 'static,
     ) -> Result<T> {
         let work = move |engine: Rc<Engine>| {
-            async move { patience::retry(&engine, op, name.as_ref(), || work(engine.store.clone())).await }
+            async move { retry::retry(&engine, op, name.as_ref(), || work(engine.store.clone())).await }
                 .boxed_local()
         };
         self.on_engine(work).await?
@@ -304,18 +336,6 @@ impl Leasehold {
     /// Returns a builder for a client with custom settings.
     pub fn builder() -> Builder {
         Builder::default()
-    }
-
-    /// Returns a handle to the mutex `name`. This does not contact the store. An invalid name is reported on
-    /// acquire.
-    pub fn lock(&self, name: impl AsRef<str>) -> Lock {
-        let typed = name.as_ref();
-        let name = LockName::parse(typed).and_then(|name| name.within(&self.namespace));
-        let lock = Lock::new(self.client.clone(), name);
-        match &self.config {
-            Some(config) => lock.configured(config, typed),
-            None => lock,
-        }
     }
 
     /// Returns the state of one lock, including its holders and waiters.
@@ -404,6 +424,23 @@ impl Leasehold {
         self.client.created.as_deref()
     }
 
+    /// Returns a duplicate of this client's liveness file descriptor, or `None` if the store does not use
+    /// one.
+    ///
+    /// The kernel reports the client as alive, and its [`anchored`](crate::Lock::anchored) locks stay held,
+    /// while any process has a copy open. The descriptor is close-on-exec by default.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the descriptor cannot be duplicated.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect.
+    pub async fn life(&self) -> Result<Option<OwnedFd>> {
+        self.client.ask(Op::Open, None, |store| async move { store.anchor().await }.boxed()).await
+    }
+
     /// Closes the store and stops the background thread.
     ///
     /// Waits first for the store to acknowledge pending releases, for up to the client's timeout (at least 1
@@ -449,7 +486,7 @@ impl Leasehold {
         }
         let (reply, answer) = oneshot::channel();
         self.client.send(Command::Close { within, reply })?;
-        answer.await.map_err(|_| janitor::ended())?
+        answer.await.map_err(|_| release::ended())?
     }
 }
 

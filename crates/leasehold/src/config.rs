@@ -24,8 +24,9 @@ pub mod fuzz;
 mod lock;
 mod log_to;
 mod origin;
+mod paths;
 mod pattern;
-mod places;
+pub(crate) mod period;
 mod store;
 
 use std::ffi::OsString;
@@ -40,12 +41,12 @@ use leasehold_core::{Code, ConfigError};
 pub use lock::{DEFAULT_TTL, LockSettings};
 pub use log_to::LogTo;
 pub use origin::{Origin, Setting};
+pub use paths::default_database;
 pub use pattern::Pattern;
-pub use places::default_database;
 pub use store::{DEFAULT_TIMEOUT, StoreChoice};
 
 /// An example configuration file that uses every section.
-pub const EXAMPLE: &str = include_str!("example.toml");
+pub const EXAMPLE: &str = include_str!("config/example.toml");
 
 /// Looks up an environment variable.
 type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
@@ -117,12 +118,12 @@ impl Config {
             };
             files.push(file);
         }
-        for path in places::files(lookup) {
+        for path in paths::files(lookup) {
             files.extend(File::read(&path)?);
         }
         let mut variables = ["LEASEHOLD_STORE", "LEASEHOLD_CONFIG"].into_iter();
         let empty_variable = variables.find(|name| lookup(name).is_some_and(|value| value.is_empty()));
-        Ok(Self { flags, env, empty_variable, files, database: places::database(lookup) })
+        Ok(Self { flags, env, empty_variable, files, database: paths::database(lookup) })
     }
 
     /// Returns the paths of the loaded files, in order of precedence.

@@ -1,6 +1,26 @@
 //! The engine: the client's background thread. It runs all I/O, timers, renewals and releases, so that none
 //! of them depends on which async runtime the user's program has, if any.
 
+mod acquire;
+pub(crate) mod acquire_all;
+pub(crate) mod convert;
+pub(crate) mod deadlock;
+mod dispatch;
+mod exit;
+mod expiry;
+pub(crate) mod idle;
+mod latency;
+pub(crate) mod options;
+pub(crate) mod panics;
+pub(crate) mod release;
+pub(crate) mod renew;
+pub(crate) mod retry;
+mod shutdown;
+pub(crate) mod state;
+mod tasks;
+pub(crate) mod wait_queue;
+mod wake_batch;
+
 use std::cell::Cell;
 use std::future::Future;
 use std::rc::{Rc, Weak};
@@ -15,28 +35,19 @@ use leasehold_core::{
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::bell::Bell;
-use crate::closing;
-use crate::event::{Event, Observer};
-use crate::expiry::ExpiryTimer;
-use crate::hold::Hold;
-use crate::janitor::Janitor;
-use crate::knots::{self, Knots};
-use crate::lines::Lines;
-use crate::local;
-use crate::panics;
-use crate::party::{Late, Party, Stage, Waiter};
-use crate::pursuit;
-use crate::sim::Rests;
-use crate::watchdog::{self, Watchdog};
-
-mod dispatch;
-mod exit;
-mod latency;
-mod tasks;
-
-use dispatch::Dispatcher;
-use latency::Latency;
+use self::deadlock::Knots;
+use self::dispatch::Dispatcher;
+use self::expiry::ExpiryTimer;
+use self::idle::Rests;
+use self::latency::Latency;
+use self::release::Janitor;
+use self::release::local;
+use self::renew::Watchdog;
+use self::state::Hold;
+use self::wait_queue::registry::Lines;
+use self::wait_queue::{Late, Party, Stage, Waiter};
+use self::wake_batch::Bell;
+use crate::telemetry::event::{Event, Observer};
 pub(crate) use tasks::stopped;
 
 /// How long a claim may be in flight, by the store's clock, before the store rejects it.
@@ -152,8 +163,8 @@ async fn live(
 ) {
     let engine = Rc::new_cyclic(|me| Engine::new(settings, store, me.clone()));
     let watch = engine.spawn(engine.clone().watch());
-    let doubts = engine.spawn(watchdog::doubts(engine.clone()));
-    let knots = engine.spawn(knots::watch(engine.clone()));
+    let doubts = engine.spawn(renew::doubts(engine.clone()));
+    let knots = engine.spawn(deadlock::watch(engine.clone()));
     let (mut closing, mut bound) = (None, engine.settings.timeout);
     while let Some(command) = commands.recv().await {
         if let Command::Close { within, reply } = command {
@@ -169,7 +180,7 @@ async fn live(
     while let Ok(command) = commands.try_recv() {
         engine.clone().obey(command);
     }
-    let closed = closing::close(&engine, bound).await;
+    let closed = shutdown::close(&engine, bound).await;
     watch.abort();
     doubts.abort();
     knots.abort();
@@ -178,7 +189,7 @@ async fn live(
     if let Some(reply) = closing {
         panics::contain(|| drop(reply.send(closed)));
     }
-    closing::run_out(&engine).await;
+    shutdown::run_out(&engine).await;
 }
 
 /// The client state that lives on the engine's thread.
@@ -227,7 +238,7 @@ impl Engine {
     }
 
     async fn watch(self: Rc<Self>) {
-        watchdog::watch(self).await;
+        renew::watch(self).await;
     }
 
     fn obey(self: Rc<Self>, command: Command) {
@@ -273,7 +284,7 @@ impl Engine {
     /// Starts the acquire loop if the local queue still has waiters, and otherwise removes the queue.
     pub(crate) fn go_on(self: &Rc<Self>, party: &Arc<Party>) {
         if self.settings.lines.goes_on(party) {
-            self.spawn(pursuit::pursue(self.clone(), party.clone()));
+            self.spawn(acquire::pursue(self.clone(), party.clone()));
         }
     }
 
@@ -282,7 +293,7 @@ impl Engine {
     pub(crate) async fn turn_all_away(&self) {
         let parties = self.settings.lines.close();
         for party in &parties {
-            self.fail(party, &crate::janitor::ended());
+            self.fail(party, &release::ended());
         }
         for party in parties {
             party.pursued().await;
@@ -294,7 +305,7 @@ impl Engine {
         let answer = tokio::select! {
             biased;
             answer = self.timeout_error(&late) => answer,
-            () = self.closing.cancelled() => crate::janitor::ended(),
+            () = self.closing.cancelled() => release::ended(),
         };
         // The waiter's future may have been dropped in the meantime.
         if late.waiter.ticket.fail(&answer) {
@@ -417,7 +428,7 @@ impl Drop for Engine {
     /// Fails the remaining waiters, which would otherwise wait forever.
     fn drop(&mut self) {
         for party in self.settings.lines.close() {
-            party.fail(&crate::janitor::ended());
+            party.fail(&release::ended());
         }
         // No task is left to renew these leases or to report their expiry.
         for hold in self.watchdog.unfinished() {

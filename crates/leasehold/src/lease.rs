@@ -1,5 +1,14 @@
 //! The lease: the guard of a held lock.
 
+pub(crate) mod acquire;
+mod admin;
+pub(crate) mod refcount;
+pub(crate) mod set;
+pub(crate) mod span;
+pub(crate) mod ticket;
+pub(crate) mod transfer;
+mod upgrade;
+
 use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -14,14 +23,12 @@ use tokio_util::sync::CancellationToken;
 use tracing::Span;
 
 use crate::client::Client;
+use crate::engine::release;
+use crate::engine::state::Hold;
+use crate::engine::state::status::LeaseState;
 use crate::engine::{Command, Engine};
-use crate::event;
-use crate::handover::LeaseTicket;
-use crate::hold::Hold;
-use crate::janitor;
-use crate::local;
-use crate::news::LeaseState;
-use crate::scope::{Counted, End};
+use crate::lease::refcount::{Counted, End};
+use crate::lease::ticket::LeaseTicket;
 
 /// A held lock. The lease is renewed in the background and reports when it is lost. It is released by
 /// [`release`](Lease::release) or on drop.
@@ -62,7 +69,7 @@ pub struct Lease {
 
 impl Lease {
     pub(crate) fn new(hold: Arc<Hold>, client: Arc<Client>) -> Self {
-        let span = event::lease_span(&hold);
+        let span = span::lease_span(&hold);
         Self { hold, client, released: false, counted: None, span }
     }
 
@@ -187,7 +194,7 @@ impl Lease {
         }
         let (reply, answer) = oneshot::channel();
         self.client.send(Command::Ensure { hold: self.hold.clone(), reply })?;
-        answer.await.map_err(|_| janitor::ended())??;
+        answer.await.map_err(|_| release::ended())??;
         self.check()?;
         let got = self.remaining();
         if got >= least {
@@ -297,8 +304,8 @@ impl Lease {
             }
             None => return stands.map(drop).map_err(Into::into),
         };
-        let Some(answer) = local::give_back(&self.client, &self.hold, leave, true)? else { return Ok(()) };
-        let answer = answer.await.map_err(|_| janitor::ended())?;
+        let Some(answer) = self.client.release_lease(&self.hold, leave, true)? else { return Ok(()) };
+        let answer = answer.await.map_err(|_| release::ended())?;
         stands?;
         answer
     }
@@ -316,8 +323,9 @@ impl Lease {
     pub async fn ticket(&self) -> Result<LeaseTicket> {
         self.check()?;
         let hold = self.hold.clone();
-        let look = move |engine: Rc<Engine>| async move { engine.watchdog.ticket(&hold) }.boxed_local();
-        self.client.on_engine(look).await?.ok_or_else(|| Lost::new(LostReason::Released).into())
+        let look = move |engine: Rc<Engine>| async move { engine.watchdog.credentials(&hold) }.boxed_local();
+        let (claim, tenure) = self.client.on_engine(look).await?.ok_or(Lost::new(LostReason::Released))?;
+        Ok(LeaseTicket { claim, tenure, given: false })
     }
 
     /// Stops renewing the lease without releasing it. It expires at the end of its TTL unless a client
@@ -339,14 +347,14 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        event::record_end(&self.span, &self.hold, self.released);
+        span::record_end(&self.span, &self.hold, self.released);
         if self.released || self.hold.is_forked() || fault!("no_release_on_drop") {
             return;
         }
         match self.leave(End::GiveBack(ReleaseMode::Open)) {
             // A closed client has already released what it could.
             Some(End::GiveBack(leave)) => {
-                drop(local::give_back(&self.client, &self.hold, leave, false));
+                drop(self.client.release_lease(&self.hold, leave, false));
             }
             Some(End::Keep) => self.let_go(),
             None => {}

@@ -80,74 +80,40 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![deny(unsafe_code)]
 
-mod acquire;
-mod bell;
+// Layers, from top to bottom. A module imports only from those below it.
 pub mod blocking;
-mod builder;
-mod checkup;
-mod client;
-mod closing;
-pub mod config;
-mod election;
-mod engine;
-mod event;
-mod expiry;
-mod gather;
-mod handover;
-mod hold;
-mod janitor;
-mod knots;
-mod leader;
-mod lease;
-mod lease_set;
-mod ledger;
-mod lines;
-mod local;
-mod lock;
-mod lock_all;
+
+pub mod sim;
+
+mod doctor;
+
+mod primitives;
+
 #[doc(hidden)]
 pub mod marks;
-#[cfg(feature = "metrics")]
-mod meter;
-mod migrate;
-mod nesting;
-mod news;
-mod once;
-mod open;
-mod owner;
-mod panics;
-mod party;
-mod patience;
-mod period;
-mod policy;
-mod proof;
-mod pulse;
-mod pursuit;
-mod quorum;
-mod reshape;
-mod rwlock;
-mod scope;
-mod semaphore;
-mod shape;
-pub mod sim;
-mod succession;
-mod term;
-mod terms;
-mod ticket;
-mod timer;
-mod together;
-mod upgrade;
-mod watchdog;
 
-pub use builder::Builder;
-pub use checkup::Bare;
+mod lease;
+
+mod client;
+
+mod engine;
+
+mod store;
+
+mod telemetry;
+
+pub mod config;
+
 pub use client::Leasehold;
-pub use election::{AfterTerm, Election};
-pub use event::{Event, Observer, Stuck};
-pub use handover::LeaseTicket;
-pub use leader::LeaderWatch;
+pub use client::builder::Builder;
+pub use client::ledger::AsyncLedger;
+pub use config::period::{Period, Zone};
+pub use doctor::Bare;
+pub use engine::state::status::LeaseState;
 pub use lease::Lease;
-pub use lease_set::LeaseSet;
+pub use lease::set::LeaseSet;
+pub use lease::ticket::LeaseTicket;
+pub use lease::transfer::HandOver;
 pub use leasehold_core::{
     Backoff, BootTime, Busy, Capabilities, Check, Clock, Code, ConfigError, Cooldown, Doctor, Effect, Entry,
     Error, Expiry, Fencing, Health, Holder, Ledger, LockMode, LockModeSupport, LockName, Lost, LostReason,
@@ -155,22 +121,22 @@ pub use leasehold_core::{
     Record, RecordId, RecordKind, Result, Scheme, Secret, Snapshot, StopDeadlines, Store, StoreError,
     StoreErrorKind, StoreUrl, Token, TokenSource, Unsupported, UrlError, Wake, fault,
 };
-pub use ledger::AsyncLedger;
-pub use lock::{Lock, Outcome};
-pub use lock_all::LockAll;
+pub use primitives::election::leader_watch::LeaderWatch;
+pub use primitives::election::term::Term;
+pub use primitives::election::{AfterTerm, Election};
+pub use primitives::fallback::{Backed, BackedLock, Held, OpenLock, OpenRun};
+pub use primitives::multi::LockAll;
+pub use primitives::mutex::Lock;
+pub use primitives::once::{Once, OnceOutcome, OnceRun, Remembered};
+pub use primitives::pair::{Both, LeasePair};
+pub use primitives::reentrant::Scope;
+pub use primitives::run::Outcome;
+pub use primitives::rwlock::RwLock;
+pub use store::open::{Setup, setup};
+pub use store::quorum::{Quorum, QuorumBuilder};
+pub use telemetry::event::{Event, Observer, Stuck};
 #[cfg(feature = "metrics")]
-pub use meter::Metrics;
-pub use migrate::{Both, LeasePair};
-pub use news::LeaseState;
-pub use once::{Once, OnceOutcome, OnceRun, Remembered};
-pub use open::{Setup, setup};
-pub use period::{Period, Zone};
-pub use policy::{Backed, BackedLock, Held, OpenLock, OpenRun};
-pub use quorum::{Quorum, QuorumBuilder};
-pub use rwlock::RwLock;
-pub use scope::Scope;
-pub use succession::HandOver;
-pub use term::Term;
+pub use telemetry::metrics::Metrics;
 
 // Released names. They are not deprecated, because users build with `-D warnings`.
 #[doc(hidden)]

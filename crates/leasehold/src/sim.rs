@@ -44,9 +44,9 @@
 //!
 //! This module needs no Cargo feature and adds no dependencies.
 
-mod rest;
+mod activity;
+mod fault_store;
 mod time;
-mod wire;
 
 use std::fmt;
 use std::sync::atomic::AtomicU64;
@@ -56,12 +56,11 @@ use std::time::Duration;
 use leasehold_core::{Clock, MemoryStore, Owner, Store};
 use tokio::sync::Mutex;
 
-use crate::builder::Builder;
 use crate::client::Leasehold;
+use crate::client::builder::Builder;
+use crate::engine::idle::Rests;
 use crate::lease::Lease;
-
-pub(crate) use rest::Rests;
-pub use wire::{Mishap, Wire};
+pub use fault_store::{Mishap, Wire};
 
 /// The name of the host behind [`Sim::client`].
 const FIRST: &str = "a";
@@ -178,7 +177,7 @@ impl Sim {
             tag: format!("{number:04}"),
         };
         let builder = options(Leasehold::builder()).owner(owner).clock(clock.clone()).rests(rests.clone());
-        let builder = builder.observer(Arc::new(rest::Pulse(self.0.activity.clone())));
+        let builder = builder.observer(Arc::new(activity::EventCounter(self.0.activity.clone())));
         let client = builder.store(wire.clone());
         hosts.push(Host { name: name.to_owned(), client: client.clone(), clock, wire, rests, frozen: false });
         client

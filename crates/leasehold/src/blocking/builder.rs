@@ -8,7 +8,7 @@ use leasehold_core::{Clock, Owner, Result, Store, StoreUrl};
 use super::client::Leasehold;
 use super::mirror::mirror;
 use super::wait;
-use crate::event::Observer;
+use crate::telemetry::event::Observer;
 
 /// Configures and opens a client. Blocking version of [`crate::Builder`].
 #[derive(Debug, Default)]

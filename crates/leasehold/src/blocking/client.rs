@@ -8,16 +8,16 @@ use leasehold_core::{Capabilities, Check, Clock, Holder, LockName, Owner, Result
 use super::builder::Builder;
 use super::election::Election;
 use super::lease::Lease;
-use super::lock::Lock;
-use super::lock_all::LockAll;
 use super::mirror::{both_ways, mirror};
+use super::multi::LockAll;
+use super::mutex::Lock;
 use super::once::Once;
+use super::reentrant::Scope;
 use super::rwlock::RwLock;
-use super::scope::Scope;
 use super::wait;
-use crate::checkup::Bare;
-use crate::handover::LeaseTicket;
-use crate::ledger::AsyncLedger;
+use crate::client::ledger::AsyncLedger;
+use crate::doctor::Bare;
+use crate::lease::ticket::LeaseTicket;
 use crate::sim::OnHost;
 
 /// A client for one store. Blocking version of [`crate::Leasehold`].

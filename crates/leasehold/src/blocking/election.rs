@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use leasehold_core::Result;
 
-use super::leader::LeaderWatch;
+use super::leader_watch::LeaderWatch;
 use super::mirror::{both_ways, mirror};
 use super::term::Term;
 use super::wait;
-use crate::election::{self, AfterTerm};
-use crate::nesting;
+use crate::primitives::election::{self, AfterTerm};
+use crate::primitives::run::called_under;
 
 /// A reusable handle to a leader election. Blocking version of [`crate::Election`].
 ///
@@ -68,7 +68,7 @@ impl Election {
     pub fn lead<V: AfterTerm>(&self, mut work: impl FnMut(Term) -> V) -> Result<V::Stop> {
         loop {
             let term = wait(self.0.next_term())?;
-            let verdict = nesting::called_under(&term.leases(), || work(term.view().into()));
+            let verdict = called_under(&term.leases(), || work(term.view().into()));
             if term.check().is_ok() {
                 wait(election::give_up(term));
             } else {

@@ -7,8 +7,8 @@ use leasehold_core::Result;
 use super::lease::Lease;
 use super::mirror::{both_ways, mirror};
 use super::wait;
-use crate::policy::OpenRun;
-use crate::proof::Proof;
+use crate::primitives::fallback::OpenRun;
+use crate::primitives::run::Proof;
 
 /// A fail-open lock: if the store is unreachable, the caller proceeds without a lease. Blocking version of
 /// [`crate::OpenLock`], created by [`Lock::or_open`](super::Lock::or_open).

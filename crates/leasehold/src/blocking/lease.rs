@@ -6,11 +6,11 @@ use leasehold_core::{LockMode, LockName, Lost, Result, Token};
 use tokio_util::sync::CancellationToken;
 
 use super::mirror::{both_ways, mirror};
-use super::succession::HandOver;
+use super::transfer::HandOver;
 use super::{wait, wait_within};
-use crate::handover::LeaseTicket;
-use crate::news::LeaseState;
-use crate::proof::Proof;
+use crate::engine::state::status::LeaseState;
+use crate::lease::ticket::LeaseTicket;
+use crate::primitives::run::Proof;
 use crate::sim::OnHost;
 
 /// A held lock, renewed in the background and released by [`release`](Self::release) or on drop. Blocking

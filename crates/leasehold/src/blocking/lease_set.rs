@@ -9,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 use super::lease::Lease;
 use super::mirror::mirror;
 use super::wait_within;
-use crate::news::LeaseState;
-use crate::proof::Proof;
+use crate::engine::state::status::LeaseState;
+use crate::primitives::run::Proof;
 
 /// The leases on a set of locks, released by [`release`](Self::release) or on drop. Blocking version of
 /// [`crate::LeaseSet`].

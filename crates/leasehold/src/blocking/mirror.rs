@@ -95,7 +95,7 @@ macro_rules! mirror {
         pub fn $name<T>(
             &self,
             work: impl FnOnce(&$proof) -> T,
-        ) -> leasehold_core::Result<crate::lock::Outcome<T>> {
+        ) -> leasehold_core::Result<crate::Outcome<T>> {
             crate::blocking::run::try_under(self.attempt(), work)
         }
         mirror!($twin $($rest)*);

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use leasehold_core::Result;
 
+use super::fallback::{BackedLock, OpenLock};
 use super::lease::Lease;
-use super::migrate::Both;
 use super::mirror::{both_ways, mirror};
-use super::policy::{BackedLock, OpenLock};
+use super::pair::Both;
+use super::reentrant::Scope;
 use super::run::run_under;
-use super::scope::Scope;
 
 /// A reusable handle to a lock. Blocking version of [`crate::Lock`].
 ///

@@ -11,8 +11,8 @@ use super::lease::Lease;
 use super::mirror::{both_ways, mirror};
 use super::wait;
 use crate::config::OnceAfter;
-use crate::nesting;
-use crate::once::OnceOutcome;
+use crate::primitives::once::OnceOutcome;
+use crate::primitives::run::called_under;
 
 /// A reusable handle to a job that should run once. Blocking version of [`crate::Once`].
 ///
@@ -93,7 +93,7 @@ impl Once {
         };
         let view = run.lease().view().into();
         let run = OnceRun(run, view);
-        let result = nesting::called_under(&[run.0.lease()], || work(&run));
+        let result = called_under(&[run.0.lease()], || work(&run));
         run.check()?;
         wait(self.0.end(&slot, run.0, result))
     }

@@ -8,8 +8,8 @@ use leasehold_core::{Lost, Result, Token};
 use super::lease::Lease;
 use super::mirror::{both_ways, mirror};
 use super::wait_within;
-use crate::news::LeaseState;
-use crate::proof::Proof;
+use crate::engine::state::status::LeaseState;
+use crate::primitives::run::Proof;
 
 /// A pair of locks that are held together. Blocking version of [`crate::Both`], created by
 /// [`Lock::and`](super::Lock::and).

@@ -1,7 +1,7 @@
 //! Blocking reentrant locking.
 
-use super::lock::Lock;
 use super::mirror::{both_ways, mirror};
+use super::mutex::Lock;
 
 /// An owner identity for reentrant locking. Blocking version of [`crate::Scope`].
 ///

@@ -3,20 +3,18 @@
 use leasehold_core::{Error, Result};
 
 use super::wait;
-use crate::lock::{self, Outcome};
-use crate::nesting;
-use crate::proof::Proof;
+use crate::primitives::run::{self, Outcome, Proof};
 
 /// Runs `work`, checks that the leases stayed valid, and releases them.
 pub(super) fn run_under<P: Proof, T>(proof: P, work: impl FnOnce(&P) -> T) -> Result<T> {
     let value = {
         let leases = proof.leases();
-        let work = || nesting::called_under(&leases, || work(&proof));
-        let value = lock::span_of(&leases).in_scope(work);
+        let work = || run::called_under(&leases, || work(&proof));
+        let value = run::span_of(&leases).in_scope(work);
         leases.iter().try_for_each(|lease| lease.check().map(drop))?;
         value
     };
-    wait(lock::give_back(proof))?;
+    wait(run::give_back(proof))?;
     Ok(value)
 }
 

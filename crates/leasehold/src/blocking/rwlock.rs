@@ -1,7 +1,7 @@
 //! The blocking read-write lock.
 
-use super::lock::Lock;
 use super::mirror::{both_ways, mirror};
+use super::mutex::Lock;
 
 /// A reusable handle to a read-write lock. Blocking version of [`crate::RwLock`].
 ///

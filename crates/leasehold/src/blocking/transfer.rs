@@ -6,7 +6,7 @@ use leasehold_core::{LockName, Result};
 
 use super::mirror::{both_ways, mirror};
 use super::wait_within;
-use crate::handover::LeaseTicket;
+use crate::lease::ticket::LeaseTicket;
 
 /// A pending lease transfer. Blocking version of [`crate::HandOver`], created by
 /// [`Lease::hand_over`](super::Lease::hand_over). Dropping it before the takeover releases the lease.

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use leasehold_core::{Clock, MemoryStore, Owner, Result, Store, StoreUrl};
 
+use crate::client::identity;
 use crate::client::{Client, Leasehold};
 use crate::config::DEFAULT_TIMEOUT;
+use crate::engine::idle::Rests;
+use crate::engine::release;
 use crate::engine::{self, Settings};
-use crate::event::Observer;
-use crate::open::{self, Opened};
-use crate::sim::Rests;
-use crate::{janitor, owner};
+use crate::store::open::{self, Opened};
+use crate::telemetry::event::Observer;
 
 /// Configures and opens a client.
 #[derive(Debug, Default)]
@@ -143,7 +144,7 @@ impl Builder {
             Ok(store)
         };
         let (handle, opening) = engine::start(settings.clone(), Box::new(opener))?;
-        let store = opening.await.map_err(|_| janitor::ended())??;
+        let store = opening.await.map_err(|_| release::ended())??;
         let opened = Opened { store, created: noted.try_recv().ok().flatten() };
         Ok(Leasehold { client: Client::new(opened, settings, Some(handle)), namespace, config: None })
     }
@@ -163,7 +164,7 @@ impl Builder {
 
     fn settings(self) -> (Arc<str>, Settings) {
         let Self { namespace, timeout, owner, program, observers, clock, detached: _, here, rests } = self;
-        let mut owner = owner.unwrap_or_else(owner::this_process);
+        let mut owner = owner.unwrap_or_else(identity::this_process);
         if let Some(program) = program {
             owner.program = program;
         }

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::file::parse;
+use super::period::{Period, Zone};
 use super::{Wait, exact, parse_duration};
-use crate::{Period, Zone};
 
 /// A password in a URL, which must never appear in an error.
 const SECRET: &str = ":hunter2@";

@@ -1,6 +1,6 @@
 //! The acquire loop: submits a claim, waits for its turn, and repeats until the claim is granted.
 
-mod latency;
+mod allowance;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,16 +12,16 @@ use leasehold_core::{
 };
 use tokio::sync::oneshot;
 
-use self::latency::Latency;
-use crate::bell::Call;
+use self::allowance::Latency;
 use crate::engine::Engine;
-use crate::event::Event;
-use crate::janitor::{self, GivenBack};
-use crate::local;
-use crate::party::{Party, Stage, Waiter};
-use crate::patience::Patience;
-use crate::terms::{self, Terms};
-use crate::watchdog::Tenancy;
+use crate::engine::options::{self, Terms};
+use crate::engine::release::local;
+use crate::engine::release::{self, GivenBack};
+use crate::engine::renew::Tenancy;
+use crate::engine::retry::Patience;
+use crate::engine::wait_queue::{Party, Stage, Waiter};
+use crate::engine::wake_batch::Call;
+use crate::telemetry::event::Event;
 
 /// The interval for refreshing a queue entry: three times per waiter TTL, so that the entry survives one lost
 /// request.
@@ -203,7 +203,7 @@ impl Chase<'_> {
     /// Returns whether a grant can go straight to its waiter: it has the full TTL, or ample time for its
     /// first renewal.
     fn is_usable(&self, sent: BootTime, grant: Grant) -> bool {
-        let left = terms::valid_until(sent, grant.ttl).since(self.engine.clock.now());
+        let left = options::valid_until(sent, grant.ttl).since(self.engine.clock.now());
         grant.ttl >= self.claim.ttl || self.latency.leaves_margin(left)
     }
 
@@ -291,7 +291,7 @@ impl Chase<'_> {
     async fn wait(&mut self, cursor: &Cursor, sent: BootTime) {
         let clock = &self.engine.clock;
         // The entry's lifetime may have started as soon as the claim was sent.
-        let refresh = sent.after(terms::jitter(REFRESH));
+        let refresh = sent.after(options::jitter(REFRESH));
         if self.patience.listen(self.engine, &self.claim.name, cursor, refresh).await {
             // Check the current first waiter: the original one may have left while others still wait under
             // its claim.
@@ -319,7 +319,7 @@ impl Chase<'_> {
         let Grant { token, tokens, ttl } = grant;
         let engine = self.engine;
         engine.saw(token.after(tokens.saturating_sub(1)).unwrap_or(token));
-        let until = terms::valid_until(sent, ttl);
+        let until = options::valid_until(sent, ttl);
         if engine.clock.now() >= until {
             // The grant expired before its response arrived. Release it and retry with a new id.
             return Ended::Unwanted;
@@ -358,6 +358,6 @@ impl Chase<'_> {
             return None;
         }
         let expires = self.engine.clock.now().after(self.claim.ttl.max(WAITER_TTL));
-        Some(janitor::give_back(self.engine, &self.claim, ReleaseMode::Open, expires))
+        Some(release::give_back(self.engine, &self.claim, ReleaseMode::Open, expires))
     }
 }

@@ -12,14 +12,14 @@ use leasehold_core::{
 use tokio::sync::oneshot;
 
 use crate::engine::Engine;
-use crate::event::Event;
-use crate::hold::Hold;
-use crate::janitor;
-use crate::local;
-use crate::patience::Patience;
-use crate::pursuit::new_claim;
-use crate::terms::{self, Terms};
-use crate::watchdog::Tenancy;
+use crate::engine::acquire::new_claim;
+use crate::engine::options::{self, Terms};
+use crate::engine::release;
+use crate::engine::release::local;
+use crate::engine::renew::Tenancy;
+use crate::engine::retry::Patience;
+use crate::engine::state::Hold;
+use crate::telemetry::event::Event;
 
 /// A request for several locks at once.
 #[derive(Debug)]
@@ -83,7 +83,7 @@ async fn acquire_counted(engine: &Rc<Engine>, order: Order, mut reply: oneshot::
         tokio::select! {
             biased;
             () = reply.closed() => Ok(Ended::Late),
-            () = engine.closing.cancelled() => Err(janitor::ended()),
+            () = engine.closing.cancelled() => Err(release::ended()),
             answer = run => answer,
             () = late => Ok(Ended::Late),
         }
@@ -216,7 +216,7 @@ impl Step<'_> {
                     grants.push(grant);
                 }
                 let now = engine.clock.now();
-                let holds = |grant: &Grant| now < terms::valid_until(sent, grant.ttl);
+                let holds = |grant: &Grant| now < options::valid_until(sent, grant.ttl);
                 let all = grants.len() == self.claims.len() && grants.iter().all(holds);
                 all.then_some(Ended::All(sent, grants))
             }
@@ -258,7 +258,7 @@ impl Step<'_> {
         }
         for claim in &self.claims {
             let expires = self.engine.clock.now().after(claim.ttl);
-            drop(janitor::give_back(self.engine, claim, ReleaseMode::Open, expires));
+            drop(release::give_back(self.engine, claim, ReleaseMode::Open, expires));
         }
     }
 }

@@ -16,13 +16,13 @@ use tokio::sync::{OwnedMutexGuard, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::engine::Engine;
-use crate::event::Event;
-use crate::hold::Hold;
-use crate::janitor;
-use crate::patience::Patience;
-use crate::pursuit::REFRESH;
-use crate::terms;
-use crate::watchdog;
+use crate::engine::acquire::REFRESH;
+use crate::engine::options;
+use crate::engine::release;
+use crate::engine::renew;
+use crate::engine::retry::Patience;
+use crate::engine::state::Hold;
+use crate::telemetry::event::Event;
 
 /// How long an upgrade may wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +66,7 @@ async fn grow_counted(
     tokio::select! {
         biased;
         lost = ended(hold) => drop(reply.send(Err(lost.into()))),
-        () = engine.closing.cancelled() => drop(reply.send(Err(janitor::ended()))),
+        () = engine.closing.cancelled() => drop(reply.send(Err(release::ended()))),
         () = reply.closed() => {}
         () = change.wait_ends(limit) => {
             change.stop.cancel();
@@ -232,7 +232,7 @@ impl<'a> Change<'a> {
                             return Err(Error::Busy(Box::new(busy)));
                         }
                         State::Waiting { .. } => {
-                            let until = engine.clock.now().after(terms::jitter(REFRESH));
+                            let until = engine.clock.now().after(options::jitter(REFRESH));
                             tokio::select! {
                                 _ = patience.listen(engine, &self.hold.name, &cursor, until) => {}
                                 () = self.stop.cancelled() => {}
@@ -258,7 +258,7 @@ impl<'a> Change<'a> {
 
     /// Marks the lease as lost because the store no longer has it.
     fn forgotten(&self) -> Lost {
-        watchdog::lose(self.engine, self.hold.watch, LostReason::StoreForgot);
+        renew::lose(self.engine, self.hold.watch, LostReason::StoreForgot);
         Lost::new(self.hold.reason().unwrap_or(LostReason::StoreForgot))
     }
 
@@ -355,7 +355,7 @@ impl<'a> Change<'a> {
                 Ok(state) => {
                     if state != State::Spent {
                         let expires = engine.clock.now().after(claim.ttl);
-                        drop(janitor::give_back(engine, &claim, ReleaseMode::Open, expires));
+                        drop(release::give_back(engine, &claim, ReleaseMode::Open, expires));
                     }
                     return answer(Err(self.forgotten().into()));
                 }

@@ -3,6 +3,8 @@
 //!
 //! The detector only reports, and never ends a wait: see [`Event::WaitsForItself`] and [`Event::Deadlock`].
 
+pub(crate) mod nesting;
+
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::rc::Rc;
@@ -13,10 +15,10 @@ use leasehold_core::{LockMode, LockName, fault};
 use tokio::sync::Notify;
 
 use crate::engine::Engine;
-use crate::event::{Event, Stuck};
-use crate::hold::Hold;
-use crate::nesting::{Asker, Nest};
-use crate::party::Waiter;
+use crate::engine::deadlock::nesting::{Asker, Nest};
+use crate::engine::state::Hold;
+use crate::engine::wait_queue::Waiter;
+use crate::telemetry::event::{Event, Stuck};
 
 /// Shorter waits are ignored. This matches PostgreSQL's default `deadlock_timeout`.
 const LOOK_AFTER: Duration = Duration::from_secs(1);

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock};
 
-use crate::event::{self, Event, Observer};
-use crate::panics;
+use crate::engine::panics;
+use crate::telemetry::event::{Event, Observer};
+use crate::telemetry::log;
 
 /// The engine waits for observers for at most `BUDGET` in each `WINDOW`.
 const BUDGET: Duration = Duration::from_millis(200);
@@ -60,7 +61,7 @@ impl Dispatcher {
     }
 
     pub(super) fn emit(&self, event: &Event) {
-        let heard = !self.observers.is_empty() || event::may_be_traced(event);
+        let heard = !self.observers.is_empty() || log::may_be_traced(event);
         let Some(queue) = heard.then(|| self.queue.get_or_init(|| self.start()).as_ref()).flatten() else {
             return deliver(&self.observers, event);
         };
@@ -111,7 +112,7 @@ impl Dispatcher {
 }
 
 fn deliver(observers: &[Arc<dyn Observer>], event: &Event) {
-    panics::contain(|| event::trace(event));
+    panics::contain(|| log::trace(event));
     for observer in observers {
         panics::contain(|| observer.on(event));
     }

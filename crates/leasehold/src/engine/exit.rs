@@ -13,7 +13,7 @@ use leasehold_core::{Clock, Process};
 use tokio::sync::mpsc::WeakUnboundedSender;
 
 use super::{Command, Engine, Handle};
-use crate::panics;
+use crate::engine::panics;
 
 /// The longest delay of an exit, for all clients together.
 const MAX_DELAY: Duration = Duration::from_secs(2);

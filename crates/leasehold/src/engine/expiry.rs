@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock};
 
-use crate::hold::Hold;
+use crate::engine::state::Hold;
 
 /// Minimum time between scans.
 const MIN_PAUSE: Duration = Duration::from_millis(5);

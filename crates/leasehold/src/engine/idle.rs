@@ -1,12 +1,8 @@
 //! Detects when a client's engine thread is idle, so that a simulation can wait for it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::watch;
-
-use crate::client::Client;
-use crate::event::{Event, Observer};
 
 /// Counts how often an engine thread has gone idle.
 #[derive(Debug, Clone, Default)]
@@ -29,28 +25,13 @@ impl Rests {
         move || bell.0.0.send_modify(|rests| *rests = rests.saturating_add(1))
     }
 
-    /// Waits until the engine thread has run all tasks that were ready, and those that they woke.
-    pub(super) async fn rest(&self, client: &Client) {
-        if !client.is_running() {
-            return;
-        }
-        let rests = self.0.clone();
-        let look = move |_| -> futures_util::future::LocalBoxFuture<'static, u64> {
-            Box::pin(async move { *rests.borrow() })
-        };
-        // A closed client is always idle.
-        let Ok(so_far) = client.on_engine(look).await else { return };
-        let mut rests = self.0.subscribe();
-        drop(rests.wait_for(|rests| *rests > so_far).await);
+    /// Returns how often the thread has gone idle so far.
+    pub(crate) fn count(&self) -> u64 {
+        *self.0.borrow()
     }
-}
 
-/// Counts events as activity, since each event may trigger more work.
-#[derive(Debug)]
-pub(super) struct Pulse(pub(super) Arc<AtomicU64>);
-
-impl Observer for Pulse {
-    fn on(&self, _: &Event) {
-        self.0.fetch_add(1, Ordering::SeqCst);
+    /// Waits until the thread has gone idle more than `count` times.
+    pub(crate) async fn exceeds(&self, count: u64) {
+        drop(self.0.subscribe().wait_for(|current| *current > count).await);
     }
 }

@@ -4,6 +4,8 @@
 //! Each release is retried until the store acknowledges it or the claim has expired. A claim that is tied to
 //! a live session never expires.
 
+pub(crate) mod local;
+
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
@@ -15,8 +17,8 @@ use leasehold_core::{
 use tokio::sync::{Notify, oneshot};
 
 use crate::engine::Engine;
-use crate::event::Event;
-use crate::terms;
+use crate::engine::options;
+use crate::telemetry::event::Event;
 
 /// The initial backoff. It doubles up to [`MOST`].
 const FIRST: Duration = Duration::from_millis(20);
@@ -181,7 +183,7 @@ pub(crate) fn give_back_and(
                     }
                 }
             }
-            let pause = terms::jitter(FIRST.saturating_mul(1 << tries.min(10)).min(MOST));
+            let pause = options::jitter(FIRST.saturating_mul(1 << tries.min(10)).min(MOST));
             tries += 1;
             Box::pin(engine.clock.sleep_until(engine.clock.now().after(pause))).await;
         }

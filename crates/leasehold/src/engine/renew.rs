@@ -1,4 +1,9 @@
-//! The watchdog's table of a client's leases. [`rounds`] contains the task that renews them.
+//! The watchdog's table of a client's leases. [`task`] contains the task that renews them.
+
+mod data_loss;
+mod task;
+mod timer;
+mod transfer;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,19 +14,14 @@ use leasehold_core::{BootTime, Claim, Clock, Cohort, Error, Grant, LockMode, Res
 use tokio::sync::{Notify, oneshot};
 
 use crate::engine::Engine;
-use crate::handover::LeaseTicket;
-use crate::hold::{Extended, Hold};
-use crate::panics;
-use crate::party::{Baton, Party};
-use crate::terms::{self, Limits, Terms};
+use crate::engine::options::{self, Limits, Terms};
+use crate::engine::panics;
+use crate::engine::state::{Extended, Hold};
+use crate::engine::wait_queue::{Baton, Party};
 
-mod carried;
-mod doubts;
-mod rounds;
-
-pub(crate) use carried::{adopt, give};
-pub(crate) use doubts::doubts;
-pub(crate) use rounds::{lose, watch};
+pub(crate) use data_loss::doubts;
+pub(crate) use task::{lose, watch};
+pub(crate) use transfer::{adopt, give};
 
 /// Renewals due within this window are batched into one wake-up and one round trip.
 const TOGETHER: Duration = Duration::from_millis(10);
@@ -68,7 +68,7 @@ impl Tenancy {
             since: sent,
             granted: ttl,
             sent,
-            until: terms::valid_until(sent, ttl),
+            until: options::valid_until(sent, ttl),
             renewals: 0,
             failures: 0,
             party: None,
@@ -236,8 +236,8 @@ impl Watchdog {
     /// Registers a lease for renewal.
     pub(crate) fn add(&self, hold: Arc<Hold>, tenancy: Tenancy) {
         let id = hold.watch;
-        let renew_at = tenancy.sent.after(terms::renew_after(tenancy.granted)).max(self.clock.now());
-        let look_at = rounds::too_long(&hold, &tenancy).map_or(renew_at, |end| renew_at.min(end));
+        let renew_at = tenancy.sent.after(options::renew_after(tenancy.granted)).max(self.clock.now());
+        let look_at = task::too_long(&hold, &tenancy).map_or(renew_at, |end| renew_at.min(end));
         let mut entry = Box::new(Entry {
             hold,
             tenancy,
@@ -308,11 +308,11 @@ impl Watchdog {
         party
     }
 
-    /// Returns the ticket that another process needs to continue the lease.
-    pub(crate) fn ticket(&self, hold: &Hold) -> Option<LeaseTicket> {
+    /// Returns the claim and tenure that another process needs to continue the lease.
+    pub(crate) fn credentials(&self, hold: &Hold) -> Option<(Claim, Tenure)> {
         let mut inner = self.inner.borrow_mut();
         let tenancy = &inner.entry_of(hold)?.tenancy;
-        Some(LeaseTicket::new(&tenancy.claim, &tenancy.tenure, false))
+        Some((Claim::clone(&tenancy.claim), tenancy.tenure.clone()))
     }
 
     /// Returns the live leases for which `wanted` is true, with their shares. Yields during a long scan so

@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold_core::{BootTime, Cursor, Error, LockName, Op, Result};
 
 use crate::engine::Engine;
-use crate::terms;
+use crate::engine::options;
 
 /// The initial backoff. It doubles up to [`MOST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -54,7 +54,7 @@ impl Patience {
     pub(crate) fn next(&mut self) -> Duration {
         let pause = FIRST_PAUSE.saturating_mul(1 << self.pauses.min(10)).min(MOST_PAUSE);
         self.pauses += 1;
-        terms::jitter(pause)
+        options::jitter(pause)
     }
 
     /// Sleeps until the next attempt.

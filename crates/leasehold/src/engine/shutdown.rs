@@ -5,18 +5,17 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use leasehold_core::{Error, LockName, LostReason, Op, Result, StoreError, StoreErrorKind, fault};
+use leasehold_core::{LostReason, Op, Result, fault};
 
 use crate::engine::Engine;
-use crate::event::Event;
-use crate::watchdog;
+use crate::engine::renew;
+use crate::store::leftovers::may_remain;
+use crate::telemetry::event::Event;
 
 /// The minimum time for cleanup, whatever the timeout, so that releases still reach a slow server.
 const MIN_CLEANUP: Duration = Duration::from_secs(1);
 /// The extra time for closing connections.
 const DISCONNECT: Duration = Duration::from_millis(250);
-/// An error names at most this many locks.
-const MAX_NAMED: usize = 10;
 
 /// Withdraws all waiters, waits up to `bound` for releases to be acknowledged, and closes the store.
 pub(crate) async fn close(engine: &Engine, bound: Duration) -> Result<()> {
@@ -43,30 +42,6 @@ pub(crate) async fn close(engine: &Engine, bound: Duration) -> Result<()> {
     closed.unwrap_or_else(|| Err(engine.no_answer(Op::Close, None, left)))
 }
 
-/// Returns the error that names the locks that a closed client may leave behind.
-pub(crate) fn may_remain(store: &str, locks: &BTreeMap<LockName, Duration>) -> Error {
-    let describe = |(name, remaining): (&LockName, &Duration)| {
-        let seconds = remaining.as_secs() + u64::from(remaining.subsec_nanos() > 0);
-        format!("{name} may remain locked for up to {}", minutes_and_seconds(seconds))
-    };
-    let mut parts: Vec<String> = locks.iter().take(MAX_NAMED).map(describe).collect();
-    if locks.len() > MAX_NAMED {
-        parts.push(format!("so may {} more", locks.len() - MAX_NAMED));
-    }
-    StoreError::new(StoreErrorKind::Unavailable, Op::Close, store)
-        .saying(format!("a release was not acknowledged: {}", parts.join("; ")))
-        .help("the lock expires by itself; once the store responds, `leasehold break NAME` frees it sooner")
-        .into()
-}
-
-fn minutes_and_seconds(seconds: u64) -> String {
-    match (seconds / 60, seconds % 60) {
-        (0, seconds) => format!("{seconds}s"),
-        (minutes, 0) => format!("{minutes}m"),
-        (minutes, seconds) => format!("{minutes}m{seconds}s"),
-    }
-}
-
 /// Marks the leases that are still held as endangered, and reports each as lost when it expires.
 pub(crate) async fn run_out(engine: &Rc<Engine>) {
     if fault!("closes_in_silence") {
@@ -87,7 +62,7 @@ pub(crate) async fn run_out(engine: &Rc<Engine>) {
             // A renewal that was in flight has extended it.
             ends.insert((hold.until(), id), hold);
         } else if hold.reason().is_none() {
-            watchdog::lose(engine, hold.watch, LostReason::Expired);
+            renew::lose(engine, hold.watch, LostReason::Expired);
         }
     }
 }

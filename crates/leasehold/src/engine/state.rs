@@ -1,5 +1,9 @@
 //! The state that a lease shares with the engine: its expiry and its status.
 
+pub(crate) mod heartbeat;
+mod mode;
+pub(crate) mod status;
+
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
@@ -8,11 +12,11 @@ use leasehold_core::{BootTime, Claim, Clock, LockName, Lost, LostReason, Owner, 
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::nesting::Asker;
-use crate::news::{Board, LeaseState, News, Untold};
-use crate::party::Party;
-use crate::pulse::Pulse;
-use crate::shape::Shape;
+use crate::engine::deadlock::nesting::Asker;
+use crate::engine::state::heartbeat::Pulse;
+use crate::engine::state::mode::Shape;
+use crate::engine::state::status::{Board, LeaseState, News, Untold};
+use crate::engine::wait_queue::Party;
 
 /// The id of the next tenure.
 static NEXT: AtomicU64 = AtomicU64::new(1);

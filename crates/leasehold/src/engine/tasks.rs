@@ -7,7 +7,8 @@ use leasehold_core::{Error, LockName, LostReason, Op, Result, StoreError, StoreE
 use tokio::task::JoinHandle;
 
 use super::Engine;
-use crate::{panics, watchdog};
+use crate::engine::panics;
+use crate::engine::renew;
 
 impl Engine {
     /// Spawns an essential task. If it panics, the client [stops](Self::stop).
@@ -30,7 +31,7 @@ impl Engine {
             self.fail(&party, &error);
         }
         for hold in self.watchdog.unfinished() {
-            watchdog::lose(self, hold.watch, LostReason::Expired);
+            renew::lose(self, hold.watch, LostReason::Expired);
         }
     }
 

@@ -3,7 +3,9 @@
 //! Tasks join and leave the queue directly, from any thread. The engine runs the acquire loop for whichever
 //! waiter is first at the time.
 
-mod baton;
+mod handoff;
+pub(crate) mod registry;
+pub(crate) mod reply;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,11 +15,11 @@ use leasehold_core::{BootTime, Error, LockName};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
-pub(crate) use baton::Baton;
+pub(crate) use handoff::Baton;
 
-use crate::nesting::Asker;
-use crate::terms::Terms;
-use crate::ticket::Ticket;
+use crate::engine::deadlock::nesting::Asker;
+use crate::engine::options::Terms;
+use crate::engine::wait_queue::reply::Ticket;
 
 /// A task that waits for a lock.
 #[derive(Debug, Clone)]
@@ -109,7 +111,7 @@ impl Party {
             stage: Stage::Idle,
             line: VecDeque::with_capacity(1),
             baton: None,
-            reserve: baton::RUN,
+            reserve: handoff::RUN,
             had_a_run: false,
             alarm: None,
             timekeeper: None,

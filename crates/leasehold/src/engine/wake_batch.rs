@@ -11,7 +11,7 @@ use std::task::{Poll, Waker};
 use leasehold_core::Result;
 use tokio::sync::oneshot;
 
-use crate::panics;
+use crate::engine::panics;
 
 /// A pending wake-up.
 #[derive(Debug)]

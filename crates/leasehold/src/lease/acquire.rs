@@ -9,14 +9,13 @@ use leasehold_core::{QueuePolicy, ReleaseMode, Result, fault};
 use tracing::Span;
 
 use crate::client::Client;
-use crate::event;
-use crate::hold::Hold;
+use crate::engine::deadlock::nesting::{Asker, ScopeMark};
+use crate::engine::options::Terms;
+use crate::engine::state::Hold;
+use crate::engine::wait_queue::reply::Ticket;
+use crate::engine::wait_queue::{Party, Waiter};
 use crate::lease::Lease;
-use crate::local;
-use crate::nesting::{Asker, ScopeMark};
-use crate::party::{Party, Waiter};
-use crate::terms::Terms;
-use crate::ticket::Ticket;
+use crate::lease::span;
 
 /// An acquire in progress. Dropping it leaves the queue and releases any lease granted in the meantime.
 #[derive(Debug)]
@@ -51,7 +50,7 @@ impl Acquire {
     ) -> Self {
         let seq = client.next_seq();
         let ticket = Ticket::new();
-        let span = event::acquire_span(&client, &terms, wait);
+        let span = span::acquire_span(&client, &terms, wait);
         let (scope, asked) = (None, None);
         Self { client, stage: Stage::New, ticket, seq, terms, wait, wants_busy, scope, asked, span }
     }
@@ -65,7 +64,7 @@ impl Acquire {
     fn ask(&mut self, context: &Context<'_>) -> Result<()> {
         let Terms { name, share, .. } = &*self.terms;
         let scope = self.scope.take();
-        let (asker, waits_for_itself) = Asker::now(context.waker(), &self.client, name, *share, scope);
+        let (asker, waits_for_itself) = Asker::now(context.waker(), self.client.id(), name, *share, scope);
         if waits_for_itself && !fault!("waits_for_itself") {
             // The enclosing `run` holds this lock, so waiting would deadlock. Make a single attempt instead,
             // so that the holder in the error comes from the store.
@@ -90,7 +89,7 @@ impl Acquire {
         if let (Ok(hold), Some((asker, _))) = (&answer, self.asked.take()) {
             hold.asked_by(asker);
         }
-        event::record_acquire(&self.span, &answer);
+        span::record_acquire(&self.span, &answer);
         Poll::Ready(answer.map(|hold| Lease::new(hold, self.client.clone())))
     }
 }
@@ -122,7 +121,7 @@ impl Drop for Acquire {
         // Errors are ignored: a stopped engine has nothing to release.
         if let Some(hold) = hold {
             hold.was_idle();
-            drop(local::give_back(&self.client, &hold, ReleaseMode::Open, false));
+            drop(self.client.release_lease(&hold, ReleaseMode::Open, false));
         }
         if let Some((_, party)) = self.asked.take().filter(|_| tell) {
             party.leave(self.seq);

@@ -11,9 +11,9 @@ use leasehold_core::{LockName, Lost, Result, Token};
 use tokio_util::sync::CancellationToken;
 
 use crate::client::Client;
+use crate::engine::state::status::LeaseState;
 use crate::engine::{Command, Engine};
 use crate::lease::Lease;
-use crate::news::LeaseState;
 
 /// The leases on a set of locks, each renewed in the background.
 ///

@@ -1,21 +1,20 @@
-//! Lease tickets, which carry a lease between processes, and operations on other clients' leases.
+//! Lease tickets, which carry a lease between processes.
 
 use std::fmt;
-use std::os::fd::OwnedFd;
+
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use leasehold_core::{
-    Claim, ClaimId, ConfigError, Entry, Holder, LockDelay, LockMode, LockName, Note, Op, Owner, QueuePolicy,
-    Release, ReleaseMode, Result, Tenure, Token,
+    Claim, ClaimId, ConfigError, Entry, LockDelay, LockMode, LockName, Note, Owner, QueuePolicy, Result,
+    Tenure, Token,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::client::Leasehold;
-use crate::engine::Engine;
-use crate::janitor;
+use crate::engine::{Engine, renew};
 use crate::lease::Lease;
 
 /// The credentials needed to renew and release a lease. Treat a ticket as a secret: it gives full control of
@@ -51,10 +50,6 @@ struct Written {
 }
 
 impl LeaseTicket {
-    pub(crate) fn new(claim: &Claim, tenure: &Tenure, given: bool) -> Self {
-        Self { claim: claim.clone(), tenure: tenure.clone(), given }
-    }
-
     /// Builds a ticket from a holder's entry in a snapshot.
     pub(crate) fn of(name: &LockName, entry: &Entry) -> Option<Self> {
         let token = entry.token?;
@@ -169,111 +164,10 @@ impl Leasehold {
             return Err(ConfigError::new(message).help("take it over instead of resuming it").into());
         }
         let adopt = move |engine: Rc<Engine>| {
-            async move { crate::watchdog::adopt(&engine, ticket).await }.boxed_local()
+            async move { renew::adopt(&engine, ticket.claim, ticket.tenure).await }.boxed_local()
         };
         let hold = self.client.on_engine(adopt).await??;
         Ok(Lease::new(hold, self.client.clone()))
-    }
-
-    /// Forcibly ends the lease on `name` that has `token`. Returns its holder, or `None` if there is no such
-    /// lease.
-    ///
-    /// The holder finds out at its next renewal. Until then it may run concurrently with the next holder, and
-    /// only their fencing tokens distinguish them.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the name is invalid or the store request fails.
-    ///
-    /// # Cancel safety
-    ///
-    /// If the future is dropped, the lease may have been ended.
-    pub async fn break_lease(&self, name: impl AsRef<str>, token: Token) -> Result<Option<Holder>> {
-        self.break_lease_with_cooldown(name, token, Duration::ZERO, "").await
-    }
-
-    /// Like [`break_lease`](Self::break_lease), but atomically starts a cooldown, so that the holder has time
-    /// to stop before the next one starts.
-    ///
-    /// The cooldown carries `note` and is attributed to the holder: pass that owner to
-    /// [`end_cooldown`](Self::end_cooldown). A third-party client's lock may end without a cooldown.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the name or note is invalid, or the store request fails.
-    ///
-    /// # Cancel safety
-    ///
-    /// If the future is dropped, the lease may have been ended.
-    pub async fn break_lease_with_cooldown(
-        &self,
-        name: impl AsRef<str>,
-        token: Token,
-        cooldown: Duration,
-        note: &str,
-    ) -> Result<Option<Holder>> {
-        let note = Note::parse(note).map_err(|error| {
-            ConfigError::new(error.to_string()).help("write the note as one short line of plain text")
-        })?;
-        let leave = if cooldown.is_zero() {
-            ReleaseMode::Open
-        } else {
-            ReleaseMode::Closed { lasting: cooldown, note }
-        };
-        let snapshot = self.inspect(name).await?;
-        let Some(entry) = snapshot.holders.iter().find(|holder| holder.token == Some(token)) else {
-            return Ok(None);
-        };
-        let Some(ticket) = LeaseTicket::of(&snapshot.name, entry) else { return Ok(None) };
-        let end = move |engine: Rc<Engine>| {
-            async move {
-                let expires = engine.clock.now().after(ticket.claim.ttl);
-                let given = janitor::give_back(&engine, &ticket.claim, leave, expires);
-                given.await.unwrap_or_else(|_| Err(janitor::ended()))
-            }
-            .boxed_local()
-        };
-        let ended = self.client.on_engine(end).await??;
-        let was = Holder::of(entry, self.owner());
-        Ok(was.filter(|_| ended.release == Release::Released || ended.repeated))
-    }
-
-    /// Ends a lock's cooldown early if `by` started it, and returns whether a cooldown ended.
-    ///
-    /// Pass the [`Cooldown::by`](crate::Cooldown::by) from [`inspect`](Self::inspect), so that a newer cooldown
-    /// from another owner stays in place. Holders and waiters are not affected.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the name is invalid, the store request fails, or the store does not support this
-    /// operation.
-    ///
-    /// # Cancel safety
-    ///
-    /// If the future is dropped, the cooldown may have ended.
-    pub async fn end_cooldown(&self, name: impl AsRef<str>, by: &Owner) -> Result<bool> {
-        let name = LockName::parse(name.as_ref())?.within(&self.namespace)?;
-        let (about, by) = (Some(name.clone()), by.clone());
-        self.client
-            .ask(Op::Release, about, |store| async move { store.end_cooldown(&name, &by).await }.boxed())
-            .await
-    }
-
-    /// Returns a duplicate of this client's liveness file descriptor, or `None` if the store does not use
-    /// one.
-    ///
-    /// The kernel reports the client as alive, and its [`anchored`](crate::Lock::anchored) locks stay held,
-    /// while any process has a copy open. The descriptor is close-on-exec by default.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the descriptor cannot be duplicated.
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future has no effect.
-    pub async fn life(&self) -> Result<Option<OwnedFd>> {
-        self.client.ask(Op::Open, None, |store| async move { store.anchor().await }.boxed()).await
     }
 }
 

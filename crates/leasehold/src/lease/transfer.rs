@@ -10,14 +10,14 @@ use futures_util::FutureExt;
 use leasehold_core::{ConfigError, LockName, LostReason, QueuePolicy, Result};
 use tokio::sync::oneshot;
 
-use crate::acquire::Acquire;
 use crate::client::{Client, Leasehold};
 use crate::engine::Engine;
-use crate::handover::LeaseTicket;
-use crate::hold::Hold;
+use crate::engine::options::{self, Terms};
+use crate::engine::renew;
+use crate::engine::state::Hold;
 use crate::lease::Lease;
-use crate::terms::{self, Terms};
-use crate::watchdog;
+use crate::lease::acquire::Acquire;
+use crate::lease::ticket::LeaseTicket;
 
 /// Minimum interval between checks for a completed takeover.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -80,7 +80,8 @@ impl Lease {
             let client = client.clone();
             move |engine: Rc<Engine>| {
                 async move {
-                    let (hold, ticket) = watchdog::give(&engine, &hold)?;
+                    let (hold, claim, tenure) = renew::give(&engine, &hold)?;
+                    let ticket = LeaseTicket { claim, tenure, given: true };
                     // Wrap the hold in a lease now, so that it is released if the caller was cancelled.
                     Ok(HandOver { lease: Lease::new(hold, client), ticket })
                 }
@@ -188,7 +189,7 @@ impl Leasehold {
             share: claim.share,
             turn: QueuePolicy::Now,
             ttl: claim.ttl,
-            grace: terms::default_grace(claim.ttl),
+            grace: options::default_grace(claim.ttl),
             max_hold: None,
             anchored: claim.anchored,
             aftermath: claim.aftermath,

@@ -6,10 +6,10 @@ use futures_util::FutureExt;
 use leasehold_core::{Error, LockMode, Result, Token};
 use tokio::sync::oneshot;
 
+use crate::engine::convert::{self, Wait};
+use crate::engine::release;
 use crate::engine::{Command, Engine};
-use crate::janitor;
 use crate::lease::Lease;
-use crate::reshape::{self, Wait};
 
 impl Lease {
     /// Returns the lock mode: [`LockMode::EXCLUSIVE`], a read mode, or a number of permits.
@@ -162,9 +162,9 @@ impl Lease {
         hold.check()?;
         let (reply, answer) = oneshot::channel();
         let hold = hold.clone();
-        let shrink = move |engine: std::rc::Rc<Engine>| reshape::shrink(engine, hold, reply).boxed_local();
+        let shrink = move |engine: std::rc::Rc<Engine>| convert::shrink(engine, hold, reply).boxed_local();
         client.send(Command::Run(Box::new(shrink)))?;
-        answer.await.map_err(|_| janitor::ended())?
+        answer.await.map_err(|_| release::ended())?
     }
 
     async fn grow(&mut self, wait: Wait) -> Result<Token> {
@@ -172,9 +172,9 @@ impl Lease {
         hold.check()?;
         let (reply, answer) = oneshot::channel();
         let hold = hold.clone();
-        let grow = move |engine: std::rc::Rc<Engine>| reshape::grow(engine, hold, wait, reply).boxed_local();
+        let grow = move |engine: std::rc::Rc<Engine>| convert::grow(engine, hold, wait, reply).boxed_local();
         client.send(Command::Run(Box::new(grow)))?;
-        let grown = answer.await.map_err(|_| janitor::ended())??;
+        let grown = answer.await.map_err(|_| release::ended())??;
         // No await separates the result from this acknowledgement, so a dropped future never accepts the
         // upgrade.
         let _heard = grown.taken.send(());

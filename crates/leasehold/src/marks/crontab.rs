@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::period::cron::Schedule;
-use crate::period::{Period, Zone, format_in, timestamp};
+use crate::config::period::cron::Schedule;
+use crate::config::period::{Period, Zone, format_in, timestamp};
 
 const YEAR_SECONDS: i64 = 366 * 86_400;
 /// Enough for a year of hourly firings.

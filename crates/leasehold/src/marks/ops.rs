@@ -7,8 +7,8 @@ use leasehold_core::{Error, Ledger, LockName, Marker, MarkerKind, MarkerOutcome,
 
 use super::slot::{PeriodSlot, SlotMarker, is_alias, is_old};
 use crate::client::Leasehold;
-use crate::ledger::AsyncLedger;
-use crate::terms;
+use crate::client::ledger::AsyncLedger;
+use crate::engine::options;
 
 /// The delay before the first retry. It doubles up to [`MAX_BACKOFF`].
 const FIRST_BACKOFF: Duration = Duration::from_millis(20);
@@ -147,7 +147,7 @@ async fn persist<T: Send + 'static>(
             Err(error) if error.is_retryable() || error.outcome_unknown() => error,
             result => return result,
         };
-        if client.client.pause(terms::jitter(backoff)).await.is_err() || !retry(&error) {
+        if client.client.pause(options::jitter(backoff)).await.is_err() || !retry(&error) {
             return Err(error);
         }
         backoff = backoff.saturating_mul(2).min(MAX_BACKOFF);

@@ -13,8 +13,8 @@ use leasehold_core::{LockName, Marker, MarkerKind, Token};
 use serde_json::{Value, json};
 
 use super::OnceSpec;
-use crate::period::cron::Schedule;
-use crate::period::{Period, Zone, format_in, hour_key, timestamp};
+use crate::config::period::cron::Schedule;
+use crate::config::period::{Period, Zone, format_in, hour_key, timestamp};
 
 const ALIAS: &str = "alias";
 /// The maximum by which a store overstates a marker's age. etcd reports whole seconds.

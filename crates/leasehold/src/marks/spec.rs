@@ -5,7 +5,7 @@ use std::str::FromStr;
 use leasehold_core::ConfigError;
 
 use super::PeriodSlot;
-use crate::period::{Period, Zone, lookalike};
+use crate::config::period::{Period, Zone, lookalike};
 
 /// The value of `--once` or `--once-key`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,5 +1,8 @@
 //! Leader election. Each leader's term ends before the next one can start.
 
+pub(crate) mod leader_watch;
+pub(crate) mod term;
+
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::pin::pin;
@@ -10,11 +13,11 @@ use futures_util::future::Either;
 use leasehold_core::{LockName, NameError, Queueing, Result};
 
 use crate::client::{Client, Leasehold};
-use crate::leader::LeaderWatch;
-use crate::lock::{Lock, first_of, while_valid};
-use crate::nesting;
-use crate::term::Term;
-use crate::terms;
+use crate::engine::options;
+use crate::primitives::election::leader_watch::LeaderWatch;
+use crate::primitives::election::term::Term;
+use crate::primitives::mutex::Lock;
+use crate::primitives::run::{first_of, polled_under, while_valid};
 
 /// How long to wait before campaigning again after the store has failed for longer than the client's timeout.
 const STORE_PAUSE: Duration = Duration::from_secs(1);
@@ -144,7 +147,7 @@ impl Election {
                 // unprotected.
                 let over = pin!(term.ends());
                 let leases = term.leases();
-                let work = pin!(nesting::polled_under(&leases, work(term.view())));
+                let work = pin!(polled_under(&leases, work(term.view())));
                 match first_of(over, while_valid(work, || term.check().map(drop))).await {
                     Either::Left(_) => None,
                     Either::Right(verdict) => verdict.ok(),
@@ -168,8 +171,8 @@ impl Election {
         loop {
             match self.campaign().await {
                 Err(error) if error.is_retryable() || error.outcome_unknown() => {
-                    tracing::warn!(%error, "cannot campaign now, trying again");
-                    self.client.pause(terms::jitter(STORE_PAUSE)).await?;
+                    tracing::warn!(target: "leasehold::election", %error, "cannot campaign now, trying again");
+                    self.client.pause(options::jitter(STORE_PAUSE)).await?;
                 }
                 answer => return answer,
             }
@@ -204,7 +207,7 @@ impl Election {
 pub(crate) async fn give_up(term: Term) {
     let (name, token) = (term.name().clone(), term.token());
     if let Err(error) = term.resign().await {
-        tracing::warn!(%name, %token, %error, "the work is done, but resigning failed");
+        tracing::warn!(target: "leasehold::election", %name, %token, %error, "the work is done, but resigning failed");
     }
 }
 

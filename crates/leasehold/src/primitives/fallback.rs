@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use leasehold_core::{Busy, Error, LockName, Result, StoreErrorKind, fault};
 
-use crate::event::Event;
 use crate::lease::Lease;
-use crate::lock::{self, Lock, Outcome};
+use crate::primitives::mutex::Lock;
+use crate::primitives::run::{self, Outcome};
+use crate::telemetry::event::Event;
 
 /// A fail-open lock: if the store is unreachable, the caller proceeds without a lease.
 ///
@@ -271,11 +272,11 @@ impl OpenLock {
 
 async fn run_held<T>(held: Held, work: impl AsyncFnOnce(&Held) -> T) -> Result<T> {
     let value = match held.lease() {
-        Some(lease) => lock::work_under(&[lease], work(&held)).await?,
+        Some(lease) => run::work_under(&[lease], work(&held)).await?,
         None => work(&held).await,
     };
     if let Held::Lease(lease) = held {
-        lock::give_back(lease).await?;
+        run::give_back(lease).await?;
     }
     Ok(value)
 }
@@ -387,7 +388,7 @@ impl BackedLock {
 }
 
 async fn run_backed<T>(backed: Backed, work: impl AsyncFnOnce(&Backed) -> T) -> Result<T> {
-    let value = lock::work_under(&[backed.lease()], work(&backed)).await?;
-    lock::give_back(backed.into_lease()).await?;
+    let value = run::work_under(&[backed.lease()], work(&backed)).await?;
+    run::give_back(backed.into_lease()).await?;
     Ok(value)
 }

@@ -1,14 +1,17 @@
 //! The multi-lock: acquires all of a set of locks, or none.
 
+mod acquire;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{ConfigError, Error, Result};
 
+use self::acquire::Asks;
 use crate::client::{Client, Leasehold};
-use crate::gather::{self, Asks};
-use crate::lease_set::LeaseSet;
-use crate::lock::{Lock, Outcome, run_under};
+use crate::lease::set::LeaseSet;
+use crate::primitives::mutex::Lock;
+use crate::primitives::run::{Outcome, run_under};
 
 /// Maximum number of locks in one set.
 const MOST: usize = 64;
@@ -129,7 +132,7 @@ impl LockAll {
         }
         let now = matches!(asks, Asks::Tries { .. });
         let terms = self.locks.iter().map(|lock| lock.terms(now)).collect::<Result<Vec<_>>>()?;
-        let leases = gather::gather(&self.client, gather::in_order(terms), asks).await?;
+        let leases = acquire::gather(&self.client, acquire::in_order(terms), asks).await?;
         Ok(LeaseSet::new(self.client.clone(), self.namespace.clone(), leases))
     }
 

@@ -1,27 +1,19 @@
 //! The lock handle, its options and its acquire methods.
 
-use std::future::{Future, poll_fn};
-use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::future::{Either, select};
 use leasehold_core::{
-    Busy, ConfigError, Error, LockDelay, LockMode, LockName, Lost, LostReason, NameError, Note, NoteError,
-    QueuePolicy, Result,
+    ConfigError, Error, LockDelay, LockMode, LockName, NameError, Note, NoteError, QueuePolicy, Result,
 };
-use tracing::{Instrument, Span};
 
-use crate::acquire::Acquire;
-use crate::client::Client;
+use crate::client::{Client, Leasehold};
 use crate::config::{Config, DEFAULT_TTL};
-use crate::event;
+use crate::engine::options::{self, Terms};
 use crate::lease::Lease;
-use crate::nesting;
-use crate::proof::Proof;
-use crate::scope::Scope;
-use crate::terms::{self, Terms};
+use crate::lease::acquire::Acquire;
+use crate::primitives::reentrant::Scope;
+use crate::primitives::run::{Outcome, run_under};
 
 /// A handle to a lock: its name and options such as the TTL. The handle holds nothing itself and can be
 /// reused.
@@ -56,13 +48,18 @@ pub struct Lock {
     terms: [OnceLock<Arc<Terms>>; 2],
 }
 
-/// The result of [`Lock::try_run`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome<T> {
-    /// The closure ran and returned this value.
-    Ran(T),
-    /// The lock was busy, so the closure did not run.
-    Skipped(Box<Busy>),
+impl Leasehold {
+    /// Returns a handle to the mutex `name`. This does not contact the store. An invalid name is reported on
+    /// acquire.
+    pub fn lock(&self, name: impl AsRef<str>) -> Lock {
+        let typed = name.as_ref();
+        let name = LockName::parse(typed).and_then(|name| name.within(&self.namespace));
+        let lock = Lock::new(self.client.clone(), name);
+        match &self.config {
+            Some(config) => lock.configured(config, typed),
+            None => lock,
+        }
+    }
 }
 
 impl Lock {
@@ -215,7 +212,7 @@ impl Lock {
                 (false, false) => QueuePolicy::Any,
             },
             ttl,
-            grace: self.grace.unwrap_or_else(|| terms::default_grace(ttl)),
+            grace: self.grace.unwrap_or_else(|| options::default_grace(ttl)),
             max_hold: self.max_hold,
             anchored: self.anchored,
             aftermath: self.aftermath,
@@ -401,80 +398,5 @@ impl Lock {
             Err(Error::Busy(busy)) => Ok(Outcome::Skipped(busy)),
             Err(error) => Err(error),
         }
-    }
-}
-
-/// Runs `work` until it finishes or a lease is lost, then releases the leases.
-pub(crate) async fn run_under<P: Proof, T>(proof: P, work: impl AsyncFnOnce(&P) -> T) -> Result<T> {
-    let value = work_under(&proof.leases(), work(&proof)).await?;
-    give_back(proof).await?;
-    Ok(value)
-}
-
-/// Polls `work` until it finishes or one of the leases is lost. A loss drops `work`.
-pub(crate) async fn work_under<T>(leases: &[&Lease], work: impl Future<Output = T>) -> Result<T, Lost> {
-    // Poll the loss first: work that finishes at the same moment counts as unprotected.
-    let lost = pin!(first_lost(leases));
-    let work = pin!(nesting::polled_under(leases, work.instrument(span_of(leases))));
-    let check = || leases.iter().try_for_each(|lease| lease.check().map(drop));
-    match select(lost, while_valid(work, check)).await {
-        Either::Left((lost, _)) => Err(lost),
-        // A lease may have been lost since the work was last polled.
-        Either::Right((value, _)) => check().and(value),
-    }
-}
-
-/// Polls the work only while `check` passes. After the process was frozen, the work may be woken before the engine has
-/// noticed the expiry.
-pub(crate) fn while_valid<F: Future>(
-    mut work: Pin<&mut F>,
-    check: impl Fn() -> Result<(), Lost> + Unpin,
-) -> impl Future<Output = Result<F::Output, Lost>> + Unpin {
-    let poll = move |context: &mut Context<'_>| match check() {
-        Ok(()) => work.as_mut().poll(context).map(Ok),
-        Err(lost) => Poll::Ready(Err(lost)),
-    };
-    poll_fn(poll)
-}
-
-/// Returns the tracing span for work that runs under these leases.
-pub(crate) fn span_of(leases: &[&Lease]) -> Span {
-    leases.first().map_or_else(Span::none, |lease| event::run_span(lease.name(), lease.token()))
-}
-
-/// Waits until one of the leases is lost. Never returns if there are none.
-pub(crate) async fn first_lost(leases: &[&Lease]) -> Lost {
-    let mut lost: Vec<_> = leases.iter().map(|lease| Box::pin(lease.lost())).collect();
-    poll_fn(|context| {
-        let mut polls = lost.iter_mut().map(|lost| lost.as_mut().poll(context));
-        polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
-    })
-    .await
-}
-
-/// Releases the leases after the work has finished. A failure is only logged, unless it shows that the store
-/// had already ended the lease, in which case another holder may have run concurrently.
-pub(crate) async fn give_back(proof: impl Proof) -> Result<(), Lost> {
-    let told = proof.leases().first().map(|lease| (lease.name().clone(), lease.token().get()));
-    match proof.release().await {
-        Ok(()) => {}
-        Err(Error::Lost(lost)) if lost.reason == LostReason::StoreForgot => return Err(lost),
-        Err(error) => {
-            let (name, token) = told.unzip();
-            let name = name.as_ref().map(LockName::as_str);
-            tracing::warn!(name, token, %error, "the work is done, but its lease could not be released");
-        }
-    }
-    Ok(())
-}
-
-/// Returns the output of the future that finishes first and drops the other. Polls `a` first.
-pub(crate) async fn first_of<A: Future + Unpin, B: Future + Unpin>(
-    a: A,
-    b: B,
-) -> Either<A::Output, B::Output> {
-    match select(a, b).await {
-        Either::Left((a, _)) => Either::Left(a),
-        Either::Right((b, _)) => Either::Right(b),
     }
 }

@@ -10,10 +10,11 @@ use serde::de::DeserializeOwned;
 
 use crate::client::Leasehold;
 use crate::config::OnceAfter;
+use crate::config::period::{Period, Zone};
 use crate::lease::Lease;
-use crate::lock::{Lock, work_under};
 use crate::marks::{self, OnceSpec, Slot};
-use crate::period::{Period, Zone};
+use crate::primitives::mutex::Lock;
+use crate::primitives::run::work_under;
 
 /// The marker key of a job that has no period. `leasehold run NAME --once done` uses the same key.
 const DONE: &str = "done";
@@ -390,7 +391,7 @@ impl Once {
     ) -> Result<ControlFlow<OnceOutcome<T, E>, (Slot, OnceRun)>> {
         let slot = self.slot()?;
         if let Some(warning) = self.period.as_ref().ok().and_then(OnceSpec::lookalike_warning) {
-            tracing::warn!(name = %slot.name, "{warning}");
+            tracing::warn!(target: "leasehold::once", name = %slot.name, "{warning}");
         }
         if let Some(mark) = slot.mark().await? {
             return Ok(ControlFlow::Break(already(mark)));
@@ -437,7 +438,7 @@ impl Once {
         }
         let (name, token) = (run.lease.name().clone(), run.token());
         if let Err(error) = run.lease.release().await {
-            tracing::warn!(%name, %token, %error, "the work is done, but its lease could not be released");
+            tracing::warn!(target: "leasehold::once", %name, %token, %error, "the work is done, but its lease could not be released");
         } else if result.is_ok() || self.after == OnceAfter::Start {
             slot.warn_of_eviction().await;
         }
@@ -449,7 +450,7 @@ impl Once {
 async fn unused(lease: Lease) {
     let (name, token) = (lease.name().clone(), lease.token());
     if let Err(error) = lease.unused().release().await {
-        tracing::warn!(%name, %token, %error, "an unused lease could not be released");
+        tracing::warn!(target: "leasehold::once", %name, %token, %error, "an unused lease could not be released");
     }
 }
 

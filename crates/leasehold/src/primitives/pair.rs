@@ -7,9 +7,10 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use leasehold_core::{ConfigError, Error, Lost, Result, Token, fault};
 
+use crate::engine::state::status::LeaseState;
 use crate::lease::Lease;
-use crate::lock::{self, Lock, Outcome};
-use crate::news::LeaseState;
+use crate::primitives::mutex::Lock;
+use crate::primitives::run::{self, Outcome};
 
 /// A pair of locks, from one client or two, that are held together. Both are acquired or neither, and losing
 /// one counts as losing both.
@@ -129,7 +130,7 @@ impl Both {
     ///
     /// Same as [`Lock::run`].
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&LeasePair) -> T) -> Result<T> {
-        lock::run_under(self.acquire().await?, work).await
+        run::run_under(self.acquire().await?, work).await
     }
 
     /// Like [`Lock::run_within`], but holds both locks.
@@ -143,7 +144,7 @@ impl Both {
     ///
     /// Same as [`Lock::run`].
     pub async fn run_within<T>(&self, wait: Duration, work: impl AsyncFnOnce(&LeasePair) -> T) -> Result<T> {
-        lock::run_under(self.acquire_within(wait).await?, work).await
+        run::run_under(self.acquire_within(wait).await?, work).await
     }
 
     /// Like [`Lock::try_run`], but holds both locks.
@@ -158,7 +159,7 @@ impl Both {
     /// Same as [`Lock::run`].
     pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&LeasePair) -> T) -> Result<Outcome<T>> {
         match self.attempt().await {
-            Ok(pair) => lock::run_under(pair, work).await.map(Outcome::Ran),
+            Ok(pair) => run::run_under(pair, work).await.map(Outcome::Ran),
             Err(Error::Busy(busy)) => Ok(Outcome::Skipped(busy)),
             Err(error) => Err(error),
         }
@@ -198,7 +199,7 @@ impl Both {
                     if fault!("half_of_both_stays") {
                         had.keep();
                     } else if let Err(error) = had.unused().release().await {
-                        tracing::debug!(%error, "could not release the first lock of a pair");
+                        tracing::debug!(target: "leasehold::migrate", %error, "could not release the first lock of a pair");
                     }
                     return Err(in_all(error));
                 }
@@ -310,7 +311,7 @@ impl LeasePair {
     ///
     /// Dropping the future has no effect.
     pub async fn lost(&self) -> Lost {
-        lock::first_lost(&[&self.first, &self.second]).await
+        run::first_lost(&[&self.first, &self.second]).await
     }
 
     /// Releases both leases.

@@ -3,7 +3,7 @@
 use leasehold_core::LockMode;
 
 use crate::client::Leasehold;
-use crate::lock::Lock;
+use crate::primitives::mutex::Lock;
 
 /// A handle to a read-write lock, which admits many readers or one writer. The handle holds nothing itself
 /// and can be reused.

@@ -3,7 +3,7 @@
 use leasehold_core::{ConfigError, LockMode, LockModeError};
 
 use crate::client::Leasehold;
-use crate::lock::Lock;
+use crate::primitives::mutex::Lock;
 
 impl Leasehold {
     /// Returns a handle to a semaphore with `permits` permits, shared across all hosts. This does not contact

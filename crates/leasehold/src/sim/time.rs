@@ -98,7 +98,7 @@ impl Sim {
             let before = self.0.activity.load(Ordering::SeqCst);
             let hosts = self.hosts().clone();
             for host in hosts {
-                host.rests.rest(&host.client.client).await;
+                host.until_idle().await;
             }
             for _ in 0..CHANCES {
                 give_way().await;

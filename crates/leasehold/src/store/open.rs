@@ -5,7 +5,7 @@ use std::sync::Arc;
 use leasehold_core::{Clock, Code, ConfigError, MemoryStore, Result, Scheme, Store, StoreUrl};
 
 #[cfg(feature = "redis")]
-use crate::Quorum;
+use super::quorum::Quorum;
 
 #[cfg(test)]
 #[cfg(all(feature = "etcd", feature = "mysql", feature = "postgres"))]

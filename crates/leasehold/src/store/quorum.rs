@@ -2,15 +2,15 @@
 //!
 //! `docs/stores/redlock.md` describes the algorithm, its guarantees and its limits.
 
+mod broadcast;
 mod claim;
 mod doctor;
+mod inspect;
 mod node;
 mod renew;
-mod round;
 mod spent;
-mod split;
+mod split_vote;
 mod unreleased;
-mod view;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -28,12 +28,12 @@ use leasehold_core::{
 };
 use tokio::sync::watch;
 
+use broadcast::{Heard, request};
 use node::{Known, Node};
-use round::{Heard, request};
 use spent::Spent;
 use unreleased::Unreleased;
 
-use crate::closing;
+use super::leftovers::may_remain;
 
 /// Default timeout for a request to one node.
 const NODE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -365,7 +365,7 @@ impl Store for Quorum {
         self.0.clock.within(CLEANUP, self.0.cleanup.closed()).await;
         let leftovers = self.0.unreleased.on_at_least(self.in_the_way(), self.0.clock.now());
         let mut first =
-            if leftovers.is_empty() { Ok(()) } else { Err(closing::may_remain(&self.0.label, &leftovers)) };
+            if leftovers.is_empty() { Ok(()) } else { Err(may_remain(&self.0.label, &leftovers)) };
         for node in &self.0.nodes {
             let closed = node.store.close().await;
             first = first.and(closed);

@@ -7,7 +7,8 @@ use std::time::Duration;
 use leasehold_core::{Effect, Error, LockName, LostReason, Op, Scheme};
 use metrics::{Label, Unit};
 
-use crate::event::{self, Event, Observer};
+use super::event::{Event, Observer};
+use super::log;
 
 /// Maps a lock name to its `class` label.
 type Classify = dyn Fn(&LockName) -> Cow<'static, str> + Send + Sync;
@@ -142,7 +143,7 @@ impl Observer for Metrics {
             }
             Event::WithoutStore { name, .. } => self.count("leasehold_open_run_total", name, []),
             Event::Acquired { name, waited, .. } => self.acquire(name, "granted", *waited),
-            Event::NotAcquired { name, waited, error } => self.acquire(name, event::outcome(error), *waited),
+            Event::NotAcquired { name, waited, error } => self.acquire(name, log::outcome(error), *waited),
             Event::Renewed { name, left, .. } => {
                 self.count("leasehold_renew_total", name, [("outcome", "kept")]);
                 self.took("leasehold_renew_left_seconds", Some(name), [], *left);

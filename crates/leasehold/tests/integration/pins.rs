@@ -309,7 +309,7 @@ fn nothing_public_is_without_a_pin() {
             }
         }
     }
-    let blocking = std::fs::read_to_string(src.join("blocking/mod.rs")).unwrap();
+    let blocking = std::fs::read_to_string(src.join("blocking.rs")).unwrap();
     for export in blocking.split("pub use ").skip(1) {
         let types =
             words(export.split(';').next().unwrap()).filter(|word| word.starts_with(char::is_uppercase));

@@ -13,9 +13,7 @@ use std::thread::{self, ThreadId};
 
 use leasehold_core::{LockMode, LockName};
 
-use crate::client::Client;
-use crate::hold::Hold;
-use crate::lease::Lease;
+use crate::engine::state::Hold;
 
 thread_local! {
     /// The runs whose work is currently being polled on this thread, outermost first.
@@ -49,7 +47,7 @@ pub(crate) enum TaskMark {
 }
 
 impl TaskMark {
-    fn of(waker: &Waker) -> Self {
+    pub(crate) fn of(waker: &Waker) -> Self {
         let mark = mark(waker);
         // Thread-locals are unavailable while a thread exits. It then counts as an ordinary task.
         if BLOCKED.try_with(Cell::get).ok().flatten() == Some(mark) {
@@ -59,7 +57,7 @@ impl TaskMark {
         }
     }
 
-    fn this_thread() -> Self {
+    pub(crate) fn this_thread() -> Self {
         Self::Thread(thread::current().id())
     }
 
@@ -109,14 +107,14 @@ impl Asker {
     /// run holds a conflicting share of the same lock.
     pub(crate) fn now(
         waker: &Waker,
-        client: &Arc<Client>,
+        client: usize,
         name: &LockName,
         share: LockMode,
         scope: Option<ScopeMark>,
     ) -> (Self, bool) {
         let task = TaskMark::of(waker);
         let frames = AROUND.try_with(|around| around.borrow().clone()).unwrap_or_default();
-        let client = address(client);
+
         let (mut within, mut perhaps_within, mut own) = (Vec::new(), Vec::new(), false);
         for Frame { client: theirs, hold, task: polled } in frames {
             if theirs != client || hold.reason().is_some() {
@@ -138,26 +136,6 @@ impl Asker {
         static NOTHING: Nest = Nest { scope: None, within: Vec::new(), perhaps_within: Vec::new() };
         self.nest.as_deref().unwrap_or(&NOTHING)
     }
-}
-
-fn address(client: &Arc<Client>) -> usize {
-    Arc::as_ptr(client).addr()
-}
-
-/// Polls a run's work with its leases recorded, so that a nested acquire can see them.
-pub(crate) async fn polled_under<T>(leases: &[&Lease], work: impl Future<Output = T>) -> T {
-    let mut work = pin!(work);
-    poll_fn(|context| {
-        let _around = Around::enter(leases, TaskMark::of(context.waker()));
-        work.as_mut().poll(context)
-    })
-    .await
-}
-
-/// Calls a run's blocking work with its leases recorded, so that a nested acquire can see them.
-pub(crate) fn called_under<T>(leases: &[&Lease], work: impl FnOnce() -> T) -> T {
-    let _around = Around::enter(leases, TaskMark::this_thread());
-    work()
 }
 
 /// Polls a future that this thread blocks on, so that an acquire inside it is attributed to the thread.
@@ -186,17 +164,16 @@ impl Drop for Blocked {
 }
 
 /// Removes the frames that it added to `AROUND` on drop, including on a panic.
-struct Around(usize);
+pub(crate) struct Around(usize);
 
 impl Around {
-    fn enter(leases: &[&Lease], task: TaskMark) -> Self {
-        let frame =
-            |lease: &&Lease| Frame { client: address(lease.client()), hold: lease.hold().clone(), task };
+    /// Adds a frame for each lease, given with the id of its client.
+    pub(crate) fn enter(leases: impl Iterator<Item = (usize, Arc<Hold>)>, task: TaskMark) -> Self {
         // Thread-locals are unavailable while a thread exits. Nesting then goes undetected.
         let entered = AROUND.try_with(|around| {
             let mut around = around.borrow_mut();
             let before = around.len();
-            around.extend(leases.iter().map(frame));
+            around.extend(leases.map(|(client, hold)| Frame { client, hold, task }));
             around.len() - before
         });
         Self(entered.unwrap_or(0))

@@ -7,35 +7,13 @@ use std::sync::Arc;
 use leasehold_core::{Error, Lost, LostReason, Release, ReleaseMode, Result};
 use tokio::sync::oneshot;
 
-use crate::bell::Call;
-use crate::client::Client;
-use crate::engine::{Command, Engine};
-use crate::event::Event;
-use crate::hold::Hold;
-use crate::janitor::{self, GivenBack};
-use crate::party::{Party, Stage};
-use crate::watchdog::Tenancy;
-
-/// Releases a lease from any thread, by a local handoff if possible and otherwise through the engine. In the
-/// latter case, returns a receiver for the store's result if `awaited` is set.
-pub(crate) fn give_back(
-    client: &Client,
-    hold: &Arc<Hold>,
-    leave: ReleaseMode,
-    awaited: bool,
-) -> Result<Option<oneshot::Receiver<Result<()>>>> {
-    let clock = client.clock();
-    let hand_on = |party: Arc<Party>| party.hand_on(hold, clock.now(), |event| client.announce(event));
-    if let Some(next) = hold.party().filter(|_| leave == ReleaseMode::Open).and_then(hand_on) {
-        if next.is_limited {
-            client.send(Command::Look(vec![hold.watch]))?;
-        }
-        return Ok(None);
-    }
-    let (reply, answer) = if awaited { Some(oneshot::channel()).unzip() } else { (None, None) };
-    client.send(Command::Release { hold: hold.clone(), leave, reply })?;
-    Ok(answer)
-}
+use crate::engine::Engine;
+use crate::engine::release::{self, GivenBack};
+use crate::engine::renew::Tenancy;
+use crate::engine::state::Hold;
+use crate::engine::wait_queue::{Party, Stage};
+use crate::engine::wake_batch::Call;
+use crate::telemetry::event::Event;
 
 /// Releases a lease in the store.
 pub(crate) fn release(
@@ -64,7 +42,7 @@ pub(crate) fn release(
     }
     let expires = engine.clock.now().after(tenancy.claim.ttl);
     let (told, hold) = (engine.clone(), hold.clone());
-    janitor::give_back_and(engine, &tenancy.claim, leave, expires, move |outcome| {
+    release::give_back_and(engine, &tenancy.claim, leave, expires, move |outcome| {
         let engine = told;
         if lost.is_none() && outcome.is_ok() {
             engine.emit(&Event::Released {

@@ -8,8 +8,8 @@ use leasehold_core::{BootTime, Op, SuspectedLoss, fault};
 
 use super::Watchdog;
 use crate::engine::Engine;
-use crate::event::Event;
-use crate::hold::Hold;
+use crate::engine::state::Hold;
+use crate::telemetry::event::Event;
 
 /// Handles each suspicion that the store reports, until the engine shuts down.
 pub(crate) async fn doubts(engine: Rc<Engine>) {

@@ -8,11 +8,11 @@ use leasehold_core::{BootTime, Error, LostReason, Op, Renew, Renewal, fault};
 
 use super::{TOGETHER, Tenancy};
 use crate::engine::Engine;
-use crate::event::Event;
-use crate::hold::Hold;
-use crate::local;
-use crate::terms;
-use crate::timer::Timer;
+use crate::engine::options;
+use crate::engine::release::local;
+use crate::engine::renew::timer::Timer;
+use crate::engine::state::Hold;
+use crate::telemetry::event::Event;
 
 /// The maximum number of renewals per request, so that one request does not block the store for long.
 const MOST_AT_ONCE: usize = 100;
@@ -156,7 +156,7 @@ async fn renew(engine: Rc<Engine>, batch: Batch) {
     let Batch { ids, renews, shortest } = batch;
     let sent = engine.clock.now();
     // Use the granted TTL: a grant after waiting is much shorter than the requested one.
-    let deadline = terms::renewal_deadline(shortest, engine.settings.timeout);
+    let deadline = options::renewal_deadline(shortest, engine.settings.timeout);
     let call = engine.guarded(Op::Renew, None, async { Ok(engine.store.renew(&renews).await) });
     let answers = engine.clock.within(deadline, call).await;
     let answers = answers.map(|answers| answers.unwrap_or_else(|error| vec![Err(error); renews.len()]));
@@ -192,7 +192,7 @@ fn kept(engine: &Engine, id: u64, sent: BootTime, ttl: Duration) {
     let mut inner = engine.watchdog.inner.borrow_mut();
     let Some((entry, looks)) = inner.entry_and_looks(id) else { return };
     entry.in_flight = false;
-    let until = terms::valid_until(sent, ttl);
+    let until = options::valid_until(sent, ttl);
     let told = engine.is_followed().then(|| (entry.hold.clone(), entry.hold.remaining()));
     let extended = entry.extend(until, ttl);
     if !extended.holds {
@@ -203,7 +203,7 @@ fn kept(engine: &Engine, id: u64, sent: BootTime, ttl: Duration) {
     let tenancy = &mut entry.tenancy;
     (tenancy.failures, tenancy.granted, tenancy.sent, tenancy.until) = (0, ttl, sent, until);
     tenancy.renewals = tenancy.renewals.wrapping_add(1);
-    entry.renew_at = if entry.doubted { engine.clock.now() } else { sent.after(terms::renew_after(ttl)) };
+    entry.renew_at = if entry.doubted { engine.clock.now() } else { sent.after(options::renew_after(ttl)) };
     for reply in entry.ensuring.drain(..) {
         super::answer(reply, Ok(()));
     }
@@ -226,7 +226,7 @@ fn failed(engine: &Engine, id: u64, error: Error) {
     if let Some(party) = tenancy.runners() {
         party.with_baton(id, |baton| baton.failing = true);
     }
-    entry.renew_at = now.after(terms::retry_after(tenancy.granted, tenancy.failures));
+    entry.renew_at = now.after(options::retry_after(tenancy.granted, tenancy.failures));
     tenancy.failures = tenancy.failures.saturating_add(1);
     for reply in entry.ensuring.drain(..) {
         super::answer(reply, Err(error.clone()));

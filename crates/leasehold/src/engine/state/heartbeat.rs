@@ -35,7 +35,7 @@ impl Pulse {
         let (last, waker) = self.beat.lock().unwrap_or_else(PoisonError::into_inner).clone();
         // Wake outside the lock, because a waker may poll the future inline.
         if let Some(waker) = waker {
-            crate::panics::wake(waker);
+            crate::engine::panics::wake(waker);
         }
         self.clock.now().since(last) <= within || leasehold_core::fault!("half_gathered_lives_on")
     }

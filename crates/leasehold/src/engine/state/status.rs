@@ -6,7 +6,7 @@ use leasehold_core::LostReason;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::panics;
+use crate::engine::panics;
 
 /// The state of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -9,10 +9,10 @@ use std::time::Duration;
 use leasehold_core::{BootTime, Cohort, LostReason, MAX_HANDOFF_TIME, Tenure};
 
 use super::{Party, State, Waiter};
-use crate::event::Event;
-use crate::hold::Hold;
-use crate::news::Untold;
-use crate::terms::Terms;
+use crate::engine::options::Terms;
+use crate::engine::state::Hold;
+use crate::engine::state::status::Untold;
+use crate::telemetry::event::Event;
 
 /// The initial number of tokens to reserve when several local tasks want the lock.
 pub(super) const RUN: u32 = 101;
@@ -91,7 +91,7 @@ impl Party {
         drop(state);
         // Wake outside the lock, because a woken task may run inline.
         untold.into_iter().for_each(Untold::tell);
-        woken.into_iter().for_each(crate::panics::wake);
+        woken.into_iter().for_each(crate::engine::panics::wake);
         Some(HandedOn { is_limited })
     }
 

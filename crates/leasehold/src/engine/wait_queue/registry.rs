@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use leasehold_core::{Error, LockMode, LockName, QueuePolicy, fault};
 
-use crate::party::{Party, Waiter};
-use crate::{engine, janitor};
+use crate::engine;
+use crate::engine::release;
+use crate::engine::wait_queue::{Party, Waiter};
 
 /// Queues without waiters move to `resting` after `open` has grown by about this many. Small batches matter
 /// because the move blocks joins and renewals.
@@ -117,7 +118,7 @@ impl Lines {
 
     /// Returns the error for an acquire after [`close`](Self::close).
     pub(crate) fn refusal(&self, store: &str) -> Error {
-        if self.stopped.load(Ordering::SeqCst) { engine::stopped(store) } else { janitor::ended() }
+        if self.stopped.load(Ordering::SeqCst) { engine::stopped(store) } else { release::ended() }
     }
 
     /// Rejects further waiters, and returns all queues.

@@ -6,8 +6,8 @@ use std::task::{Context, Poll, Waker};
 
 use leasehold_core::{Error, Result};
 
-use crate::hold::Hold;
-use crate::panics;
+use crate::engine::panics;
+use crate::engine::state::Hold;
 
 /// The result slot of one acquire.
 #[derive(Debug)]

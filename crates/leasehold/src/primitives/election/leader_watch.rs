@@ -9,8 +9,10 @@ use leasehold_core::{Error, Holder, LockMode, LockName, NameError, Op, Result, S
 use tokio::sync::watch;
 
 use crate::client::Client;
+use crate::engine::options;
+use crate::engine::release;
+use crate::engine::retry;
 use crate::engine::{Command, Engine};
-use crate::{janitor, patience, terms};
 
 /// Initial backoff after a store error. It doubles up to [`MOST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -80,7 +82,7 @@ impl LeaderWatch {
         match (more, trouble) {
             (_, Some(trouble)) => Err(trouble),
             (Ok(()), None) => Ok(leader),
-            (Err(_), None) => Err(janitor::ended()),
+            (Err(_), None) => Err(release::ended()),
         }
     }
 }
@@ -100,7 +102,7 @@ async fn follow(engine: Rc<Engine>, name: LockName, tell: watch::Sender<Seen>) {
                         (told, troubled) = (now, false);
                         tell.send_replace(Seen { leader, trouble: None });
                     }
-                    patience::watch(&engine, &name, &snapshot.cursor, terms::jitter(LOOK_AGAIN)).await
+                    retry::watch(&engine, &name, &snapshot.cursor, options::jitter(LOOK_AGAIN)).await
                 }
                 Err(error) => Err(error),
             };
@@ -117,7 +119,7 @@ async fn follow(engine: Rc<Engine>, name: LockName, tell: watch::Sender<Seen>) {
             }
             let pause = FIRST_PAUSE.saturating_mul(1 << pauses.min(10)).min(MOST_PAUSE);
             pauses += 1;
-            engine.clock.sleep_until(engine.clock.now().after(terms::jitter(pause))).await;
+            engine.clock.sleep_until(engine.clock.now().after(options::jitter(pause))).await;
         }
     };
     tokio::select! {

@@ -10,11 +10,12 @@ use leasehold_core::{LockName, Lost, LostReason, Result, Token, fault};
 use tokio_util::sync::CancellationToken;
 
 use crate::client::Client;
+use crate::engine::options;
+use crate::engine::panics;
+use crate::engine::state::Hold;
+use crate::engine::state::status::LeaseState;
 use crate::engine::{Command, Engine};
-use crate::hold::Hold;
 use crate::lease::Lease;
-use crate::news::LeaseState;
-use crate::{panics, terms};
 
 /// A term of leadership. Dropping it resigns.
 ///
@@ -160,7 +161,7 @@ fn left(hold: &Hold) -> Duration {
     if fault!("term_outlives_lease") {
         return Duration::MAX;
     }
-    hold.remaining().saturating_sub(terms::margin(hold.ttl))
+    hold.remaining().saturating_sub(options::margin(hold.ttl))
 }
 
 /// Drives a term's cancellation tokens. Cancels `warned` when the lease becomes endangered, and `over` one

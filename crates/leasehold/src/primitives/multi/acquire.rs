@@ -12,14 +12,14 @@ use futures_util::future::{Either, join_all, select, select_all};
 use leasehold_core::{BootTime, Error, LockName, Result, fault};
 use tokio::sync::oneshot;
 
-use crate::acquire::Acquire;
 use crate::client::Client;
+use crate::engine::acquire_all::{self, Order, Stood};
+use crate::engine::options::Terms;
+use crate::engine::release;
+use crate::engine::state::heartbeat::Pulse;
 use crate::engine::{Command, Engine};
-use crate::janitor;
 use crate::lease::Lease;
-use crate::pulse::Pulse;
-use crate::terms::Terms;
-use crate::together::{self, Order, Stood};
+use crate::lease::acquire::Acquire;
 
 /// Whether a multi-lock acquire waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -148,9 +148,9 @@ impl Gathering<'_> {
         let wants_busy = self.asks == Asks::Tries { wants_busy: true };
         let order = Order { terms: rest.to_vec(), until: self.until, wants_busy };
         let (reply, answer) = oneshot::channel();
-        let work = move |engine: Rc<Engine>| together::acquire(engine, order, reply).boxed_local();
+        let work = move |engine: Rc<Engine>| acquire_all::acquire(engine, order, reply).boxed_local();
         self.client.send(Command::Run(Box::new(work)))?;
-        let stood = answer.await.map_err(|_| janitor::ended())??;
+        let stood = answer.await.map_err(|_| release::ended())??;
         match stood {
             Stood::All { holds, taken } => {
                 for hold in &holds {

@@ -1,6 +1,6 @@
 //! Tests of lock modes, permits and cleanup in a scope.
 
-use leasehold_core::{Error, Note};
+use leasehold_core::{Code, Error, LockMode};
 
 use super::*;
 
@@ -79,20 +79,6 @@ fn a_scope_forgets_what_nobody_holds_or_asks_for() {
         let blocker = client.lock("y").acquire().await.unwrap();
         assert!(me.lock("y").try_acquire().await.unwrap().is_none());
         blocker.release().await.unwrap();
-        assert!(me.inner.places().is_empty());
+        assert!(me.inner.is_empty());
     });
-}
-
-#[test]
-fn what_shuts_for_longer_stands_and_kept_over_both() {
-    let note = |text| Note::parse(text).unwrap();
-    let shut = |seconds, text| {
-        End::GiveBack(ReleaseMode::Closed { lasting: Duration::from_secs(seconds), note: note(text) })
-    };
-    let open = End::GiveBack(ReleaseMode::Open);
-    assert_eq!(open.clone().and(shut(1, "a")), shut(1, "a"));
-    assert_eq!(shut(2, "a").and(shut(1, "b")), shut(2, "a"));
-    assert_eq!(shut(1, "a").and(shut(2, "b")), shut(2, "b"));
-    assert_eq!(shut(1, "a").and(open), shut(1, "a"));
-    assert_eq!(shut(1, "a").and(End::Keep), End::Keep);
 }

@@ -9,7 +9,7 @@ use leasehold_core::{
 
 const PAGE: &str = "../../docs/stores/README.md";
 const BEGIN: &str =
-    "<!-- Generated from the stores' capabilities: crates/leasehold/src/open/feature_table.rs -->\n";
+    "<!-- Generated from the stores' capabilities: crates/leasehold/src/store/open/feature_table.rs -->\n";
 const END: &str = "<!-- End of the generated table -->\n";
 
 /// Returns each feature's name and the store's entry for it.

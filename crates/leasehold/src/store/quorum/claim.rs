@@ -12,9 +12,9 @@ use leasehold_core::{
 use tokio::sync::mpsc;
 
 use super::Quorum;
+use super::broadcast::{Answer, Answers, Heard, request};
+use super::inspect;
 use super::node::{Known, Node};
-use super::round::{Answer, Answers, Heard, request};
-use super::view;
 
 /// Maximum proposals per claim. After that, the claim counts as defeated by competing proposals.
 pub(super) const ROUNDS: u32 = 4;
@@ -188,7 +188,7 @@ impl Quorum {
 
     fn standing(&self, state: State, cursors: Vec<(usize, Cursor)>) -> ClaimStatus {
         // No server time: each node has its own clock.
-        ClaimStatus { state, cursor: view::pack(&cursors), server_time: None }
+        ClaimStatus { state, cursor: inspect::pack(&cursors), server_time: None }
     }
 
     fn proposal(&self, above: Option<Token>) -> Option<Token> {

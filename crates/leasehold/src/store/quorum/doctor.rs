@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use leasehold_core::{Check, Doctor, LockName, Op, Result, ServerTime};
 
 use super::Quorum;
-use super::round::{Heard, request};
+use super::broadcast::{Heard, request};
 
 #[async_trait]
 impl Doctor for Quorum {

@@ -7,7 +7,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use leasehold_core::{Cooldown, Cursor, Entry, LockName, Op, Result, Snapshot};
 
 use super::Quorum;
-use super::round::{Heard, request};
+use super::broadcast::{Heard, request};
 
 /// Poll interval when no node can report changes.
 const BLIND: Duration = Duration::from_millis(100);

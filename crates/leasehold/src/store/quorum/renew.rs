@@ -6,8 +6,8 @@ use leasehold_core::quorum::{RenewalVote, Upshot, upshot};
 use leasehold_core::{ClaimStatus, Op, ReleaseMode, Renew, Renewal, Result, State, fault};
 
 use super::Quorum;
+use super::broadcast::{Answer, Heard, request};
 use super::claim::{ROUNDS, to_node};
-use super::round::{Answer, Heard, request};
 
 /// The renewal results for one lease, by node index.
 #[derive(Debug, Clone, Default)]

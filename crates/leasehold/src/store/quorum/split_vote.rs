@@ -9,7 +9,7 @@ use leasehold_core::{
 };
 
 use super::Quorum;
-use super::view;
+use super::inspect;
 
 /// Maximum consecutive split votes before a non-waiting acquire fails.
 const MAX_SPLITS: u32 = 12;
@@ -96,7 +96,7 @@ impl Quorum {
 
 /// Returns the node count and age of each claim other than `own`.
 fn others(seen: &[(usize, Snapshot)], own: ClaimId) -> BTreeMap<ClaimId, (usize, Duration)> {
-    let holders = view::holders(seen).into_iter().filter(|(id, _)| *id != own);
+    let holders = inspect::holders(seen).into_iter().filter(|(id, _)| *id != own);
     let summary = holders.map(|(id, entries)| {
         (id, (entries.len(), entries.iter().map(|entry| entry.age).max().unwrap_or_default()))
     });
