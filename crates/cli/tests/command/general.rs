@@ -2,9 +2,9 @@
 
 mod bad_input;
 mod checks;
+mod completions;
 mod guides;
 mod init;
 mod log;
-mod shells;
 #[cfg(feature = "otel")]
 mod traces;

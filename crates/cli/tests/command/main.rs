@@ -5,18 +5,18 @@
 //! | `any_store` | the one that `LEASEHOLD_TEST_STORE` names; SQLite by default |
 //! | `any_server` | the server that `LEASEHOLD_TEST_STORE` names; otherwise Redis |
 //! | `sqlite`, `redis` | always that store |
-//! | `care`, `outcomes` | the one in the test's name |
+//! | `diagnostics`, `outcomes` | the one in the test's name |
 //! | `general` | the store plays no part |
 #![expect(clippy::unwrap_used, reason = "test helpers fail the test by panicking")]
 
 mod fixture;
-mod stage;
 mod store;
+mod test_env;
 mod tools;
 
 mod any_server;
 mod any_store;
-mod care;
+mod diagnostics;
 mod general;
 mod outcomes;
 mod redis;

@@ -1,6 +1,6 @@
 //! Tests that use Redis commands or configuration. The other stores test logins, permissions and restarts in
 //! their own crates.
 
-mod interrupted;
+mod outages;
 mod secrets;
-mod trouble;
+mod store_errors;

@@ -2,4 +2,4 @@
 
 mod anchored;
 mod file;
-mod strangers;
+mod other_users;

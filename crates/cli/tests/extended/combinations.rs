@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use crate::backend::Site;
 use crate::fixture::{binary, wait_until};
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox, stopwatch};
-use crate::site::Site;
 
 sweep!(10 at once);
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use leasehold_harness::faults::proxy::Mode;
 
+use crate::backend::{Site, Store};
 use crate::fixture::{binary, wait_until};
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox};
-use crate::site::{Site, Store};
 
 sweep!(5 at once);
 

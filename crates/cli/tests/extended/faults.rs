@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use leasehold_harness::faults::proxy::{Fault, Mode};
 
+use crate::backend::{Site, Store};
 use crate::fixture::{Finished, wait_until};
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox, stopwatch};
-use crate::site::{Site, Store};
 
 sweep!(32 at once, also on redlock: Redlock);
 

@@ -1,9 +1,9 @@
 //! Every duration and count at zero, at its minimum and at its maximum, on a free lock and on a held one.
 
+use crate::backend::{Site, Store};
 use crate::fixture::wait_until;
 use crate::runner::Case;
 use crate::sandbox::{Sandbox, stopwatch};
-use crate::site::{Site, Store};
 
 sweep!(4 at once, also on redlock: Redlock);
 

@@ -8,7 +8,7 @@ macro_rules! sweep {
     ($concurrency:literal at once on $($test:ident: $store:ident),+) => {$(
         #[test]
         fn $test() {
-            if let Some(site) = crate::site::Site::start(crate::site::Store::$store) {
+            if let Some(site) = crate::backend::Site::start(crate::backend::Store::$store) {
                 crate::runner::run(&site, $concurrency, cases(&site));
             }
         }
@@ -19,6 +19,7 @@ macro_rules! sweep {
     };
 }
 
+mod backend;
 mod combinations;
 mod crontab;
 mod faults;
@@ -29,7 +30,6 @@ mod limits;
 mod old_and_new;
 mod runner;
 mod sandbox;
-mod site;
 #[expect(dead_code, reason = "shared with other test targets")]
 #[path = "../command/tools.rs"]
 mod tools;

@@ -3,10 +3,10 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
+use crate::backend::{Site, Store};
 use crate::fixture::{binary, wait_until};
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox};
-use crate::site::{Site, Store};
 
 sweep!(6 at once, also on redlock: Redlock);
 

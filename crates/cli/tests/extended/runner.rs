@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, Once};
 
+use crate::backend::Site;
 use crate::sandbox::Sandbox;
-use crate::site::Site;
 
 /// One cell of a sweep. It fails by panicking.
 pub(crate) struct Case {

@@ -12,8 +12,8 @@ use leasehold::{Clock, Snapshot};
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use serde_json::Value;
 
+use crate::backend::{Site, Store};
 use crate::fixture::{Finished, Fixture, Process, binary, wait_until};
-use crate::site::{Site, Store};
 
 pub(crate) struct Sandbox {
     pub(crate) store: Store,

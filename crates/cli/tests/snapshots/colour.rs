@@ -1,8 +1,8 @@
 //! Colour: used at a terminal unless disabled, and never changes the text.
 
-use crate::page::Page;
-use crate::stage::{Place, stdout};
+use crate::test_env::{Place, stdout};
 use crate::tools::has;
+use crate::transcript::Page;
 
 #[test]
 fn no_colour_where_it_is_not_wanted_and_the_same_letters_with_it() {

@@ -1,23 +1,23 @@
 //! Snapshot tests of the CLI's output. They run real processes and compare the output with the files in
 //! `shown/`. `SNAPSHOTS=overwrite` regenerates the files; review the diff before committing.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on must fail, and these have helpers")]
+#![expect(clippy::unwrap_used, reason = "test helpers fail the test by panicking")]
 
-#[path = "../command/stage.rs"]
-#[expect(dead_code, reason = "each test target uses a part of it")]
-mod stage;
-#[path = "../command/store/mod.rs"]
-#[expect(dead_code, reason = "each test target uses a part of it")]
-mod store;
+#[path = "../command"]
 #[expect(dead_code, reason = "shared with other test targets")]
-#[path = "../command/tools.rs"]
-mod tools;
+mod shared {
+    pub(crate) mod store;
+    pub(crate) mod test_env;
+    pub(crate) mod tools;
+}
 
 mod colour;
-mod hands;
-mod looking;
-mod page;
-mod refused;
-mod running;
+mod errors;
+mod inspect;
+mod manual;
+mod run;
 mod setup;
 mod table;
-mod waiting;
+mod transcript;
+mod wait;
+
+use shared::{store, test_env, tools};

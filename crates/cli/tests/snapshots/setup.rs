@@ -3,9 +3,9 @@
 use leasehold_harness::servers::redis::{Redis, url};
 use leasehold_harness::servers::there;
 
-use crate::page::Page;
-use crate::running::as_a_person;
-use crate::stage::Place;
+use crate::run::as_a_person;
+use crate::test_env::Place;
+use crate::transcript::Page;
 
 #[test]
 fn the_first_screen() {

@@ -3,8 +3,8 @@
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use rustix::process::Signal;
 
-use crate::any_store::loss::{DEAF, TTL, right_after_a_renewal, was_dead_in_time};
-use crate::stage::{PROMPTLY, Place, code, stderr, timed, until};
+use crate::any_store::lease_loss::{DEAF, TTL, right_after_a_renewal, was_dead_in_time};
+use crate::test_env::{PROMPTLY, Place, code, stderr, timed, until};
 
 /// Starts a proxy in front of each server. Returns the proxies and the URL that uses them.
 fn proxies(place: &Place) -> (Vec<Proxy>, String) {

@@ -2,9 +2,9 @@
 //! process that left the group, the only guarantees are the TTL and a higher token for the next holder.
 
 use crate::any_store::guard::{guard_of, living};
-use crate::any_store::points::{Cleared, inhabitants};
-use crate::any_store::sock::{body, send};
-use crate::stage::{Place, Running, code, signal, stdout, until};
+use crate::any_store::kill_points::{Cleared, inhabitants};
+use crate::any_store::lease_socket::{body, send};
+use crate::test_env::{Place, Running, code, signal, stdout, until};
 
 #[test]
 fn check_08_with_run_and_guard_killed_nobody_enters_before_the_ttl_and_then_under_a_higher_token() {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::freeze::{foreground, stopped, wait_for};
-use crate::stage::{
+use super::job_control::{foreground, stopped, wait_for};
+use crate::test_env::{
     BINARY, PROMPTLY, Place, Running, code, named_the_holder, on_a_terminal, stderr, stdout, timed, until,
 };
 use crate::tools::has;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::stage::{Place, Running, code, stderr, timed, until};
+use crate::test_env::{Place, Running, code, stderr, timed, until};
 
 #[test]
 fn check_19_a_short_job_runs_on_one_host_of_five() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::stage::{PROMPTLY, Place, Running, code, named_the_holder, stderr, stdout, timed, until};
+use crate::test_env::{PROMPTLY, Place, Running, code, named_the_holder, stderr, stdout, timed, until};
 
 #[test]
 fn check_05_busy_without_a_terminal_is_silent_and_good() {

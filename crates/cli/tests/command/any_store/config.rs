@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use crate::stage::{Place, code, stderr, stdout};
+use crate::test_env::{Place, code, stderr, stdout};
 
 #[test]
 fn flags_go_before_rules_and_rules_before_defaults() {

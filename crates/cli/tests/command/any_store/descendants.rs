@@ -1,7 +1,7 @@
 //! Check 18: processes that outlive the command.
 
 use super::guard::{guard_of, living};
-use crate::stage::{PROMPTLY, Place, Running, code, signal, stderr, timed, until};
+use crate::test_env::{PROMPTLY, Place, Running, code, signal, stderr, timed, until};
 use crate::tools::unshare;
 
 /// Leaves a process running in its own session until `end` is called.
@@ -141,7 +141,7 @@ fn as_process_1_it_reaps_and_passes_signals_on() {
         for pid in $(cat orphans); do while [ -e /proc/$pid ]; do sleep 0.02; done; done; \
         echo up > up; while :; do sleep 0.02; done";
     let Some(mut command) = unshare(&["--pid", "--fork", "--mount-proc", "--kill-child"]) else { return };
-    command.args([crate::stage::BINARY, "run", "demo", "--", "sh", "-c", script]);
+    command.args([crate::test_env::BINARY, "run", "demo", "--", "sh", "-c", script]);
     place.settle(&mut command);
     let running = Running::of(command);
     until("no zombie is left", || place.read("up") == "up\n");

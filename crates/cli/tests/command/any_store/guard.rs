@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold::Clock;
 
-use crate::stage::{PROMPTLY, Place, Running, code, signal, split_traps, stderr, stdout, timed, until};
+use crate::test_env::{PROMPTLY, Place, Running, code, signal, split_traps, stderr, stdout, timed, until};
 
 /// A command with a child, a grandchild that left its session, and one orphaned by a double fork. Their pids
 /// are written to the file `tree`.
@@ -158,7 +158,7 @@ fn check_10_the_new_guard_guards() {
 /// replacement guard must not exit in that case.
 #[test]
 fn check_10_the_new_guard_guards_in_a_session_without_a_number() {
-    super::points::in_a_namespace(the_new_guard_guards);
+    super::kill_points::in_a_namespace(the_new_guard_guards);
 }
 
 fn the_new_guard_guards() {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::freeze::{in_line, wait_for};
 use super::guard::living;
+use super::job_control::{in_line, wait_for};
 use super::schema::check;
-use crate::stage::{Place, Running, code, signal, stderr, stdout, until};
+use crate::test_env::{Place, Running, code, signal, stderr, stdout, until};
 
 /// Records its name, pid and token, and runs until it is stopped.
 const SERVES: &str = "echo $WHO $$ $LEASE_TOKEN >> terms; while :; do sleep 0.02; done";

@@ -1,6 +1,6 @@
 //! Check 17: a `run` nested in a `run` of the same lock reuses the outer lease. Other processes cannot.
 
-use crate::stage::{PROMPTLY, Place, code, named_the_holder, stderr, stdout, timed, until};
+use crate::test_env::{PROMPTLY, Place, code, named_the_holder, stderr, stdout, timed, until};
 
 #[test]
 fn check_17_the_inner_run_goes_on_under_the_same_token() {

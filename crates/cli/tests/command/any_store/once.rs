@@ -1,7 +1,7 @@
 //! `--once`: a job runs once per period or key, on the first host to try. By default only a successful run
 //! counts.
 
-use crate::stage::{Place, Running, code, stderr, stdout, until};
+use crate::test_env::{Place, Running, code, stderr, stdout, until};
 
 /// Runs a shell line with these flags, and returns the exit code.
 fn once(place: &Place, flags: &[&str], shell: &str) -> i32 {

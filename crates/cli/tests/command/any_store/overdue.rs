@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::stage::{Place, code, stderr, until};
+use crate::test_env::{Place, code, stderr, until};
 
 #[test]
 fn check_22_one_message_per_host_and_hour_and_none_before_the_limit() {

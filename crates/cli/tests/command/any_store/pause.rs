@@ -1,6 +1,6 @@
 //! `pause` and `resume`: no new run starts, current runs may finish, and the reason is visible.
 
-use crate::stage::{Place, Running, code, stderr, stdout, until};
+use crate::test_env::{Place, Running, code, stderr, stdout, until};
 
 fn said(place: &Place, words: &[&str]) -> String {
     let output = place.leasehold(words).output().unwrap();

@@ -1,6 +1,6 @@
 //! `--busy replace`: the newer run stops the older one, and starts after it has exited.
 
-use crate::stage::{Place, code, stderr, until};
+use crate::test_env::{Place, code, stderr, until};
 
 /// A command that takes a while to clean up after SIGTERM, and records when it has finished.
 const SLOW: &str = "trap 'sleep 0.7; echo stopped >> order; exit 3' TERM; while :; do sleep 0.02; done";

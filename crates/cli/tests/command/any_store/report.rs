@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::stage::{BINARY, Place, code, stderr, stdout};
+use crate::test_env::{BINARY, Place, code, stderr, stdout};
 
 const KEYS: &[&str] = &[
     "asked_at",

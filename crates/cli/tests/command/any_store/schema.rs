@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use crate::stage::{Place, Running, stderr, stdout, until};
+use crate::test_env::{Place, Running, stderr, stdout, until};
 
 /// Commands that print no JSON object of their own, and why.
 const WITHOUT: &[(&str, &str)] = &[

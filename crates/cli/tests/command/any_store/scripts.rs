@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use crate::stage::{PROMPTLY, Place, Running, code, named_the_holder, stderr, stdout, timed, until};
+use crate::test_env::{PROMPTLY, Place, Running, code, named_the_holder, stderr, stdout, timed, until};
 
 /// The default TTL.
 const TTL: Duration = Duration::from_secs(30);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::stage::{BINARY, PROMPTLY, Place, Running, code, stderr, timed, until};
+use crate::test_env::{BINARY, PROMPTLY, Place, Running, code, stderr, timed, until};
 use crate::tools::kill_command;
 
 /// Sleeps in short steps, so that the shell runs its traps promptly.

@@ -1,6 +1,6 @@
 //! The second part of check 2, and messages at a terminal. Reports a skip if `script` is not installed.
 
-use crate::stage::{BINARY, Place, code, on_a_terminal, stdout, until};
+use crate::test_env::{BINARY, Place, code, on_a_terminal, stdout, until};
 use crate::tools::has;
 
 /// Builds a `run` line. `exec` makes leasehold the session leader, and so a process group leader like a

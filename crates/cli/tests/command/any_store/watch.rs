@@ -5,7 +5,7 @@ use std::process::Stdio;
 use serde_json::Value;
 
 use super::schema::check;
-use crate::stage::{Place, Running, code, stderr, timed, until};
+use crate::test_env::{Place, Running, code, stderr, timed, until};
 
 /// Returns the events so far, as pairs of event type and lock name.
 fn events(place: &Place) -> Vec<(String, String)> {

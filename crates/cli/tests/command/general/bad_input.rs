@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
-use crate::stage::{Place, code, stderr};
+use crate::test_env::{Place, code, stderr};
 
 /// The arguments before `-- touch ran` (or all arguments, if prefixed with `!`), the exit code, and expected
 /// parts of the message.

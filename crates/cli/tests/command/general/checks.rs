@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use crate::stage::stdout;
+use crate::test_env::stdout;
 
 #[test]
 fn each_check_has_a_test_for_the_file_and_for_servers() {

@@ -2,7 +2,7 @@
 
 use rusqlite::Connection;
 
-use crate::stage::{Place, code, stdout};
+use crate::test_env::{Place, code, stdout};
 
 fn printed(place: &Place, words: &[&str]) -> String {
     let words = ["init", "--print", "fence.sql"].iter().chain(words);

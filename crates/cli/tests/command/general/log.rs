@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::os::unix::net::UnixDatagram;
 use std::process::Output;
 
-use crate::stage::{BINARY, Place, Running, code, stderr, until};
+use crate::test_env::{BINARY, Place, Running, code, stderr, until};
 use crate::tools::unshare;
 
 /// Mounts the test's directories over `/run` and `/dev`, for one process and its children.

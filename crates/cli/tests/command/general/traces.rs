@@ -14,7 +14,7 @@ use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use tonic::{Request, Response, Status};
 
-use crate::stage::{PROMPTLY, Place, code, stderr, stdout, timed};
+use crate::test_env::{PROMPTLY, Place, code, stderr, stdout, timed};
 use crate::tools::has;
 
 /// A trace collector on its own port, which runs until the test process exits.

@@ -2,8 +2,8 @@
 
 mod killed;
 mod lead;
+mod no_terminal;
 mod terminal;
-mod wrapped;
 
 use std::os::unix::process::CommandExt as _;
 

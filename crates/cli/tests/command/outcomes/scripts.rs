@@ -1,8 +1,8 @@
 //! Leases of scripts, `break`, the read commands, store selection and usage errors.
 
-mod acquiring;
-mod breaking;
-mod looking;
+mod acquire;
+mod break_lease;
+mod inspect;
 mod usage;
 
 use std::os::unix::fs::PermissionsExt as _;

@@ -5,8 +5,8 @@ use std::path::Path;
 use leasehold_harness::servers::redis::Redis;
 
 use crate::any_store::guard::guard_of;
-use crate::any_store::points::{Cleared, inhabitants};
-use crate::stage::{Place, Running, code, on_a_terminal, stdout, until};
+use crate::any_store::kill_points::{Cleared, inhabitants};
+use crate::test_env::{Place, Running, code, on_a_terminal, stdout, until};
 use crate::tools::has;
 
 const SECRET: &str = "hunter2-and-no-other-word";
@@ -113,7 +113,7 @@ fn what_was_given_as_an_argument_is_not_passed_on_as_one() {
     assert_eq!(shows(), [holder.pid()], "the renewer shows it");
     if has("script") {
         // At a terminal, a child process waits in the queue on behalf of `run`.
-        let line = format!("exec {} run demo -w60s -s \"$URL\" -- true", crate::stage::BINARY);
+        let line = format!("exec {} run demo -w60s -s \"$URL\" -- true", crate::test_env::BINARY);
         let mut waiter = on_a_terminal(&place, &format!("URL='{url}'; {line}"));
         until("it stands in line", || {
             inhabitants(&place).iter().any(|pid| {

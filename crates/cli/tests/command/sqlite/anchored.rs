@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use leasehold::Clock;
 
-use crate::any_store::freeze::{in_line, stands_for, wait_for};
 use crate::any_store::guard::{guard_of, guard_under, living, watch};
-use crate::any_store::points::kill;
-use crate::stage::{BINARY, Place, Running, code, on_a_terminal, signal, until};
+use crate::any_store::job_control::{in_line, stands_for, wait_for};
+use crate::any_store::kill_points::kill;
+use crate::test_env::{BINARY, Place, Running, code, on_a_terminal, signal, until};
 use crate::tools::has;
 
 /// Nothing remains to kill processes that left the command's process group, so the lease must outlive its

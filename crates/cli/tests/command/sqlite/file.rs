@@ -2,9 +2,9 @@
 //! I/O.
 
 use crate::any_store::guard::living;
-use crate::any_store::loss::{DEAF, TTL, was_dead_in_time};
-use crate::any_store::store_trouble::run;
-use crate::stage::{Place, Running, code, stderr, until};
+use crate::any_store::lease_loss::{DEAF, TTL, was_dead_in_time};
+use crate::any_store::store_errors::run;
+use crate::test_env::{Place, Running, code, stderr, until};
 use crate::tools::{has, tool};
 
 #[test]

@@ -1,0 +1,35 @@
+//! `bench`, `doctor` and `torture`, and how locks of third-party clients are shown.
+
+mod bench;
+mod crontab;
+mod doctor;
+mod third_party;
+mod torture;
+
+use leasehold_harness::servers::redis::{Redis, ask, socket};
+use leasehold_harness::servers::{Server, there};
+
+/// Starts Redis with these configuration lines. Returns `None`, and reports a skip, if it is not installed.
+fn start(lines: &[&str]) -> Option<Server> {
+    let redis = lines.iter().fold(Redis::default(), |redis, line| redis.line(*line));
+    there(redis.start())
+}
+
+/// Returns the URL of the server's Unix socket.
+fn url(server: &Server) -> String {
+    format!("redis+unix://{}", socket(server).display())
+}
+
+/// Sends a command that must succeed, and returns the raw reply.
+fn say(server: &Server, words: &str) -> String {
+    let words: Vec<&str> = words.split_whitespace().collect();
+    let reply = ask(server, &words).unwrap();
+    assert!(!reply.starts_with('-'), "{words:?}: {reply}");
+    reply
+}
+
+/// Returns the keys that match a pattern.
+fn keys(server: &Server, pattern: &str) -> Vec<String> {
+    let reply = say(server, &format!("KEYS {pattern}"));
+    reply.lines().filter(|line| !line.starts_with(['*', '$'])).map(str::to_owned).collect()
+}

@@ -1,0 +1,47 @@
+//! `doctor` and the crontabs of this host.
+
+use serde_json::Value;
+
+use crate::test_env::{BINARY, Place, code, stderr, stdout};
+use crate::tools::unshare;
+
+/// Runs with the test's crontabs in `/etc`. Reports a skip if `/etc` cannot be replaced for one process.
+#[test]
+fn a_line_that_cron_would_not_run_as_meant_is_told_on_sqlite() {
+    let place = Place::sqlite();
+    let good = format!("0 2 * * * root {BINARY} run report:daily --once daily -- ./report.sh");
+    let bad = format!("0 3 * * * root {BINARY} run report:daily --ttl 2m ./report.sh --fast");
+    place.write(
+        "etc/cron.d/app",
+        &format!("# nightly\n{good}\n{bad}\n0 4 * * * root leasehold run a -- ./x\n"),
+    );
+    let doctor = |more: &str| {
+        let mut command = unshare(&["--mount"])?;
+        let script = format!("mount --bind etc /etc || exit 99; exec \"$LH\" doctor {more}");
+        command.args(["sh", "-c", &script]);
+        place.settle(&mut command);
+        Some(command.env("LH", BINARY).output().unwrap())
+    };
+    let Some(output) = doctor("--json") else { return };
+    if code(output.status) == 99 {
+        eprintln!("skipped: nothing may be mounted here ({}); run as root", stderr(&output).trim());
+        return;
+    }
+    assert_eq!(code(output.status), 0, "a warning is no failure: {output:?}");
+    let told: Value = serde_json::from_str(&stdout(&output)).unwrap();
+    let found: Vec<_> =
+        told["checks"].as_array().unwrap().iter().filter(|check| check["name"] == "cron").collect();
+    let says = |at: usize| found[at]["says"].as_str().unwrap();
+    assert_eq!(found.len(), 2, "{told}");
+    assert_eq!((&found[0]["verdict"], &found[0]["code"]), (&"warning".into(), &"LH0301".into()));
+    assert_eq!(says(0), "/etc/cron.d/app line 3: missing -- before the command");
+    assert_eq!(found[0]["fix"], "leasehold run report:daily --ttl 2m -- ./report.sh --fast");
+    assert!(says(1).starts_with(
+        "/etc/cron.d/app line 4: `leasehold` has no path; cron searches /usr/bin:/bin, but it is in "
+    ));
+    place.write("etc/cron.d/app", &format!("{good}\n"));
+    assert!(
+        stdout(&doctor("").unwrap())
+            .contains("\nok    cron                 1 crontab line runs leasehold; no problems found\n")
+    );
+}
