@@ -21,15 +21,15 @@ fn url(server: &Server) -> String {
 }
 
 /// Sends a command that must succeed, and returns the raw reply.
-fn say(server: &Server, words: &str) -> String {
-    let words: Vec<&str> = words.split_whitespace().collect();
-    let reply = ask(server, &words).unwrap();
-    assert!(!reply.starts_with('-'), "{words:?}: {reply}");
+fn redis_command(server: &Server, args: &str) -> String {
+    let args: Vec<&str> = args.split_whitespace().collect();
+    let reply = ask(server, &args).unwrap();
+    assert!(!reply.starts_with('-'), "{args:?}: {reply}");
     reply
 }
 
 /// Returns the keys that match a pattern.
 fn keys(server: &Server, pattern: &str) -> Vec<String> {
-    let reply = say(server, &format!("KEYS {pattern}"));
+    let reply = redis_command(server, &format!("KEYS {pattern}"));
     reply.lines().filter(|line| !line.starts_with(['*', '$'])).map(str::to_owned).collect()
 }

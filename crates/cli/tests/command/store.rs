@@ -1,6 +1,6 @@
 //! The store of a test: which kind it is, how the kinds differ, and direct access that bypasses the command.
 //!
-//! A new store needs a module with a [`Traits`] constant and a [`Driver`], and a row in [`ALL`].
+//! A new store needs a module with a [`Capabilities`] constant and a [`Driver`], and a row in [`ALL`].
 
 mod etcd;
 mod mysql;
@@ -20,13 +20,13 @@ use leasehold_harness::servers::{NoServer, Server, there};
 use rustix::process::Signal;
 
 const VARIABLE: &str = "LEASEHOLD_TEST_STORE";
-const ALL: [&Traits; 8] = [
-    &sqlite::TRAITS,
-    &redis::TRAITS,
-    &redlock::TRAITS,
-    &zookeeper::TRAITS,
-    &etcd::TRAITS,
-    &postgres::TRAITS,
+const ALL: [&Capabilities; 8] = [
+    &sqlite::CAPABILITIES,
+    &redis::CAPABILITIES,
+    &redlock::CAPABILITIES,
+    &zookeeper::CAPABILITIES,
+    &etcd::CAPABILITIES,
+    &postgres::CAPABILITIES,
     &mysql::MARIADB,
     &mysql::MYSQL,
 ];
@@ -34,13 +34,13 @@ const ALL: [&Traits; 8] = [
 type Started = Result<Box<dyn Driver>, NoServer>;
 
 /// What tests must know about a kind of store.
-pub(crate) struct Traits {
+pub(crate) struct Capabilities {
     /// Its value for `LEASEHOLD_TEST_STORE`.
     name: &'static str,
     /// Starts one. A store without a server keeps its files in the given directory.
     start: fn(&Path) -> Started,
     /// The prefix of its name in terminal messages.
-    pub(crate) shown: &'static str,
+    pub(crate) display_prefix: &'static str,
     /// False for a file, which locks on one host, can be read while it is blocked, and keeps a lease for as long as a
     /// process of the command lives.
     pub(crate) is_server: bool,
@@ -59,10 +59,12 @@ pub(crate) struct Traits {
 }
 
 /// The kind of store that `LEASEHOLD_TEST_STORE` selects.
-pub(crate) fn selected() -> &'static Traits {
-    let Ok(name) = std::env::var(VARIABLE) else { return &sqlite::TRAITS };
-    let known = ALL.into_iter().find(|traits| traits.name == name);
-    known.unwrap_or_else(|| panic!("{VARIABLE}={name} is none of {:?}", ALL.map(|traits| traits.name)))
+pub(crate) fn selected() -> &'static Capabilities {
+    let Ok(name) = std::env::var(VARIABLE) else { return &sqlite::CAPABILITIES };
+    let known = ALL.into_iter().find(|capabilities| capabilities.name == name);
+    known.unwrap_or_else(|| {
+        panic!("{VARIABLE}={name}: expected one of {:?}", ALL.map(|capabilities| capabilities.name))
+    })
 }
 
 /// Direct access to a running store.
@@ -76,9 +78,9 @@ pub(crate) trait Driver: Any {
     /// Another spelling of its URL.
     fn same_url(&self) -> String;
     /// Deletes all leases without notifying their holders.
-    fn take_away(&self);
+    fn delete_leases(&self);
     /// The secret id of the claim that holds `demo`, in hex.
-    fn id(&self) -> String;
+    fn claim_id(&self) -> String;
     /// The kind and text of each record of a lock.
     fn records(&self, name: &str) -> Vec<(String, String)>;
     /// Whether this process holds `demo`. Much faster than `status`.
@@ -114,7 +116,7 @@ impl Drop for Blocked<'_> {
     }
 }
 
-impl Traits {
+impl Capabilities {
     /// Starts a store. Returns `None`, and reports a skip, if its server is not installed.
     pub(crate) fn try_start(&self, directory: &Path) -> Option<Box<dyn Driver>> {
         there((self.start)(directory))

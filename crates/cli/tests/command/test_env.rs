@@ -12,51 +12,51 @@ use leasehold_harness::servers::redis::Redis;
 use leasehold_harness::servers::there;
 use tempfile::TempDir;
 
-use crate::store::{self, Driver, Traits, redis, sqlite};
+use crate::store::{self, Capabilities, Driver, redis, sqlite};
 use crate::tools::{self, kill_command, poll};
 
 /// The binary under test.
 pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_leasehold");
 /// The longest wait for a condition, however slow the machine is.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Bounds something that must not wait for a lease or a long timeout. It allows for a heavily loaded machine.
-pub(crate) const PROMPTLY: Duration = Duration::from_secs(15);
+pub(crate) const MAX_DELAY: Duration = Duration::from_secs(15);
 
 /// An isolated test environment: an empty home directory, its own store, and variables that point to both.
-pub(crate) struct Place {
+pub(crate) struct TestEnv {
     // Dropped before the directory that may contain it.
     pub(crate) store: Box<dyn Driver>,
-    pub(crate) traits: &'static Traits,
-    folder: TempDir,
+    pub(crate) capabilities: &'static Capabilities,
+    dir: TempDir,
 }
 
-impl Place {
+impl TestEnv {
     /// Creates an environment on the selected store, initialized so that no message reports the store's
     /// creation.
     pub(crate) fn new() -> Self {
-        Self::bare().initialized()
+        Self::uninitialized().initialized()
     }
 
     /// Creates an environment on the selected store, without initializing the store.
-    pub(crate) fn bare() -> Self {
+    pub(crate) fn uninitialized() -> Self {
         Self::on(store::selected())
     }
 
     pub(crate) fn sqlite() -> Self {
-        Self::bare_sqlite().initialized()
+        Self::uninitialized_sqlite().initialized()
     }
 
-    pub(crate) fn bare_sqlite() -> Self {
-        Self::on(&sqlite::TRAITS)
+    pub(crate) fn uninitialized_sqlite() -> Self {
+        Self::on(&sqlite::CAPABILITIES)
     }
 
     /// Creates an environment on the selected server, or else on Redis. Like the next two functions, it
     /// returns `None` and reports a skip if the server is not installed.
     pub(crate) fn any_server() -> Option<Self> {
-        let traits = if store::selected().is_server { store::selected() } else { &redis::TRAITS };
-        let folder = tempfile::tempdir().unwrap();
-        Some(Self { store: traits.try_start(folder.path())?, traits, folder }.initialized())
+        let capabilities = if store::selected().is_server { store::selected() } else { &redis::CAPABILITIES };
+        let dir = tempfile::tempdir().unwrap();
+        Some(Self { store: capabilities.try_start(dir.path())?, capabilities, dir }.initialized())
     }
 
     pub(crate) fn redis() -> Option<Self> {
@@ -65,12 +65,12 @@ impl Place {
 
     pub(crate) fn redis_with(settings: Redis) -> Option<Self> {
         let store = Box::new(redis::Store(there(settings.start())?));
-        Some(Self { store, traits: &redis::TRAITS, folder: tempfile::tempdir().unwrap() })
+        Some(Self { store, capabilities: &redis::CAPABILITIES, dir: tempfile::tempdir().unwrap() })
     }
 
-    fn on(traits: &'static Traits) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        Self { store: traits.start(folder.path()), traits, folder }
+    fn on(capabilities: &'static Capabilities) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        Self { store: capabilities.start(dir.path()), capabilities, dir }
     }
 
     fn initialized(self) -> Self {
@@ -92,9 +92,9 @@ impl Place {
     /// Stops a `leasehold` process outside of a transaction. On SQLite, a stopped transaction would block all
     /// other writers.
     pub(crate) fn freeze(&self, pid: u32) {
-        let _blocked = (!self.traits.is_server).then(|| self.store.block());
+        let _blocked = (!self.capabilities.is_server).then(|| self.store.block());
         signal(pid, "STOP");
-        until("all its threads have stopped", || {
+        wait_until("all threads have stopped", || {
             let mut threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
             threads.all(|thread| {
                 std::fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") T "))
@@ -104,13 +104,13 @@ impl Place {
 
     /// Returns whether a lease's expiry moved by more than the measurement error, which indicates a renewal.
     pub(crate) fn is_renewed(&self, before: Option<jiff::Timestamp>, now: Option<jiff::Timestamp>) -> bool {
-        let apart = before.zip(now).map(|(before, now)| now.duration_since(before));
-        let least = Duration::from_millis(100) + self.traits.resolution;
-        apart.is_some_and(|apart| apart > jiff::SignedDuration::try_from(least).unwrap())
+        let moved = before.zip(now).map(|(before, now)| now.duration_since(before));
+        let min_change = Duration::from_millis(100) + self.capabilities.resolution;
+        moved.is_some_and(|moved| moved > jiff::SignedDuration::try_from(min_change).unwrap())
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// Returns the store's URL.
@@ -119,24 +119,24 @@ impl Place {
     }
 
     /// Builds a `leasehold` command with these arguments, no terminal and a clean environment.
-    pub(crate) fn leasehold<S: AsRef<OsStr>>(&self, words: impl IntoIterator<Item = S>) -> Command {
+    pub(crate) fn leasehold<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Command {
         let mut command = Command::new(BINARY);
-        command.args(words);
-        self.settle(&mut command);
+        command.args(args);
+        self.configure(&mut command);
         command
     }
 
     /// Applies this test's environment to a command.
-    pub(crate) fn settle(&self, command: &mut Command) {
+    pub(crate) fn configure(&self, command: &mut Command) {
         leasehold_harness::signals::reset_for_children();
         command
             .env_clear()
             .env("PATH", tools::path())
-            .env("HOME", self.folder.path())
+            .env("HOME", self.dir.path())
             // Otherwise root's sockets go in a system-wide directory, outside of the test.
-            .env("XDG_RUNTIME_DIR", self.folder.path())
+            .env("XDG_RUNTIME_DIR", self.dir.path())
             .env("LEASEHOLD_STORE", self.url())
-            .current_dir(self.folder.path())
+            .current_dir(self.dir.path())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
@@ -151,7 +151,7 @@ impl Place {
     pub(crate) fn shell(&self, line: &str) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", line]);
-        self.settle(&mut command);
+        self.configure(&mut command);
         command.env("LH", BINARY);
         command
     }
@@ -174,13 +174,13 @@ impl Place {
     pub(crate) fn start(&self, flags: &[&str], shell: &str) -> Running {
         let (traps, rest) = split_traps(shell);
         let script = format!("{traps} echo up > up; {rest}");
-        let words =
+        let args =
             ["run", "demo"].into_iter().chain(flags.iter().copied()).chain(["--", "sh", "-c", &script]);
         let _ = std::fs::remove_file(self.path("up"));
-        let mut command = self.leasehold(words);
+        let mut command = self.leasehold(args);
         command.env("LH", BINARY);
-        let running = Running::of(command);
-        until("the command has started", || self.read("up") == "up\n");
+        let running = Running::spawn(command);
+        wait_until("the command has started", || self.read("up") == "up\n");
         running
     }
 
@@ -190,22 +190,27 @@ impl Place {
         serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
     }
 
+    /// Returns the length of a lock's queue.
+    pub(crate) fn waiters(&self, name: &str) -> usize {
+        self.status(name)["waiters"].as_array().unwrap().len()
+    }
+
     /// Returns when a lock's lease expires unless renewed, or `None` if the lock is not held.
-    pub(crate) fn ends(&self, name: &str) -> Option<jiff::Timestamp> {
+    pub(crate) fn expires_at(&self, name: &str) -> Option<jiff::Timestamp> {
         self.status(name)["holders"][0]["expires_at"].as_str().map(|time| time.parse().unwrap())
     }
 
     /// Returns the remaining time of a lock's lease.
-    pub(crate) fn left(&self, name: &str) -> Duration {
+    pub(crate) fn remaining(&self, name: &str) -> Duration {
         Duration::from_millis(self.status(name)["holders"][0]["left_ms"].as_u64().unwrap())
     }
 
     /// Waits until a lock's lease is renewed. It watches the expiry, because not every store counts renewals.
-    pub(crate) fn until_renewed(&self, name: &str) {
-        let before = self.ends(name);
-        until("it is renewed", || {
-            let now = self.ends(name);
-            assert!(before.is_some() && now.is_some(), "nobody holds {name}");
+    pub(crate) fn wait_for_renewal(&self, name: &str) {
+        let before = self.expires_at(name);
+        wait_until("the lease is renewed", || {
+            let now = self.expires_at(name);
+            assert!(before.is_some() && now.is_some(), "{name} is not held");
             self.is_renewed(before, now)
         });
     }
@@ -229,7 +234,7 @@ pub(crate) fn split_traps(line: &str) -> (&str, &str) {
 pub(crate) struct Running(Option<Child>);
 
 impl Running {
-    pub(crate) fn of(mut command: Command) -> Self {
+    pub(crate) fn spawn(mut command: Command) -> Self {
         Self(Some(command.spawn().unwrap()))
     }
 
@@ -251,7 +256,7 @@ impl Running {
     }
 
     /// Writes `bytes` to the process's stdin and closes it.
-    pub(crate) fn type_in_all(&mut self, bytes: &[u8]) {
+    pub(crate) fn send_and_close(&mut self, bytes: &[u8]) {
         let mut stdin = self.0.as_mut().unwrap().stdin.take().unwrap();
         stdin.write_all(bytes).unwrap();
     }
@@ -268,8 +273,8 @@ impl Running {
         let clock = Clock::system();
         let mut typed = clock.now();
         self.type_in(text);
-        until(what, || {
-            if clock.now().since(typed) > AGAIN {
+        wait_until(what, || {
+            if clock.now().since(typed) > RETYPE_DELAY {
                 self.type_in(text);
                 typed = clock.now();
             }
@@ -288,13 +293,13 @@ impl Drop for Running {
 }
 
 /// Runs a shell line on a new terminal. Use `type_in` to send input.
-pub(crate) fn on_a_terminal(place: &Place, line: &str) -> Running {
+pub(crate) fn spawn_in_terminal(env: &TestEnv, line: &str) -> Running {
     let mut command = Command::new("script");
-    let typescript = place.path("typescript");
+    let typescript = env.path("typescript");
     command.args(["-qefc", line, typescript.to_str().unwrap()]);
-    place.settle(&mut command);
+    env.configure(&mut command);
     command.env("TERM", "xterm").env("SHELL", "/bin/sh").env("NO_COLOR", "1").stdin(Stdio::piped());
-    Running::of(command)
+    Running::spawn(command)
 }
 
 pub(crate) fn signal(pid: u32, name: &str) {
@@ -303,19 +308,19 @@ pub(crate) fn signal(pid: u32, name: &str) {
 }
 
 /// Polls until the condition holds.
-pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
-    assert!(poll(PATIENCE, holds), "in vain: {what}");
+pub(crate) fn wait_until(what: &str, holds: impl FnMut() -> bool) {
+    assert!(poll(TIMEOUT, holds), "timed out waiting until {what}");
 }
 
 /// Repeats a command on a busy lock until its message names the holder. The message omits the holder if the
 /// lookup is slow, as on a loaded machine.
-pub(crate) fn named_the_holder(mut ask: impl FnMut() -> Output) -> Output {
-    let mut output = ask();
-    until("it is told who has it", || {
+pub(crate) fn retry_until_holder_named(mut run: impl FnMut() -> Output) -> Output {
+    let mut output = run();
+    wait_until("the message names the holder", || {
         let named = stderr(&output).contains(" is held by ");
         if !named {
             assert!(stderr(&output).contains(" is busy"), "{output:?}");
-            output = ask();
+            output = run();
         }
         named
     });
@@ -323,18 +328,18 @@ pub(crate) fn named_the_holder(mut ask: impl FnMut() -> Output) -> Output {
 }
 
 /// The delay before retyping input that had no effect.
-const AGAIN: Duration = Duration::from_millis(700);
+const RETYPE_DELAY: Duration = Duration::from_millis(700);
 
 /// Runs `work`, and returns its result and duration.
 pub(crate) fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
     let clock = Clock::system();
     let start = clock.now();
-    let done = work();
-    (done, clock.now().since(start))
+    let result = work();
+    (result, clock.now().since(start))
 }
 
 pub(crate) fn code(status: ExitStatus) -> i32 {
-    status.code().unwrap_or_else(|| panic!("it must end by itself: {status:?}"))
+    status.code().unwrap_or_else(|| panic!("killed by a signal: {status:?}"))
 }
 
 pub(crate) fn stderr(output: &Output) -> String {

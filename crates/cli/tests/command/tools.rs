@@ -78,14 +78,14 @@ pub(crate) fn poll(timeout: Duration, mut holds: impl FnMut() -> bool) -> bool {
     let clock = Clock::system();
     let start = clock.now();
     loop {
-        let asked = clock.now();
+        let polled_at = clock.now();
         if holds() {
             return true;
         }
-        if asked.since(start) > timeout {
+        if polled_at.since(start) > timeout {
             return false;
         }
-        let cost = clock.now().since(asked);
+        let cost = clock.now().since(polled_at);
         std::thread::sleep((3 * cost).clamp(Duration::from_millis(10), Duration::from_millis(100)));
     }
 }

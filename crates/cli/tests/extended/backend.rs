@@ -20,13 +20,13 @@ pub(crate) enum Store {
     Redlock,
 }
 
-pub(crate) struct Site {
+pub(crate) struct Backend {
     pub(crate) store: Store,
     /// None for SQLite, where each case has its own file; three for Redlock.
     servers: Vec<Fixture>,
 }
 
-impl Site {
+impl Backend {
     /// Returns `None`, and reports a skip, if the server is not installed.
     pub(crate) fn start(store: Store) -> Option<Self> {
         const CONNECTIONS: &str = "max_connections = 500";

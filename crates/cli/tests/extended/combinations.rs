@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::backend::Site;
+use crate::backend::Backend;
 use crate::fixture::{binary, wait_until};
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox, stopwatch};
@@ -25,8 +25,8 @@ enum Feature {
 
 use Feature::{Acquire, Also, AtLeast, Lead, Replace, Slots, Watch};
 
-fn cases(site: &Site) -> Vec<Case> {
-    Sandbox::new(site, "setup").spawn("run NAME -- true").exits(0);
+fn cases(backend: &Backend) -> Vec<Case> {
+    Sandbox::new(backend, "setup").spawn("run NAME -- true").exits(0);
     let events: [(&str, fn(&Sandbox, Feature)); 6] = [
         ("a waiter", waiter),
         ("a second of its kind", second),
@@ -87,7 +87,7 @@ fn wait_for_event(watcher: &Running<'_>, events: &[&str]) {
 }
 
 /// The job `first`, running under the feature with the lock fully taken.
-struct Scene<'a> {
+struct Scenario<'a> {
     sandbox: &'a Sandbox,
     feature: Feature,
     first: Option<Running<'a>>,
@@ -95,7 +95,7 @@ struct Scene<'a> {
     companion: Option<Running<'a>>,
 }
 
-impl<'a> Scene<'a> {
+impl<'a> Scenario<'a> {
     fn new(sandbox: &'a Sandbox, feature: Feature) -> Self {
         let earlier = matches!(feature, Replace | Slots).then(|| {
             let earlier = spawn(sandbox, if feature == Slots { Slots } else { Watch }, "earlier");
@@ -167,27 +167,27 @@ fn check_history(sandbox: &Sandbox, feature: Feature, outcomes: &[&str]) {
 
 fn waiter(sandbox: &Sandbox, feature: Feature) {
     let elapsed = stopwatch();
-    let mut scene = Scene::new(sandbox, feature);
+    let mut scenario = Scenario::new(sandbox, feature);
     let waiter = spawn_waiter(sandbox, feature);
     let status = sandbox.json("status NAME").remove(0);
     let counts = ["holders", "waiters"].map(|key| status[key].as_array().unwrap().len());
     assert_eq!(counts, [if feature == Slots { 2 } else { 1 }, 1], "{status}");
     sandbox.stop("first");
-    scene.first().exits(0);
+    scenario.first().exits(0);
     sandbox.wait_for_start("waiter");
     assert!(feature != AtLeast || elapsed() >= COOLDOWN, "the waiter ignored the cooldown");
     sandbox.stop("waiter");
     waiter.exits(0);
-    scene.finish(&["ok"]);
+    scenario.finish(&["ok"]);
 }
 
 fn second(sandbox: &Sandbox, feature: Feature) {
-    let mut scene = Scene::new(sandbox, feature);
+    let mut scenario = Scenario::new(sandbox, feature);
     let mut outcomes: &[&str] = &["ok"];
     match feature {
         Replace => {
             let second = spawn(sandbox, feature, "second");
-            scene.first().exits(79);
+            scenario.first().exits(79);
             sandbox.wait_for_start("second");
             sandbox.stop("second");
             second.exits(0);
@@ -197,13 +197,13 @@ fn second(sandbox: &Sandbox, feature: Feature) {
             spawn(sandbox, feature, "second").exits(0);
             assert_eq!(sandbox.logged("start second"), 0, "the second run did not skip");
             sandbox.stop("first");
-            scene.first().exits(0);
+            scenario.first().exits(0);
         }
         Lead | Acquire => {
             let second = spawn(sandbox, feature, "second");
             wait_until("the second is queued", || sandbox.inspect().waiters.len() == 1);
             sandbox.stop("all");
-            scene.first().exits(0);
+            scenario.first().exits(0);
             second.exits(0);
             assert_eq!(sandbox.logged("end second"), 1);
         }
@@ -211,37 +211,37 @@ fn second(sandbox: &Sandbox, feature: Feature) {
             let (watcher, mut until) = (spawn_watcher(sandbox), sandbox.spawn("watch NAME --until free"));
             assert!(until.process.is_running());
             sandbox.stop("first");
-            scene.first().exits(0);
+            scenario.first().exits(0);
             wait_for_event(&watcher, &["released"]);
             until.exits(0);
         }
     }
-    scene.finish(outcomes);
+    scenario.finish(outcomes);
 }
 
 /// The store is down for 2 s, well within the TTL, while one job runs and another waits.
 fn outage(sandbox: &Sandbox, feature: Feature) {
-    let mut scene = Scene::new(sandbox, feature);
+    let mut scenario = Scenario::new(sandbox, feature);
     let waiter = spawn_waiter(sandbox, feature);
     sandbox.outage(|| std::thread::sleep(Duration::from_secs(2)));
     assert_eq!(sandbox.logged("start waiter"), 0, "the waiter got in during the outage");
     sandbox.stop("first");
-    scene.first().exits(0);
+    scenario.first().exits(0);
     sandbox.stop("waiter");
     waiter.exits(0);
     assert_eq!((sandbox.logged("end first"), sandbox.logged("end waiter")), (1, 1));
-    scene.finish(&["ok"]);
+    scenario.finish(&["ok"]);
 }
 
 fn command_killed(sandbox: &Sandbox, feature: Feature) {
-    let mut scene = Scene::new(sandbox, feature);
+    let mut scenario = Scenario::new(sandbox, feature);
     let waiter = spawn_waiter(sandbox, feature);
     let killed = crate::tools::kill_command().args(["-s", "KILL", sandbox.read("first.pid").trim()]).status();
     assert!(killed.unwrap().success());
     sandbox.stop("waiter");
     waiter.exits(0);
     sandbox.stop("first");
-    let code = scene.first().wait().code;
+    let code = scenario.first().wait().code;
     match feature {
         Lead => assert_eq!((code, sandbox.logged("start first")), (Some(0), 2), "lead restarts its command"),
         // The command is the script itself.
@@ -249,32 +249,32 @@ fn command_killed(sandbox: &Sandbox, feature: Feature) {
         _ => assert_eq!(code, Some(137)),
     }
     assert_eq!(sandbox.logged("end waiter"), 1);
-    scene.finish(&["failed"]);
+    scenario.finish(&["failed"]);
 }
 
 fn wrapper_signalled(sandbox: &Sandbox, feature: Feature, signal: &str) {
-    let mut scene = Scene::new(sandbox, feature);
+    let mut scenario = Scenario::new(sandbox, feature);
     let waiter = spawn_waiter(sandbox, feature);
-    let first = scene.first();
+    let first = scenario.first();
     first.process.signal(signal);
     assert_eq!(first.wait().code, (signal == "TERM").then_some(143));
     sandbox.stop("waiter");
     waiter.exits(0);
     assert_eq!((sandbox.logged("end first"), sandbox.logged("end waiter")), (0, 1));
-    scene.finish(if signal == "TERM" { &["failed", "resigned"] } else { &["unknown", "lost", "failed"] });
+    scenario.finish(if signal == "TERM" { &["failed", "resigned"] } else { &["unknown", "lost", "failed"] });
 }
 
 fn replace_with_earlier_waiter(sandbox: &Sandbox) {
-    let mut scene = Scene::new(sandbox, Watch);
+    let mut scenario = Scenario::new(sandbox, Watch);
     let waiter = spawn_waiter(sandbox, Watch);
     sandbox.stop("waiter");
     sandbox.stop("second");
     let second = spawn(sandbox, Replace, "second");
-    scene.first().exits(79);
+    scenario.first().exits(79);
     second.exits(0);
     // The waiter may have been next, and then have been replaced as well.
     assert!(matches!(waiter.wait().code, Some(0 | 79)));
     assert_eq!(sandbox.logged("end second"), 1);
-    wait_for_event(scene.companion.as_ref().unwrap(), &["broken"]);
-    scene.finish(&["broken", "lost"]);
+    wait_for_event(scenario.companion.as_ref().unwrap(), &["broken"]);
+    scenario.finish(&["broken", "lost"]);
 }

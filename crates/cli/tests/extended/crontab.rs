@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_harness::faults::proxy::Mode;
 
-use crate::backend::{Site, Store};
+use crate::backend::{Backend, Store};
 use crate::fixture::{binary, wait_until};
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox};
@@ -24,9 +24,9 @@ enum Job {
     EndsInOutage,
 }
 
-fn cases(site: &Site) -> Vec<Case> {
+fn cases(backend: &Backend) -> Vec<Case> {
     let mut cases = Vec::new();
-    let round_trips: &[u64] = if site.store == Store::Sqlite { &[0] } else { &[0, 400] };
+    let round_trips: &[u64] = if backend.store == Store::Sqlite { &[0] } else { &[0, 400] };
     for &round_trip in round_trips {
         for job in [Job::Short, Job::Long, Job::EndsInOutage] {
             cases.push(Case::new(format!("{job:?} job, {round_trip} ms round trip"), move |sandbox| {

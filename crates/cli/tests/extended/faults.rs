@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_harness::faults::proxy::{Fault, Mode};
 
-use crate::backend::{Site, Store};
+use crate::backend::{Backend, Store};
 use crate::fixture::{Finished, wait_until};
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox, stopwatch};
@@ -36,19 +36,19 @@ impl Plan {
     }
 }
 
-fn cases(site: &Site) -> Vec<Case> {
-    if site.store == Store::Sqlite {
+fn cases(backend: &Backend) -> Vec<Case> {
+    if backend.store == Store::Sqlite {
         return sqlite_cases();
     }
     // The first run creates the tables and loads the scripts.
-    count_requests(&Sandbox::new(site, "setup"), false);
+    count_requests(&Sandbox::new(backend, "setup"), false);
     let faults =
         [(Fault::Outage, true), (Fault::Freeze, true), (Fault::Outage, false), (Fault::LostReply, false)];
     let mut cases = Vec::new();
     for held in [false, true] {
-        let requests = count_requests(&Sandbox::new(site, &format!("count-{held}")), held);
+        let requests = count_requests(&Sandbox::new(backend, &format!("count-{held}")), held);
         for (fault, lasting) in faults {
-            for servers in 1..=site.addresses().len() {
+            for servers in 1..=backend.addresses().len() {
                 for request in 0..requests {
                     let plan = Plan { fault, lasting, held, servers };
                     let label = format!(
@@ -99,16 +99,16 @@ fn inject(sandbox: &Sandbox, plan: Plan, request: u64) {
     let fatal = plan.is_fatal(sandbox);
     let mut run = start_run(sandbox, if fatal { WAIT } else { Duration::from_secs(40) });
     let elapsed = stopwatch();
-    let (mut struck, mut released) = (None, Duration::ZERO);
+    let (mut fault_at, mut released) = (None, Duration::ZERO);
     wait_until("the run ends", || {
         for (proxy, since) in pending.iter_mut().filter(|(proxy, _)| !proxy.has_pending_fault()) {
             let since = *since.get_or_insert_with(&elapsed);
-            struck = struck.max(Some(since));
+            fault_at = fault_at.max(Some(since));
             if !plan.lasting && elapsed() > since + Duration::from_millis(500) {
                 proxy.set(Mode::Pass);
             }
         }
-        if let Some(holder) = holder.take_if(|_| struck.is_some() || is_waiting(sandbox)) {
+        if let Some(holder) = holder.take_if(|_| fault_at.is_some() || is_waiting(sandbox)) {
             holder.release().unwrap();
             released = elapsed();
         }
@@ -119,15 +119,15 @@ fn inject(sandbox: &Sandbox, plan: Plan, request: u64) {
     // What a frozen link held back arrives now.
     sandbox.set_links(Mode::Pass);
 
-    if let Some(struck) = struck.filter(|_| fatal) {
+    if let Some(fault_at) = fault_at.filter(|_| fatal) {
         // After the job, only the marker is retried for longer than the timeout. Before it, the wait is the limit.
         let ran = sandbox.logged("start") > 0;
-        let deadline = if ran { struck + TTL + TIMEOUT } else { WAIT.max(struck) + TIMEOUT };
-        assert!(took < deadline + SLACK, "the fault began after {struck:?}, and the run took {took:?}");
+        let deadline = if ran { fault_at + TTL + TIMEOUT } else { WAIT.max(fault_at) + TIMEOUT };
+        assert!(took < deadline + SLACK, "the fault began after {fault_at:?}, and the run took {took:?}");
     }
     if fatal && finished.code == Some(75) {
         // A waiter on a silent link cannot know of the release until a request has timed out.
-        let silence = WAIT.saturating_sub(struck.unwrap_or(released));
+        let silence = WAIT.saturating_sub(fault_at.unwrap_or(released));
         assert!(silence < TIMEOUT + Duration::from_secs(1), "busy, after {silence:?} without an answer");
         assert_eq!(sandbox.logged("start"), 0);
         return check_leftovers(sandbox, &finished, fatal);
@@ -183,7 +183,10 @@ fn check(sandbox: &Sandbox, finished: &Finished, fatal: bool) {
         Some(79) if fatal => assert!(starts <= 1),
         code => panic!("exit code {code:?}"),
     }
-    assert!(starts == 0 || !finished.stderr.contains("was not run"), "it denies that the command ran");
+    assert!(
+        starts == 0 || !finished.stderr.contains("was not run"),
+        "stderr wrongly says that the command was not run"
+    );
     check_leftovers(sandbox, finished, fatal);
     if sandbox.store == Store::Redlock {
         return;

@@ -1,6 +1,6 @@
 //! Every duration and count at zero, at its minimum and at its maximum, on a free lock and on a held one.
 
-use crate::backend::{Site, Store};
+use crate::backend::{Backend, Store};
 use crate::fixture::wait_until;
 use crate::runner::Case;
 use crate::sandbox::{Sandbox, stopwatch};
@@ -94,8 +94,8 @@ const LASTING: [(&str, &str); 5] = [
 const NOT_ON_REDLOCK: [&str; 8] =
     ["--once", "--overdue", "pause", "history", "--fair", "--at-least", "--slots", "--shared"];
 
-fn cases(site: &Site) -> Vec<Case> {
-    Sandbox::new(site, "setup").spawn("run NAME -- true").exits(0);
+fn cases(backend: &Backend) -> Vec<Case> {
+    Sandbox::new(backend, "setup").spawn("run NAME -- true").exits(0);
     let mut cases = Vec::new();
     for &(line, on_free, on_held) in ROWS {
         for (held, expected) in [(false, on_free), (true, on_held)] {
@@ -117,7 +117,7 @@ fn check(sandbox: &Sandbox, line: &str, held: bool, expected: &str) {
     if expected.contains("waited") {
         // A watcher and a Redlock client do not queue, so they get two seconds in which to end wrongly.
         let (queues, elapsed) = (sandbox.store != Store::Redlock && !line.starts_with("watch"), stopwatch());
-        wait_until("it waits or ends", || {
+        wait_until("the command waits or exits", || {
             waited = if queues { !sandbox.inspect().waiters.is_empty() } else { elapsed().as_secs() >= 2 };
             waited || !run.process.is_running()
         });

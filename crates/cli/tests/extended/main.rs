@@ -8,8 +8,8 @@ macro_rules! sweep {
     ($concurrency:literal at once on $($test:ident: $store:ident),+) => {$(
         #[test]
         fn $test() {
-            if let Some(site) = crate::backend::Site::start(crate::backend::Store::$store) {
-                crate::runner::run(&site, $concurrency, cases(&site));
+            if let Some(backend) = crate::backend::Backend::start(crate::backend::Store::$store) {
+                crate::runner::run(&backend, $concurrency, cases(&backend));
             }
         }
     )+};

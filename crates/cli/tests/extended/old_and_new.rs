@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use crate::backend::{Site, Store};
+use crate::backend::{Backend, Store};
 use crate::fixture::{binary, wait_until};
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox};
@@ -44,10 +44,10 @@ const PERIODS: [&[&str]; 10] = [
     &["0 * * * *"],
 ];
 
-fn cases(site: &Site) -> Vec<Case> {
+fn cases(backend: &Backend) -> Vec<Case> {
     // The released binary cannot create the tables on MySQL 9.6. Elsewhere, the new one has to accept its tables.
-    let creator = if site.store == Store::MySql { Version::New } else { Version::Old };
-    creator.spawn(&Sandbox::new(site, "setup"), "run NAME -- true").exits(0);
+    let creator = if backend.store == Store::MySql { Version::New } else { Version::Old };
+    creator.spawn(&Sandbox::new(backend, "setup"), "run NAME -- true").exits(0);
 
     let mut cases = vec![Case::new("contention", contention)];
     for (first, second) in [(Version::Old, Version::New), (Version::New, Version::Old)] {
@@ -57,7 +57,7 @@ fn cases(site: &Site) -> Vec<Case> {
         };
         add("holder", holder);
         add("script lease", script_lease);
-        if site.store == Store::Redlock {
+        if backend.store == Store::Redlock {
             continue;
         }
         add("cooldown", cooldown);
@@ -109,8 +109,8 @@ fn holder(sandbox: &Sandbox, first: Version, second: Version) {
 fn script_lease(sandbox: &Sandbox, first: Version, second: Version) {
     let token = first.spawn(sandbox, "acquire NAME --ttl 1m").exits(0).stdout;
     second.spawn(sandbox, "try NAME").exits(75);
-    for (verb, code) in [("check", 0), ("renew", 0), ("release", 0), ("check", 79)] {
-        let mut command = sandbox.command_line(second.binary(), &format!("{verb} NAME"));
+    for (subcommand, code) in [("check", 0), ("renew", 0), ("release", 0), ("check", 79)] {
+        let mut command = sandbox.command_line(second.binary(), &format!("{subcommand} NAME"));
         sandbox.start(command.env("LEASE_TOKEN", token.trim())).exits(code);
     }
     first.spawn(sandbox, "run NAME --busy fail -- true").exits(0);

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, Once};
 
-use crate::backend::Site;
+use crate::backend::Backend;
 use crate::sandbox::Sandbox;
 
 /// One cell of a sweep. It fails by panicking.
@@ -40,7 +40,7 @@ fn capture_panics() {
 }
 
 /// `LEASEHOLD_TEST_CASE` selects the cases whose label contains it.
-pub(crate) fn run(site: &Site, concurrency: usize, mut cases: Vec<Case>) {
+pub(crate) fn run(backend: &Backend, concurrency: usize, mut cases: Vec<Case>) {
     let filter = std::env::var("LEASEHOLD_TEST_CASE").unwrap_or_default();
     cases.retain(|case| case.label.contains(&filter));
     let total = cases.len();
@@ -51,12 +51,12 @@ pub(crate) fn run(site: &Site, concurrency: usize, mut cases: Vec<Case>) {
         for _ in 0..concurrency {
             scope.spawn(|| {
                 while let Some((index, Case { label, body })) = next() {
-                    let sandbox = Sandbox::new(site, &format!("case{index}"));
+                    let sandbox = Sandbox::new(backend, &format!("case{index}"));
                     capture_panics();
                     let failed = catch_unwind(AssertUnwindSafe(|| body(&sandbox))).is_err();
                     let message = PANIC.take().unwrap_or_default();
                     if failed {
-                        let report = format!("FAILED {:?}, {label}: {message}\n", site.store);
+                        let report = format!("FAILED {:?}, {label}: {message}\n", backend.store);
                         failures.lock().unwrap().push((index, report + &sandbox.transcript()));
                     }
                 }
@@ -68,6 +68,6 @@ pub(crate) fn run(site: &Site, concurrency: usize, mut cases: Vec<Case>) {
     for (_, report) in &failures {
         println!("\n{report}");
     }
-    assert!(failures.is_empty(), "{} of {total} cases failed on {:?}", failures.len(), site.store);
+    assert!(failures.is_empty(), "{} of {total} cases failed on {:?}", failures.len(), backend.store);
     print!("{total} cases ");
 }

@@ -12,7 +12,7 @@ use leasehold::{Clock, Snapshot};
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use serde_json::Value;
 
-use crate::backend::{Site, Store};
+use crate::backend::{Backend, Store};
 use crate::fixture::{Finished, Fixture, Process, binary, wait_until};
 
 pub(crate) struct Sandbox {
@@ -60,15 +60,15 @@ impl Running<'_> {
 }
 
 impl Sandbox {
-    pub(crate) fn new(site: &Site, name: &str) -> Self {
+    pub(crate) fn new(backend: &Backend, name: &str) -> Self {
         let home = Fixture::sqlite();
         std::fs::write(home.path("job"), include_str!("job.sh")).unwrap();
-        let servers = site.addresses();
+        let servers = backend.addresses();
         let proxies: Vec<_> = servers.iter().map(|server| Proxy::start(*server, 1).unwrap()).collect();
         let proxied: Vec<_> = proxies.iter().map(Proxy::address).collect();
-        let [url, direct_url] = [proxied, servers].map(|at| site.url(&at).unwrap_or_else(|| home.url()));
+        let [url, direct_url] = [proxied, servers].map(|at| backend.url(&at).unwrap_or_else(|| home.url()));
         let (client, commands) = Default::default();
-        Self { store: site.store, name: name.to_owned(), proxies, url, direct_url, client, commands, home }
+        Self { store: backend.store, name: name.to_owned(), proxies, url, direct_url, client, commands, home }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -95,8 +95,8 @@ impl Sandbox {
 
     pub(crate) fn start(&self, command: &mut Command) -> Running<'_> {
         let index = self.commands.borrow().len();
-        let words = [command.get_program()].into_iter().chain(command.get_args());
-        self.commands.borrow_mut().push(words.map(OsStr::to_string_lossy).collect::<Vec<_>>().join(" "));
+        let args = [command.get_program()].into_iter().chain(command.get_args());
+        self.commands.borrow_mut().push(args.map(OsStr::to_string_lossy).collect::<Vec<_>>().join(" "));
         let file = |stream| File::create(self.path(&format!("{index}.{stream}"))).unwrap();
         let process = Process::spawn(command.stdout(file("out")).stderr(file("err")));
         Running { process, sandbox: self, index }

@@ -1,32 +1,32 @@
 //! Colour: used at a terminal unless disabled, and never changes the text.
 
-use crate::test_env::{Place, stdout};
+use crate::test_env::{TestEnv, stdout};
 use crate::tools::has;
-use crate::transcript::Page;
+use crate::transcript::Transcript;
 
 #[test]
-fn no_colour_where_it_is_not_wanted_and_the_same_letters_with_it() {
+fn colour_follows_settings_and_keeps_the_text() {
     if !has("script") {
         return;
     }
-    let place = Place::sqlite();
-    drop(Page::new(&place));
-    let said = |settings: &str, flags: &str| {
+    let env = TestEnv::sqlite();
+    drop(Transcript::new(&env));
+    let output_with = |settings: &str, flags: &str| {
         let line = format!("env {settings} leasehold run report:daily {flags} --ttl 2 -- true");
-        stdout(&Page::at_terminal(&place, &line).output())
+        stdout(&Transcript::at_terminal(&env, &line).output())
     };
-    let plain = said("NO_COLOR=1", "");
+    let plain = output_with("NO_COLOR=1", "");
     assert!(plain.starts_with("error[LH0003]: ") && !plain.contains('\u{1b}'), "{plain}");
-    let painted = said("-u NO_COLOR", "");
-    assert!(painted.starts_with('\u{1b}'), "{painted}");
-    let mut letters = String::new();
-    for (at, part) in painted.split('\u{1b}').enumerate() {
-        letters.push_str(if at == 0 { part } else { part.split_once('m').unwrap().1 });
+    let coloured = output_with("-u NO_COLOR", "");
+    assert!(coloured.starts_with('\u{1b}'), "{coloured}");
+    let mut stripped = String::new();
+    for (at, part) in coloured.split('\u{1b}').enumerate() {
+        stripped.push_str(if at == 0 { part } else { part.split_once('m').unwrap().1 });
     }
-    assert_eq!(letters, plain);
+    assert_eq!(stripped, plain);
     for (settings, flags) in [("-u NO_COLOR", "--color never"), ("-u NO_COLOR TERM=dumb", "")] {
-        assert_eq!(said(settings, flags), plain, "{settings} {flags}");
+        assert_eq!(output_with(settings, flags), plain, "{settings} {flags}");
     }
-    let always = place.shell("\"$LH\" run a --color always --busy fail -s nowhere -- true").output().unwrap();
+    let always = env.shell("\"$LH\" run a --color always --busy fail -s nowhere -- true").output().unwrap();
     assert!(always.stderr.starts_with(b"\x1b"), "{always:?}");
 }

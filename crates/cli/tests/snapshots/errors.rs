@@ -3,23 +3,23 @@
 use leasehold_harness::servers::redis::{Redis, url};
 use leasehold_harness::servers::{Server, there};
 
-use crate::test_env::{Place, stdout, until};
-use crate::transcript::Page;
+use crate::test_env::{TestEnv, stdout, wait_until};
+use crate::transcript::Transcript;
 
 #[test]
-fn a_line_that_is_not_understood() {
-    let place = Place::bare_sqlite();
-    let mut page = Page::new(&place);
+fn usage_errors() {
+    let env = TestEnv::uninitialized_sqlite();
+    let mut transcript = Transcript::new(&env);
     for line in [
         "leasehold run report:daily --ttl 2m ./report.sh --fast",
         "leasehold run report:daily --ttl 2 -- ./report.sh",
         "leasehold run report:daily --at-lest 5m -- ./report.sh",
         "leasehold run 'daily report' -- ./report.sh",
     ] {
-        page.run(line);
+        transcript.run(line);
     }
-    assert!(!place.path("locks.db").exists(), "no store is made for a line that is refused");
-    page.is("refused");
+    assert!(!env.path("locks.db").exists(), "a usage error must not create a store");
+    transcript.assert_snapshot("refused");
 }
 
 fn start(lines: &[&str]) -> Option<Server> {
@@ -27,15 +27,15 @@ fn start(lines: &[&str]) -> Option<Server> {
 }
 
 #[test]
-fn a_store_that_cannot_be_used() {
+fn store_errors() {
     let Some(primary) = start(&[]) else { return };
     let Some(replica) = start(&[&format!("replicaof 127.0.0.1 {}", primary.address().port())]) else {
         return;
     };
     let Some(other) = start(&[]) else { return };
     let Some(secure) = there(Redis { tls: true, ..Redis::default() }.start()) else { return };
-    let place = Place::bare_sqlite();
-    let mut page = Page::new(&place);
+    let env = TestEnv::uninitialized_sqlite();
+    let mut transcript = Transcript::new(&env);
     let quorum = format!(
         "redlock+redis://{},{},127.0.0.2:1,127.0.0.2:2,127.0.0.2:3?restart_delay=0s",
         primary.address(),
@@ -43,17 +43,17 @@ fn a_store_that_cannot_be_used() {
     );
     for store in ["redis://127.0.0.1:1", &format!("redis://{}", secure.address()), &url(&replica), &quorum] {
         let line = format!("leasehold run report:daily --store {store} --timeout 1s -- ./report.sh");
-        let mut output = Page::start(&place, &line).output();
+        let mut output = Transcript::start(&env, &line).output();
         // The error names the cause only if it is found before the timeout, so retry on a busy machine.
-        until("it is told why", || {
-            let told = !stdout(&output).contains("(no response in ");
-            if !told {
-                output = Page::start(&place, &line).output();
+        wait_until("the error names the cause", || {
+            let has_cause = !stdout(&output).contains("(no response in ");
+            if !has_cause {
+                output = Transcript::start(&env, &line).output();
             }
-            told
+            has_cause
         });
-        page.write(&line, &output);
+        transcript.write(&line, &output);
     }
-    page.run("leasehold run report:daily --scope fleet -- ./report.sh");
-    page.is("store_trouble");
+    transcript.run("leasehold run report:daily --scope fleet -- ./report.sh");
+    transcript.assert_snapshot("store_trouble");
 }

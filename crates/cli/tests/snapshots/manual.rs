@@ -1,50 +1,56 @@
 //! Manual operations on leases: acquire, pause, break and forget.
 
-use crate::run::held;
-use crate::test_env::Place;
+use crate::run::start_holder;
+use crate::test_env::TestEnv;
 use crate::tools::has;
-use crate::transcript::{Page, WAITS, program};
+use crate::transcript::{Transcript, UNTIL_DONE, write_script};
 
 #[test]
-fn a_script_that_takes_renews_and_gives_back() {
-    let place = Place::sqlite();
-    let mut page = Page::new(&place);
+fn script_acquires_renews_and_releases() {
+    let env = TestEnv::sqlite();
+    let mut transcript = Transcript::new(&env);
     let script = "vars=$(leasehold acquire import --ttl 5m --wait 30s --print sh) || exit
 eval \"$vars\"
 trap 'leasehold release' EXIT
 echo \"step one under $LEASE_NAME, token $LEASE_TOKEN\"; leasehold renew || exit 79
 leasehold try import
 echo step two";
-    program(&place, "import.sh", script);
-    page.run("cat import.sh").run("./import.sh").run("leasehold acquire import --ttl 5m --print sh");
-    page.run("leasehold acquire import --no-wait");
-    page.is("script");
+    write_script(&env, "import.sh", script);
+    transcript.run("cat import.sh").run("./import.sh").run("leasehold acquire import --ttl 5m --print sh");
+    transcript.run("leasehold acquire import --no-wait");
+    transcript.assert_snapshot("script");
 }
 
 #[test]
-fn pauses_breaks_and_marks() {
+fn pause_break_and_forget() {
     if !has("script") {
         return;
     }
-    let place = Place::sqlite();
-    let mut page = Page::new(&place);
-    program(&place, "report.sh", WAITS);
-    drop(Page::start(&place, "leasehold run report:weekly -- true").output());
-    let holder = held(&place, "leasehold run report:daily --ttl 2m -- ./report.sh", "report:daily");
-    page.run("leasehold pause 'report:*' --for 2h --note 'ledger migration'");
-    page.type_in("leasehold run report:weekly -- ./report.sh");
-    page.run("leasehold resume 'report:*'");
-    page.is("pause");
+    let env = TestEnv::sqlite();
+    let mut transcript = Transcript::new(&env);
+    write_script(&env, "report.sh", UNTIL_DONE);
+    drop(Transcript::start(&env, "leasehold run report:weekly -- true").output());
+    let holder = start_holder(&env, "leasehold run report:daily --ttl 2m -- ./report.sh", "report:daily");
+    transcript.run("leasehold pause 'report:*' --for 2h --note 'ledger migration'");
+    transcript.run_at_terminal("leasehold run report:weekly -- ./report.sh");
+    transcript.run("leasehold resume 'report:*'");
+    transcript.assert_snapshot("pause");
 
-    let mut page = Page::new(&place);
-    page.run("leasehold break report:daily --token 4100 --yes");
-    page.answer("leasehold break report:daily --note 'hung on NFS'", " to confirm: ", "report:daily\n");
+    let mut transcript = Transcript::new(&env);
+    transcript.run("leasehold break report:daily --token 4100 --yes");
+    transcript.answer_prompt(
+        "leasehold break report:daily --note 'hung on NFS'",
+        " to confirm: ",
+        "report:daily\n",
+    );
     drop(holder);
-    page.is("break");
+    transcript.assert_snapshot("break");
 
-    let mut page = Page::new(&place);
-    drop(Page::start(&place, "leasehold run report:daily --once daily -- true").output());
-    page.type_in("leasehold run report:daily --once daily -- ./report.sh");
-    page.run("leasehold forget report:daily --once daily").run("leasehold forget report:daily --once daily");
-    page.is("forget");
+    let mut transcript = Transcript::new(&env);
+    drop(Transcript::start(&env, "leasehold run report:daily --once daily -- true").output());
+    transcript.run_at_terminal("leasehold run report:daily --once daily -- ./report.sh");
+    transcript
+        .run("leasehold forget report:daily --once daily")
+        .run("leasehold forget report:daily --once daily");
+    transcript.assert_snapshot("forget");
 }

@@ -4,28 +4,29 @@
 /// Prefixes of table header lines.
 const HEADERS: [&str; 2] = ["NAME  ", "STARTED  "];
 /// Prefixes of lines that follow a table and are not part of it.
-const BELOW: [&str; 4] = ["took ", "leasehold: ", "exit ", "$ "];
+const FOOTERS: [&str; 4] = ["took ", "leasehold: ", "exit ", "$ "];
 
-/// Applies `steady` to each line of text and to each table cell, keeping the columns aligned.
-pub(crate) fn aligned(text: &str, steady: impl Fn(&str) -> String) -> String {
+/// Applies `normalize` to each line of text and to each table cell, keeping the columns aligned.
+pub(crate) fn aligned(text: &str, normalize: impl Fn(&str) -> String) -> String {
     let mut lines = text.lines().peekable();
-    let mut done = String::new();
+    let mut result = String::new();
     while let Some(line) = lines.next() {
         if HEADERS.iter().any(|header| line.starts_with(header)) {
             let mut table = vec![line];
-            while let Some(row) = lines.next_if(|line| !BELOW.iter().any(|below| line.starts_with(below))) {
+            while let Some(row) = lines.next_if(|line| !FOOTERS.iter().any(|footer| line.starts_with(footer)))
+            {
                 table.push(row);
             }
-            done.push_str(&anew(&table, &steady));
+            result.push_str(&relayout(&table, &normalize));
         } else {
-            done.push_str(&steady(line));
-            done.push('\n');
+            result.push_str(&normalize(line));
+            result.push('\n');
         }
     }
-    done
+    result
 }
 
-fn anew(rows: &[&str], steady: &impl Fn(&str) -> String) -> String {
+fn relayout(rows: &[&str], normalize: &impl Fn(&str) -> String) -> String {
     let rows: Vec<Vec<char>> = rows.iter().map(|row| row.chars().collect()).collect();
     let width = rows.iter().map(Vec::len).max().unwrap_or(0);
     let is_gap = |at: usize| rows.iter().all(|row| row.get(at).is_none_or(|c| *c == ' '));
@@ -45,9 +46,9 @@ fn anew(rows: &[&str], steady: &impl Fn(&str) -> String) -> String {
         assert!(
             !is_right
                 || cells.iter().all(|cell| cell.trim().is_empty() || cell.chars().count() == end - start),
-            "neither left nor right: {cells:?}"
+            "column is neither left- nor right-aligned: {cells:?}"
         );
-        let cells: Vec<String> = cells.iter().map(|cell| steady(cell.trim())).collect();
+        let cells: Vec<String> = cells.iter().map(|cell| normalize(cell.trim())).collect();
         let width = cells.iter().map(|cell| cell.chars().count()).max().unwrap_or(0);
         for (line, cell) in lines.iter_mut().zip(cells) {
             line.push_str(&if is_right { format!("{cell:>width$}  ") } else { format!("{cell:width$}  ") });
@@ -57,7 +58,7 @@ fn anew(rows: &[&str], steady: &impl Fn(&str) -> String) -> String {
 }
 
 #[test]
-fn columns_stay_what_they_are() {
+fn columns_stay_aligned() {
     let digits = |cell: &str| if cell.starts_with('9') { "[N]".to_owned() } else { cell.to_owned() };
     let text = "a\nNAME     TOKEN  LAST OK\nx     99999999  1 day ago\nyy           -\ntook 9\n";
     assert_eq!(

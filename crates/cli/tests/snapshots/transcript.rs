@@ -10,10 +10,10 @@ use snapbox::Data;
 use snapbox::data::DataFormat;
 
 use crate::table;
-use crate::test_env::{BINARY, Place, Running, code, on_a_terminal, until};
+use crate::test_env::{BINARY, Running, TestEnv, code, spawn_in_terminal, wait_until};
 
 /// Patterns for values that vary, and their placeholders. Applied in order.
-static VARYING: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
+static PLACEHOLDERS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     let rules = [
         (r"\[HOST\]/[0-9]+(/[0-9a-z]+)?", "[HOST]/[PID]"),
         (r"\([^ ,()]+, pid [0-9]+", "([USER], pid [PID]"),
@@ -42,68 +42,68 @@ static VARYING: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
         (r#""(left_ms|ms|pid)": [0-9]+"#, "\"$1\": [NUMBER]"),
         (r#""user": "[^"]+""#, "\"user\": \"[USER]\""),
     ];
-    rules.into_iter().map(|(pattern, word)| (Regex::new(pattern).unwrap(), word)).collect()
+    rules.into_iter().map(|(pattern, placeholder)| (Regex::new(pattern).unwrap(), placeholder)).collect()
 });
 
 /// Replaces each value that varies with its placeholder.
-pub(crate) fn steady(text: &str) -> String {
-    VARYING
-        .iter()
-        .fold(text.to_owned(), |text, (pattern, word)| pattern.replace_all(&text, *word).into_owned())
+pub(crate) fn normalize(text: &str) -> String {
+    PLACEHOLDERS.iter().fold(text.to_owned(), |text, (pattern, placeholder)| {
+        pattern.replace_all(&text, *placeholder).into_owned()
+    })
 }
 
 /// A transcript of commands and their output in one test environment.
-pub(crate) struct Page<'a> {
-    place: &'a Place,
+pub(crate) struct Transcript<'a> {
+    env: &'a TestEnv,
     text: String,
 }
 
-impl<'a> Page<'a> {
+impl<'a> Transcript<'a> {
     /// Creates an empty page, and links `leasehold` into the test's `bin` directory.
-    pub(crate) fn new(place: &'a Place) -> Self {
-        std::fs::create_dir_all(place.path("bin")).unwrap();
+    pub(crate) fn new(env: &'a TestEnv) -> Self {
+        std::fs::create_dir_all(env.path("bin")).unwrap();
         // The link exists already if another page shares this environment.
-        let _ = symlink(BINARY, place.path("bin/leasehold"));
-        Self { place, text: String::new() }
+        let _ = symlink(BINARY, env.path("bin/leasehold"));
+        Self { env, text: String::new() }
     }
 
     /// Runs and records a line without a terminal, as a script or cron would.
     pub(crate) fn run(&mut self, line: &str) -> &mut Self {
-        let output = Self::start(self.place, line).output();
+        let output = Self::start(self.env, line).output();
         self.write(line, &output)
     }
 
     /// Starts a line in the background, without a terminal. Record its output with [`write`](Self::write).
-    pub(crate) fn start(place: &Place, line: &str) -> Running {
-        Running::of(place.shell(&format!("PATH=$HOME/bin:$PATH\nexec 2>&1\n{line}")))
+    pub(crate) fn start(env: &TestEnv, line: &str) -> Running {
+        Running::spawn(env.shell(&format!("PATH=$HOME/bin:$PATH\nexec 2>&1\n{line}")))
     }
 
     /// Runs and records a line at a terminal.
-    pub(crate) fn type_in(&mut self, line: &str) -> &mut Self {
-        let output = Self::at_terminal(self.place, line).output();
+    pub(crate) fn run_at_terminal(&mut self, line: &str) -> &mut Self {
+        let output = Self::at_terminal(self.env, line).output();
         self.write(line, &output)
     }
 
     /// Runs and records a line that prompts, and types the answer.
-    pub(crate) fn answer(&mut self, line: &str, question: &str, answer: &str) -> &mut Self {
-        let mut running = Self::at_terminal(self.place, line);
-        let shown = || std::fs::read(self.place.path("typescript")).unwrap_or_default();
-        until(question, || String::from_utf8_lossy(&shown()).contains(question));
+    pub(crate) fn answer_prompt(&mut self, line: &str, question: &str, answer: &str) -> &mut Self {
+        let mut running = Self::at_terminal(self.env, line);
+        let shown = || std::fs::read(self.env.path("typescript")).unwrap_or_default();
+        wait_until(question, || String::from_utf8_lossy(&shown()).contains(question));
         running.type_in(answer);
         let output = running.output();
         self.write(line, &output)
     }
 
     /// Starts a line in the background, at a terminal.
-    pub(crate) fn at_terminal(place: &Place, line: &str) -> Running {
-        on_a_terminal(place, &format!("PATH=$HOME/bin:$PATH; exec {line}"))
+    pub(crate) fn at_terminal(env: &TestEnv, line: &str) -> Running {
+        spawn_in_terminal(env, &format!("PATH=$HOME/bin:$PATH; exec {line}"))
     }
 
     /// Records a command, its output, and its exit code unless that is 0.
     pub(crate) fn write(&mut self, line: &str, output: &Output) -> &mut Self {
-        let said = String::from_utf8(output.stdout.clone()).unwrap().replace("\r\n", "\n");
+        let text = String::from_utf8(output.stdout.clone()).unwrap().replace("\r\n", "\n");
         self.note(&format!("$ {line}"));
-        self.note(said.trim_end_matches('\n'));
+        self.note(text.trim_end_matches('\n'));
         match code(output.status) {
             0 => self,
             code => self.note(&format!("exit {code}")),
@@ -120,12 +120,12 @@ impl<'a> Page<'a> {
     }
 
     /// Asserts that the page matches its snapshot file.
-    pub(crate) fn is(&self, name: &str) {
+    pub(crate) fn assert_snapshot(&self, name: &str) {
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
-        let home = self.place.path("");
+        let home = self.env.path("");
         let (home, host) = (home.to_str().unwrap(), host.trim());
         let text =
-            table::aligned(&self.text, |part| steady(&part.replace(home, "~/").replace(host, "[HOST]")));
+            table::aligned(&self.text, |part| normalize(&part.replace(home, "~/").replace(host, "[HOST]")));
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/snapshots/shown/{name}.txt"));
         // Compare exactly, without normalizing whitespace or anything else.
         let expected = Data::read_from(&file, Some(DataFormat::Text)).raw();
@@ -134,10 +134,10 @@ impl<'a> Page<'a> {
 }
 
 /// Writes an executable shell script to the test's directory.
-pub(crate) fn program(place: &Place, name: &str, lines: &str) {
-    let path = place.write(name, &format!("#!/bin/sh\n{lines}\n"));
+pub(crate) fn write_script(env: &TestEnv, name: &str, lines: &str) {
+    let path = env.write(name, &format!("#!/bin/sh\n{lines}\n"));
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o700)).unwrap();
 }
 
 /// A script that creates the file `up`, and exits once the file `done` exists.
-pub(crate) const WAITS: &str = "echo up > up; until [ -e done ]; do sleep 0.02; done";
+pub(crate) const UNTIL_DONE: &str = "echo up > up; until [ -e done ]; do sleep 0.02; done";

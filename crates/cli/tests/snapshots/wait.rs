@@ -1,39 +1,35 @@
 //! Output while waiting: the progress line at a terminal, plain lines otherwise, and the timeout message.
 
-use crate::run::held;
-use crate::test_env::{Place, Running, until};
+use crate::run::start_holder;
+use crate::test_env::{Running, TestEnv, wait_until};
 use crate::tools::has;
-use crate::transcript::{Page, WAITS, program};
+use crate::transcript::{Transcript, UNTIL_DONE, write_script};
 
 /// Sets up a lock with one waiter and a holder that has a note.
-fn crowded() -> (Place, [Running; 2]) {
-    let place = Place::sqlite();
-    program(&place, "deploy.sh", WAITS);
+fn contended_env() -> (TestEnv, [Running; 2]) {
+    let env = TestEnv::sqlite();
+    write_script(&env, "deploy.sh", UNTIL_DONE);
     let line = "leasehold run deploy:prod --ttl 2m --note 'job #5512 \"hotfix\"' -- ./deploy.sh";
-    drop(Page::new(&place));
-    let holder = held(&place, line, "deploy:prod");
-    let first = Page::start(&place, "exec leasehold run deploy:prod --fair --wait 5m -q -- true");
-    until("one waits", || waiters(&place) == 1);
-    (place, [holder, first])
-}
-
-fn waiters(place: &Place) -> usize {
-    place.status("deploy:prod")["waiters"].as_array().unwrap().len()
+    drop(Transcript::new(&env));
+    let holder = start_holder(&env, line, "deploy:prod");
+    let first = Transcript::start(&env, "exec leasehold run deploy:prod --fair --wait 5m -q -- true");
+    wait_until("the waiter is queued", || env.waiters("deploy:prod") == 1);
+    (env, [holder, first])
 }
 
 #[test]
-fn a_wait_at_a_terminal_is_one_line_that_is_rewritten_and_never_wraps() {
+fn progress_line_fits_the_terminal() {
     if !has("script") {
         return;
     }
-    let (place, _others) = crowded();
-    let mut page = Page::new(&place);
+    let (env, _others) = contended_env();
+    let mut transcript = Transcript::new(&env);
     for columns in [200, 80] {
         let line = "leasehold run deploy:prod --fair --wait 5m -- ./deploy.sh";
-        let mut running = Page::at_terminal(&place, &format!("sh -c 'stty cols {columns}; exec {line}'"));
+        let mut running = Transcript::at_terminal(&env, &format!("sh -c 'stty cols {columns}; exec {line}'"));
         let mut frames = Vec::new();
-        until("it says who is in the way", || {
-            let shown = std::fs::read(place.path("typescript")).unwrap_or_default();
+        wait_until("the progress line names the holder", || {
+            let shown = std::fs::read(env.path("typescript")).unwrap_or_default();
             let shown = String::from_utf8_lossy(&shown).into_owned();
             // Each frame overwrites the previous one and clears the rest of the line.
             frames = shown
@@ -49,19 +45,19 @@ fn a_wait_at_a_terminal_is_one_line_that_is_rewritten_and_never_wraps() {
         if columns > 80 {
             // The spinner character varies.
             let text: String = frames[0].chars().skip(1).collect();
-            page.note(&format!("$ {line}")).note(&format!("⠼{text}"));
+            transcript.note(&format!("$ {line}")).note(&format!("⠼{text}"));
         }
         running.type_in("\u{3}");
         drop(running.output());
-        until("it has left the line", || waiters(&place) == 1);
+        wait_until("the waiter has left the queue", || env.waiters("deploy:prod") == 1);
     }
-    page.is("waiting");
+    transcript.assert_snapshot("waiting");
 }
 
 #[test]
-fn a_wait_without_a_terminal_says_little_and_what_ran_out_says_who_is_in_the_way() {
-    let (place, _others) = crowded();
-    let mut page = Page::new(&place);
-    page.run("leasehold run deploy:prod --fair --wait 3s -- ./deploy.sh");
-    page.is("waited_in_vain");
+fn timeout_names_the_holder() {
+    let (env, _others) = contended_env();
+    let mut transcript = Transcript::new(&env);
+    transcript.run("leasehold run deploy:prod --fair --wait 3s -- ./deploy.sh");
+    transcript.assert_snapshot("waited_in_vain");
 }

@@ -3,14 +3,14 @@
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use rustix::process::Signal;
 
-use crate::any_store::lease_loss::{DEAF, TTL, right_after_a_renewal, was_dead_in_time};
-use crate::test_env::{PROMPTLY, Place, code, stderr, timed, until};
+use crate::any_store::lease_loss::{IGNORES_SIGTERM, TTL, assert_killed_before, inject_after_renewal};
+use crate::test_env::{MAX_DELAY, TestEnv, code, stderr, timed, wait_until};
 
 /// Starts a proxy in front of each server. Returns the proxies and the URL that uses them.
-fn proxies(place: &Place) -> (Vec<Proxy>, String) {
-    let servers = place.store.servers().iter();
+fn proxies(env: &TestEnv) -> (Vec<Proxy>, String) {
+    let servers = env.store.servers().iter();
     let proxies: Vec<_> = servers.map(|server| Proxy::start(server.address(), 1).unwrap()).collect();
-    let url = place.store.url_at(&proxies.iter().map(Proxy::address).collect::<Vec<_>>());
+    let url = env.store.url_at(&proxies.iter().map(Proxy::address).collect::<Vec<_>>());
     (proxies, url)
 }
 
@@ -19,32 +19,32 @@ fn freeze(proxies: &[Proxy]) {
 }
 
 #[test]
-fn check_11_a_server_that_is_killed_is_a_store_that_is_gone() {
-    let Some(place) = Place::any_server() else { return };
-    let holder = place.start(&TTL, DEAF);
-    let kill = || place.store.servers().iter().for_each(|server| server.signal(Signal::KILL).unwrap());
-    let ((), expires) = right_after_a_renewal(&place, kill);
-    was_dead_in_time(&place, &holder.output(), expires);
+fn check_11_killed_server_stops_the_command() {
+    let Some(env) = TestEnv::any_server() else { return };
+    let holder = env.start(&TTL, IGNORES_SIGTERM);
+    let kill = || env.store.servers().iter().for_each(|server| server.signal(Signal::KILL).unwrap());
+    let ((), expires) = inject_after_renewal(&env, kill);
+    assert_killed_before(&env, &holder.output(), expires);
 }
 
 #[test]
-fn check_12_a_network_that_swallows_all_without_a_reset_is_as_a_store_that_is_gone() {
-    let Some(place) = Place::any_server() else { return };
-    let (network, url) = proxies(&place);
-    let holder = place.start(&["-s", &url, "--ttl", "6s"], DEAF);
-    let ((), expires) = right_after_a_renewal(&place, || freeze(&network));
-    was_dead_in_time(&place, &holder.output(), expires);
-    until("nobody renews it any more", || place.is_free("demo"));
+fn check_12_dropped_packets_stop_the_command() {
+    let Some(env) = TestEnv::any_server() else { return };
+    let (network, url) = proxies(&env);
+    let holder = env.start(&["-s", &url, "--ttl", "6s"], IGNORES_SIGTERM);
+    let ((), expires) = inject_after_renewal(&env, || freeze(&network));
+    assert_killed_before(&env, &holder.output(), expires);
+    wait_until("the lease expires", || env.is_free("demo"));
 }
 
 #[test]
-fn check_14_a_network_that_swallows_all_is_told_within_the_timeout() {
-    let Some(place) = Place::any_server() else { return };
-    let (network, url) = proxies(&place);
+fn check_14_dropped_packets_fail_within_the_timeout() {
+    let Some(env) = TestEnv::any_server() else { return };
+    let (network, url) = proxies(&env);
     freeze(&network);
-    let words = ["-s", &url, "run", "demo", "--timeout", "1s", "--", "true"];
-    let (output, took) = timed(|| place.leasehold(words).output().unwrap());
+    let args = ["-s", &url, "run", "demo", "--timeout", "1s", "--", "true"];
+    let (output, took) = timed(|| env.leasehold(args).output().unwrap());
     assert_eq!(code(output.status), 69, "{output:?}");
-    assert!(took < PROMPTLY, "{took:?}");
-    assert!(stderr(&output).contains(place.traits.shown), "{output:?}");
+    assert!(took < MAX_DELAY, "{took:?}");
+    assert!(stderr(&output).contains(env.capabilities.display_prefix), "{output:?}");
 }

@@ -2,21 +2,22 @@
 
 use std::time::Duration;
 
-use super::job_control::{foreground, stopped, wait_for};
+use super::job_control::{foreground, sleep_for, start_suspended};
 use crate::test_env::{
-    BINARY, PROMPTLY, Place, Running, code, named_the_holder, on_a_terminal, stderr, stdout, timed, until,
+    BINARY, MAX_DELAY, Running, TestEnv, code, retry_until_holder_named, spawn_in_terminal, stderr, stdout,
+    timed, wait_until,
 };
 use crate::tools::has;
 
 const BOTH: [&str; 4] = ["run", "demo", "--also", "other"];
 
 #[test]
-fn all_are_held_and_the_command_knows_each_token() {
-    let place = Place::new();
+fn holds_all_locks_and_exports_each_token() {
+    let env = TestEnv::new();
     let script = "echo $LEASE_NAME; echo $LEASE_TOKEN; echo $LEASE_TOKENS; \"$LH\" check && \
                   LEASEHOLD_STORE=sqlite:/none/x \"$LH\" check other && echo all; \"$LH\" renew; echo $?";
-    let words = ["run", "demo", "--also", "other", "--also", "a", "--also", "demo", "--", "sh", "-c", script];
-    let output = place.leasehold(words).env("LH", BINARY).output().unwrap();
+    let args = ["run", "demo", "--also", "other", "--also", "a", "--also", "demo", "--", "sh", "-c", script];
+    let output = env.leasehold(args).env("LH", BINARY).output().unwrap();
     assert_eq!(code(output.status), 0, "{output:?}");
     let text = stdout(&output);
     let lines: Vec<_> = text.lines().collect();
@@ -28,40 +29,39 @@ fn all_are_held_and_the_command_knows_each_token() {
         stderr(&output).contains("cannot identify the lease: LEASE_NAME lists several locks"),
         "{output:?}"
     );
-    assert!(place.is_free("demo") && place.is_free("a") && place.is_free("other"));
+    assert!(env.is_free("demo") && env.is_free("a") && env.is_free("other"));
 }
 
 #[test]
-fn one_that_is_busy_is_named_and_the_others_stay_free() {
-    let place = Place::new();
-    let _holder = place.start(&[], "sleep 60");
-    let words = ["run", "a", "--also", "demo", "--busy", "fail", "--", "touch", "ran"];
-    let output = named_the_holder(|| place.leasehold(words).output().unwrap());
+fn busy_lock_is_named_and_the_others_stay_free() {
+    let env = TestEnv::new();
+    let _holder = env.start(&[], "sleep 60");
+    let args = ["run", "a", "--also", "demo", "--busy", "fail", "--", "touch", "ran"];
+    let output = retry_until_holder_named(|| env.leasehold(args).output().unwrap());
     assert_eq!(code(output.status), 75, "{output:?}");
     let text = stderr(&output);
     assert!(
         text.starts_with("error[LH0011]: demo is held by ") && text.contains("leasehold status demo"),
         "{text}"
     );
-    assert!(place.is_free("a"));
-    let words = ["run", "a", "--also", "demo", "--wait", "300ms", "--", "touch", "ran"];
-    assert_eq!(code(place.leasehold(words).output().unwrap().status), 75);
-    assert!(place.is_free("a"));
-    let output = place.leasehold(["pause", "other", "--for", "1h"]).output().unwrap();
+    assert!(env.is_free("a"));
+    let args = ["run", "a", "--also", "demo", "--wait", "300ms", "--", "touch", "ran"];
+    assert_eq!(code(env.leasehold(args).output().unwrap().status), 75);
+    assert!(env.is_free("a"));
+    let output = env.leasehold(["pause", "other", "--for", "1h"]).output().unwrap();
     assert_eq!(code(output.status), 0, "{output:?}");
-    let output =
-        place.leasehold(["run", "a", "--also", "other", "-v", "--", "touch", "ran"]).output().unwrap();
+    let output = env.leasehold(["run", "a", "--also", "other", "-v", "--", "touch", "ran"]).output().unwrap();
     assert_eq!(code(output.status), 0, "{output:?}");
     assert!(stderr(&output).contains("skipped, other is paused"), "{output:?}");
-    assert!(!place.path("ran").exists());
+    assert!(!env.path("ran").exists());
 }
 
 #[test]
-fn those_who_want_the_same_in_another_order_do_not_wait_for_each_other() {
-    let place = Place::new();
+fn opposite_orders_do_not_deadlock() {
+    let env = TestEnv::new();
     let script = "mkdir inside || exit 99; sleep 0.02; rmdir inside";
     let run = |one: &str, other: &str| {
-        Running::of(place.leasehold(["run", one, "--also", other, "-w30s", "--", "sh", "-c", script]))
+        Running::spawn(env.leasehold(["run", one, "--also", other, "-w30s", "--", "sh", "-c", script]))
     };
     let all: Vec<_> = (0..4).flat_map(|_| [run("demo", "other"), run("other", "demo")]).collect();
     for one in all {
@@ -71,21 +71,21 @@ fn those_who_want_the_same_in_another_order_do_not_wait_for_each_other() {
 }
 
 #[test]
-fn one_that_is_lost_ends_the_command_and_the_others_are_given_back() {
-    let place = Place::new();
+fn losing_one_lock_stops_the_command_and_releases_the_rest() {
+    let env = TestEnv::new();
     let flags = ["--also", "other", "--ttl", "3s"];
-    let holder = place.start(&flags, "trap 'echo term > heard; exit 3' TERM; while :; do sleep 0.02; done");
-    let token = place.status("other")["token"].to_string();
-    let output = place.leasehold(["break", "other", "--yes", "--token", &token]).output().unwrap();
+    let holder = env.start(&flags, "trap 'echo term > received; exit 3' TERM; while :; do sleep 0.02; done");
+    let token = env.status("other")["token"].to_string();
+    let output = env.leasehold(["break", "other", "--yes", "--token", &token]).output().unwrap();
     assert_eq!(code(output.status), 0, "{output:?}");
     let output = holder.output();
-    assert_eq!((code(output.status), place.read("heard").as_str()), (79, "term\n"), "{output:?}");
-    until("the other one is free", || place.is_free("demo"));
+    assert_eq!((code(output.status), env.read("received").as_str()), (79, "term\n"), "{output:?}");
+    wait_until("the other lock is free", || env.is_free("demo"));
 }
 
 #[test]
-fn inside_a_run_that_holds_them_it_goes_on_and_else_it_is_refused() {
-    let place = Place::new();
+fn nested_run_needs_all_locks_held() {
+    let env = TestEnv::new();
     for (outer, inner, exit) in [
         ("--also other", "other", 0),
         ("--also other", "other --also demo", 0),
@@ -94,70 +94,70 @@ fn inside_a_run_that_holds_them_it_goes_on_and_else_it_is_refused() {
     ] {
         let inner = format!("\"$LH\" run {inner} -w forever -- sh -c 'echo $LEASE_NAME $LEASE_TOKENS'");
         let script = format!("\"$LH\" run demo {outer} -- sh -c 'echo $LEASE_TOKENS; eval \"$INNER\"'");
-        let (output, took) = timed(|| place.shell(&script).env("INNER", &inner).output().unwrap());
+        let (output, took) = timed(|| env.shell(&script).env("INNER", &inner).output().unwrap());
         assert_eq!(code(output.status), exit, "{inner}: {output:?}");
-        assert!(took < PROMPTLY, "{took:?}");
+        assert!(took < MAX_DELAY, "{took:?}");
         if exit == 75 {
             assert!(stderr(&output).starts_with("error[LH0042]: demo is held by an outer run: "));
-            assert!(place.is_free("other"));
+            assert!(env.is_free("other"));
         }
     }
 }
 
 #[test]
-fn ctrl_z_keeps_all_of_them() {
+fn ctrl_z_keeps_all_locks() {
     if !has("script") || !has("bash") {
         return;
     }
-    let place = Place::new();
-    let (shell, _) = stopped(&place, "--also other --ttl 4s");
-    let tokens = || ["demo", "other"].map(|name| place.status(name)["token"].clone());
+    let env = TestEnv::new();
+    let (shell, _) = start_suspended(&env, "--also other --ttl 4s");
+    let tokens = || ["demo", "other"].map(|name| env.status(name)["token"].clone());
     let before = tokens();
-    wait_for(Duration::from_secs(6));
-    assert_eq!(tokens(), before, "they are the same leases");
-    place.write("done", "");
-    assert_eq!(foreground(&place, shell), "code 0\n");
-    assert!(place.is_free("demo") && place.is_free("other"));
+    sleep_for(Duration::from_secs(6));
+    assert_eq!(tokens(), before, "the leases must not change");
+    env.write("done", "");
+    assert_eq!(foreground(&env, shell), "code 0\n");
+    assert!(env.is_free("demo") && env.is_free("other"));
 }
 
 #[test]
-fn at_a_terminal_they_are_waited_for_as_one() {
+fn waits_for_all_locks_at_a_terminal() {
     if !has("script") {
         return;
     }
-    let place = Place::new();
-    let holder = place.start(&[], "while [ ! -e done ]; do sleep 0.02; done");
+    let env = TestEnv::new();
+    let holder = env.start(&[], "while [ ! -e done ]; do sleep 0.02; done");
     let line = format!("exec {BINARY} run a --also demo -w60s -- sh -c 'echo $LEASE_TOKENS > tokens'");
-    let waiter = on_a_terminal(&place, &line);
-    until("it waits", || place.read("typescript").contains("waiting for a,demo"));
-    place.write("done", "");
+    let waiter = spawn_in_terminal(&env, &line);
+    wait_until("the progress line is shown", || env.read("typescript").contains("waiting for a,demo"));
+    env.write("done", "");
     assert_eq!(code(holder.output().status), 0);
-    assert_eq!(code(waiter.output().status), 0, "{}", place.read("typescript"));
-    let tokens = place.read("tokens");
+    assert_eq!(code(waiter.output().status), 0, "{}", env.read("typescript"));
+    let tokens = env.read("tokens");
     assert!(tokens.starts_with("a=") && tokens.contains(",demo="), "{tokens}");
 }
 
 #[test]
-fn what_cannot_be_held_as_one_is_refused() {
-    let place = Place::new();
+fn incompatible_options_are_refused() {
+    let env = TestEnv::new();
     let run = |flags: &str, exit: i32, part: &str| {
-        let words = BOTH.into_iter().chain(flags.split_whitespace()).chain(["--", "touch", "ran"]);
-        let output = place.leasehold(words).env_remove("LEASEHOLD_STORE").output().unwrap();
+        let args = BOTH.into_iter().chain(flags.split_whitespace()).chain(["--", "touch", "ran"]);
+        let output = env.leasehold(args).env_remove("LEASEHOLD_STORE").output().unwrap();
         assert_eq!(code(output.status), exit, "{flags}: {output:?}");
         assert!(stderr(&output).contains(part), "{flags}: {output:?}");
     };
     let file = |more: &str| {
-        place.write(".config/leasehold/config.toml", &format!("store = '{}'\n{more}", place.url()));
+        env.write(".config/leasehold/config.toml", &format!("store = '{}'\n{more}", env.url()));
     };
     file("");
     run("--shared", 64, "--also cannot be used with --shared");
     run("--also a*", 64, "not a lock name");
-    file(&format!("[[lock]]\nmatch = 'other'\nstore = '{}'\n", place.store.other_url()));
+    file(&format!("[[lock]]\nmatch = 'other'\nstore = '{}'\n", env.store.other_url()));
     run("", 64, "--also: other is in the store ");
     file("[[lock]]\nmatch = 'demo'\nalso = ['b']\n");
-    let output = place.leasehold(["run", "demo", "--", "sh", "-c", "echo $LEASE_NAME"]).output().unwrap();
+    let output = env.leasehold(["run", "demo", "--", "sh", "-c", "echo $LEASE_NAME"]).output().unwrap();
     assert_eq!(stdout(&output), "demo,b\n", "{output:?}");
-    let output = place.leasehold(["try", "demo"]).output().unwrap();
+    let output = env.leasehold(["try", "demo"]).output().unwrap();
     assert_eq!(code(output.status), 78, "{output:?}");
-    assert!(!place.path("ran").exists());
+    assert!(!env.path("ran").exists());
 }

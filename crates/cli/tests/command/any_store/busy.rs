@@ -2,29 +2,31 @@
 
 use std::time::Duration;
 
-use crate::test_env::{PROMPTLY, Place, Running, code, named_the_holder, stderr, stdout, timed, until};
+use crate::test_env::{
+    MAX_DELAY, Running, TestEnv, code, retry_until_holder_named, stderr, stdout, timed, wait_until,
+};
 
 #[test]
-fn check_05_busy_without_a_terminal_is_silent_and_good() {
-    let place = Place::new();
-    let _holder = place.start(&[], "sleep 60");
-    let output = place.leasehold(["run", "demo", "--", "touch", "ran"]).output().unwrap();
+fn check_05_skips_silently_without_a_terminal() {
+    let env = TestEnv::new();
+    let _holder = env.start(&[], "sleep 60");
+    let output = env.leasehold(["run", "demo", "--", "touch", "ran"]).output().unwrap();
     assert_eq!(code(output.status), 0);
     assert!(output.stdout.is_empty() && output.stderr.is_empty(), "{output:?}");
-    assert!(!place.path("ran").exists());
+    assert!(!env.path("ran").exists());
 
-    let words = ["run", "demo", "-v", "--", "touch", "ran"];
-    let output = named_the_holder(|| place.leasehold(words).output().unwrap());
+    let args = ["run", "demo", "-v", "--", "touch", "ran"];
+    let output = retry_until_holder_named(|| env.leasehold(args).output().unwrap());
     assert_eq!(code(output.status), 0);
     assert!(stderr(&output).contains("skipped, demo is held by"), "{output:?}");
 }
 
 #[test]
-fn check_05_busy_can_be_a_failure_that_names_the_holder_and_what_to_type() {
-    let place = Place::new();
-    let holder = place.start(&["--note", "job #5512"], "sleep 60");
-    let words = ["run", "demo", "--busy", "fail", "--", "touch", "ran"];
-    let output = named_the_holder(|| place.leasehold(words).output().unwrap());
+fn check_05_busy_fail_names_the_holder() {
+    let env = TestEnv::new();
+    let holder = env.start(&["--note", "job #5512"], "sleep 60");
+    let args = ["run", "demo", "--busy", "fail", "--", "touch", "ran"];
+    let output = retry_until_holder_named(|| env.leasehold(args).output().unwrap());
     assert_eq!(code(output.status), 75);
     let text = stderr(&output);
     assert!(text.starts_with("error[LH0011]: demo is held by "), "{text}");
@@ -33,61 +35,60 @@ fn check_05_busy_can_be_a_failure_that_names_the_holder_and_what_to_type() {
     {
         assert!(text.contains(part), "{part} is missing in {text}");
     }
-    let output = place.leasehold(["run", "demo", "--busy", "fail", "-qq", "--", "true"]).output().unwrap();
+    let output = env.leasehold(["run", "demo", "--busy", "fail", "-qq", "--", "true"]).output().unwrap();
     assert_eq!((code(output.status), output.stderr.len()), (75, 0));
-    let output = place.leasehold(["run", "demo", "--busy", "fail", "--json", "--", "true"]).output().unwrap();
+    let output = env.leasehold(["run", "demo", "--busy", "fail", "--json", "--", "true"]).output().unwrap();
     let error: serde_json::Value = serde_json::from_slice(&output.stderr).unwrap();
     assert_eq!(error["error"]["code"], "LH0011");
     assert_eq!(error["error"]["kind"], "busy");
     assert_eq!(error["error"]["retryable"], true);
-    assert!(!place.path("ran").exists());
+    assert!(!env.path("ran").exists());
 }
 
 #[test]
-fn a_wait_ends_with_the_lease_or_with_its_time() {
-    let place = Place::new();
-    let holder = place.start(&[], "while [ ! -e done ]; do sleep 0.05; done");
+fn wait_ends_on_release_or_timeout() {
+    let env = TestEnv::new();
+    let holder = env.start(&[], "while [ ! -e done ]; do sleep 0.05; done");
     let (output, took) =
-        timed(|| place.leasehold(["run", "demo", "--wait", "300ms", "--", "true"]).output().unwrap());
+        timed(|| env.leasehold(["run", "demo", "--wait", "300ms", "--", "true"]).output().unwrap());
     assert_eq!(code(output.status), 75, "{output:?}");
     assert!(stderr(&output).starts_with("error[LH0012]: still busy after 300ms: demo\n"), "{output:?}");
     assert!(took >= Duration::from_millis(300), "{took:?}");
-    let output = place.leasehold(["run", "demo", "--wait", "0", "--", "true"]).output().unwrap();
-    assert_eq!(code(output.status), 75, "no time to wait is one try that fails: {output:?}");
+    let output = env.leasehold(["run", "demo", "--wait", "0", "--", "true"]).output().unwrap();
+    assert_eq!(code(output.status), 75, "--wait 0 is a single attempt: {output:?}");
 
-    let waiter =
-        Running::of(place.leasehold(["run", "demo", "--wait", "forever", "--fair", "--", "echo", "my turn"]));
-    until("the waiter stands in line", || place.status("demo")["waiters"].as_array().unwrap().len() == 1);
-    place.write("done", "");
+    let waiter = Running::spawn(
+        env.leasehold(["run", "demo", "--wait", "forever", "--fair", "--", "echo", "my turn"]),
+    );
+    wait_until("the waiter is queued", || env.waiters("demo") == 1);
+    env.write("done", "");
     assert_eq!(code(holder.output().status), 0);
     let output = waiter.output();
     assert_eq!((code(output.status), stdout(&output).as_str()), (0, "my turn\n"), "{output:?}");
 }
 
 #[test]
-fn check_16_twenty_waiters_keep_their_order_and_a_killed_one_does_not_cost_its_ttl() {
-    let place = Place::new();
-    let holder = place.start(&["--ttl", "60s"], "while [ ! -e done ]; do sleep 0.05; done");
+fn check_16_waiters_are_served_in_order_despite_a_killed_one() {
+    let env = TestEnv::new();
+    let holder = env.start(&["--ttl", "60s"], "while [ ! -e done ]; do sleep 0.05; done");
     let mut waiters: Vec<Running> = (0..20)
         .map(|number| {
             let script = format!("echo {number} $(date +%s%3N) >> order");
             let flags = ["run", "demo", "--ttl", "60s", "-w60s", "--fair", "--", "sh", "-c", &script];
-            let waiter = Running::of(place.leasehold(flags));
-            until("it stands in line", || {
-                place.status("demo")["waiters"].as_array().unwrap().len() == number + 1
-            });
+            let waiter = Running::spawn(env.leasehold(flags));
+            wait_until("the waiter is queued", || env.waiters("demo") == number + 1);
             waiter
         })
         .collect();
     let killed = waiters.remove(7);
     killed.signal("KILL");
     drop(killed.output());
-    place.write("done", "");
+    env.write("done", "");
     drop(holder.output());
     for waiter in waiters {
         assert_eq!(code(waiter.output().status), 0);
     }
-    let order = place.read("order");
+    let order = env.read("order");
     let served: Vec<(usize, i64)> = order
         .lines()
         .map(|line| line.split_once(' ').unwrap())
@@ -95,21 +96,21 @@ fn check_16_twenty_waiters_keep_their_order_and_a_killed_one_does_not_cost_its_t
         .collect();
     let expected: Vec<usize> = (0..20).filter(|number| *number != 7).collect();
     assert_eq!(served.iter().map(|(number, _)| *number).collect::<Vec<_>>(), expected);
-    let behind = served[7].1 - served[6].1;
+    let delay = served[7].1 - served[6].1;
     assert!(
-        behind < i64::try_from(PROMPTLY.as_millis()).unwrap(),
-        "the one behind the killed waiter came {behind} ms after the one before"
+        delay < i64::try_from(MAX_DELAY.as_millis()).unwrap(),
+        "the killed waiter delayed the next by {delay} ms"
     );
 }
 
 #[test]
-fn never_two_at_once() {
+fn runs_are_mutually_exclusive() {
     // `mkdir` fails if another command is in the critical section.
     let script = "mkdir inside || exit 99; sleep 0.02; rmdir inside";
-    let place = Place::new();
+    let env = TestEnv::new();
     let all: Vec<Running> = (0..12)
-        .map(|_| Running::of(place.leasehold(["run", "demo", "-w30s", "--", "sh", "-c", script])))
+        .map(|_| Running::spawn(env.leasehold(["run", "demo", "-w30s", "--", "sh", "-c", script])))
         .collect();
-    let ends: Vec<_> = all.into_iter().map(Running::output).collect();
-    assert!(ends.iter().all(|end| code(end.status) == 0), "{ends:?}");
+    let outputs: Vec<_> = all.into_iter().map(Running::output).collect();
+    assert!(outputs.iter().all(|output| code(output.status) == 0), "{outputs:?}");
 }

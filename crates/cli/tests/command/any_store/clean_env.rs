@@ -2,16 +2,16 @@
 
 use std::process::Command;
 
-use crate::test_env::{BINARY, Place, code, stderr, stdout};
+use crate::test_env::{BINARY, TestEnv, code, stderr, stdout};
 use crate::tools::{has, unshare};
 
 #[test]
-fn check_23_an_empty_environment_is_enough() {
-    let place = Place::bare();
-    let mut command = place.leasehold(["run", "demo", "-s", &place.url(), "--", "env"]);
-    command.env_clear().env("PATH", crate::tools::path()).env("HOME", place.path(""));
+fn check_23_runs_with_an_empty_environment() {
+    let env = TestEnv::uninitialized();
+    let mut command = env.leasehold(["run", "demo", "-s", &env.url(), "--", "env"]);
+    command.env_clear().env("PATH", crate::tools::path()).env("HOME", env.path(""));
     // Otherwise the socket goes in the state directory, which is system-wide for root.
-    command.env("XDG_RUNTIME_DIR", place.path(""));
+    command.env("XDG_RUNTIME_DIR", env.path(""));
     let output = command.output().unwrap();
     assert_eq!(code(output.status), 0, "{output:?}");
     assert!(stdout(&output).contains("LEASE_TOKEN="), "{output:?}");
@@ -20,15 +20,15 @@ fn check_23_an_empty_environment_is_enough() {
 /// Simulates a cron job on a host with a system-wide configuration. Reports a skip if the configuration
 /// directory cannot be replaced for one process.
 #[test]
-fn check_23_the_configuration_of_the_machine_is_enough() {
-    let place = Place::new();
-    let url = place.url();
-    place.write("etc/leasehold/config.toml", &format!("store = 'main'\n[stores.main]\nurl = '{url}'\n"));
+fn check_23_runs_with_only_the_system_config() {
+    let env = TestEnv::new();
+    let url = env.url();
+    env.write("etc/leasehold/config.toml", &format!("store = 'main'\n[stores.main]\nurl = '{url}'\n"));
     let Some(mut command) = unshare(&["--mount"]) else { return };
     let script = "mount --bind etc /etc || exit 99; exec env -i PATH=\"$PATH\" HOME=\"$HOME\" \
                   XDG_RUNTIME_DIR=\"$HOME\" \"$LH\" run demo -- sh -c 'echo $LEASE_TOKEN'";
     command.args(["sh", "-c", script]);
-    place.settle(&mut command);
+    env.configure(&mut command);
     let output = command.env_remove("LEASEHOLD_STORE").env("LH", BINARY).output().unwrap();
     let text = stderr(&output);
     if code(output.status) == 99 {
@@ -37,22 +37,22 @@ fn check_23_the_configuration_of_the_machine_is_enough() {
     }
     assert_eq!((code(output.status), text.as_str()), (0, ""), "{output:?}");
     assert!(stdout(&output).trim().parse::<u64>().is_ok(), "{output:?}");
-    assert!(!place.store.records("demo").is_empty(), "it was run under another store");
+    assert!(!env.store.records("demo").is_empty(), "the run used another store");
 }
 
 #[test]
-fn check_23_nothing_in_the_current_directory_is_opened() {
+fn check_23_opens_nothing_in_the_current_directory() {
     if !has("strace") {
         return;
     }
-    let place = Place::new();
-    let here = place.path("here");
-    for bait in
+    let env = TestEnv::new();
+    let cwd = env.path("here");
+    for decoy in
         ["config.toml", "leasehold.toml", ".leasehold.toml", ".env", "leasehold/config.toml", ".leaseholdrc"]
     {
-        place.write(&format!("here/{bait}"), "store = 'sqlite:/stolen.db'\n[run]\nttl = '7s'\n");
+        env.write(&format!("here/{decoy}"), "store = 'sqlite:/stolen.db'\n[run]\nttl = '7s'\n");
     }
-    let trace = place.path("trace");
+    let trace = env.path("trace");
     let mut command = Command::new("strace");
     // Checks only leasehold itself, up to the start of the command. The command may open anything.
     command.args([
@@ -67,23 +67,24 @@ fn check_23_nothing_in_the_current_directory_is_opened() {
         "--",
         "/bin/true",
     ]);
-    place.settle(&mut command);
-    let output = command.current_dir(&here).output().unwrap();
+    env.configure(&mut command);
+    let output = command.current_dir(&cwd).output().unwrap();
     assert_eq!(code(output.status), 0, "{output:?}");
-    let trace = place.read("trace");
+    let trace = env.read("trace");
     assert!(trace.contains("/bin/true"), "{trace}");
     // A path that follows a file descriptor is relative to that open directory, not to the current one.
-    let below = |line: &str| {
+    let is_relative_to_fd = |line: &str| {
         let arguments = line.split_once('(').map_or("", |(_, arguments)| arguments);
         arguments.starts_with(|c: char| c.is_ascii_digit())
     };
     // When another thread interrupts a call, its `resumed` line shows results instead of arguments.
-    let is_call = |line: &&str| !line.contains("execve(") && !line.contains(" resumed>") && !below(line);
+    let is_call =
+        |line: &&str| !line.contains("execve(") && !line.contains(" resumed>") && !is_relative_to_fd(line);
     let opened = trace.lines().filter(is_call);
     let paths = opened.filter_map(|line| line.split('"').nth(1));
     for path in paths {
         assert!(path.starts_with('/') || path.is_empty(), "{path} is relative to the current directory");
-        assert!(!path.starts_with(here.to_str().unwrap()), "{path} was touched");
+        assert!(!path.starts_with(cwd.to_str().unwrap()), "{path} was touched");
     }
-    assert!(!trace.contains("getcwd"), "the current directory was asked for");
+    assert!(!trace.contains("getcwd"), "getcwd was called");
 }

@@ -6,27 +6,27 @@ use std::process::Command;
 
 use leasehold::Clock;
 
-use super::kill_points::is_proof;
-use crate::test_env::{Place, Running, code, stderr, stdout, until};
+use super::kill_points::is_extended;
+use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
 use crate::tools::{has, tool};
 
 /// How many seconds each host's clock is ahead, in starting order. To save time, server stores divide the
-/// offsets by `CLOSER` unless `LEASEHOLD_PROVE` is set.
-const AHEAD: [i64; 5] = [25, 8, 0, -3, -25];
-const CLOSER: i64 = 10;
+/// offsets by `SERVER_DIVISOR` unless `LEASEHOLD_PROVE` is set.
+const OFFSETS: [i64; 5] = [25, 8, 0, -3, -25];
+const SERVER_DIVISOR: i64 = 10;
 /// Seconds until the first host starts.
-const SOON: i64 = 1;
+const FIRST_START: i64 = 1;
 /// Cron's delay after the full minute, in microseconds.
-const LATE: i64 = 300_000;
+const CRON_DELAY: i64 = 300_000;
 const SECOND: i64 = 1_000_000;
 const DAY: i64 = 86_400 * SECOND;
 
 /// Builds the preload library that shifts a process's clock.
-fn shim(place: &Place) -> Option<PathBuf> {
+fn shim(env: &TestEnv) -> Option<PathBuf> {
     if !has("cc") {
         return None;
     }
-    let (source, library) = (place.write("shim.c", include_str!("../clock_shim.c")), place.path("shim.so"));
+    let (source, library) = (env.write("shim.c", include_str!("../clock_shim.c")), env.path("shim.so"));
     let mut cc = tool("cc");
     cc.args(["-O1", "-Wall", "-Werror", "-shared", "-fPIC", "-o"]).args([&library, &source]).arg("-ldl");
     let output = cc.output().unwrap();
@@ -34,25 +34,25 @@ fn shim(place: &Place) -> Option<PathBuf> {
     Some(library)
 }
 
-fn shifted(command: &mut Command, shim: &PathBuf, micros: i64) {
+fn shift_clock(command: &mut Command, shim: &PathBuf, micros: i64) {
     command.env("LD_PRELOAD", shim).env("CLOCK_SHIM_MS", (micros / 1000).to_string());
 }
 
 #[test]
-fn check_19_five_hosts_that_fire_by_clocks_up_to_50_seconds_apart_run_it_once() {
-    let place = Place::new();
-    let Some(shim) = shim(&place) else { return };
-    let closer = if place.traits.is_server && !is_proof() { CLOSER } else { 1 };
-    let ahead = AHEAD.map(|seconds| seconds * SECOND / closer);
+fn check_19_job_runs_once_with_50_seconds_of_skew() {
+    let env = TestEnv::new();
+    let Some(shim) = shim(&env) else { return };
+    let divisor = if env.capabilities.is_server && !is_extended() { SERVER_DIVISOR } else { 1 };
+    let offsets = OFFSETS.map(|seconds| seconds * SECOND / divisor);
     let clock = Clock::system();
     let now = || i64::try_from(clock.wall_micros()).unwrap();
     // Each host starts at its own midnight, when both a minute and a day begin. Shift the reference time so
-    // that the first host's midnight is `SOON` seconds away.
+    // that the first host's midnight is `FIRST_START` seconds away.
     let midnight = (now() / DAY + 1) * DAY;
-    let base = midnight - (now() + ahead[0] + SOON * SECOND);
-    let run = |words: &[&str], shift: i64, script: &str| {
-        let mut run = place.leasehold(["run"].iter().chain(words).chain(&["--", "sh", "-c", script]));
-        shifted(&mut run, &shim, shift);
+    let base = midnight - (now() + offsets[0] + FIRST_START * SECOND);
+    let run = |args: &[&str], shift: i64, script: &str| {
+        let mut run = env.leasehold(["run"].iter().chain(args).chain(&["--", "sh", "-c", script]));
+        shift_clock(&mut run, &shim, shift);
         run
     };
     let probe = run(&["probe", "--once", "daily", "--dry-run"], base - DAY, "true").output().unwrap();
@@ -64,27 +64,27 @@ fn check_19_five_hosts_that_fire_by_clocks_up_to_50_seconds_apart_run_it_once() 
     assert!(stdout(&probe).contains(&format!("daily: {yesterday} ")), "the clock is not shifted: {probe:?}");
 
     let jobs = [["day", "--once", "daily"], ["minute", "--once", "1m"], ["short", "--at-least", "1m"]];
-    for ahead in ahead {
-        let shift = base + ahead;
-        until("it is midnight there", || now() + shift >= midnight + LATE);
+    for offset in offsets {
+        let shift = base + offset;
+        wait_until("the host's clock passes midnight", || now() + shift >= midnight + CRON_DELAY);
         let all = jobs.map(|job| {
-            let script = format!("echo {ahead} >> {}; sleep 1", job[0]);
-            Running::of(run(&job, shift, &script))
+            let script = format!("echo {offset} >> {}; sleep 1", job[0]);
+            Running::spawn(run(&job, shift, &script))
         });
-        for one in all {
-            let output = one.output();
-            assert_eq!((code(output.status), output.stderr.len()), (0, 0), "{ahead}: {output:?}");
+        for running in all {
+            let output = running.output();
+            assert_eq!((code(output.status), output.stderr.len()), (0, 0), "{offset}: {output:?}");
         }
     }
     for [name, ..] in jobs {
-        assert_eq!(place.read(name), format!("{}\n", ahead[0]), "{name}: one run, by the host that is first");
+        assert_eq!(env.read(name), format!("{}\n", offsets[0]), "{name}: only the first host runs the job");
     }
     // The host's clock decides the period: a host that is still before midnight is in the previous day.
     let before = midnight - now() - 60 * SECOND;
     let output = run(&["day", "--once", "daily"], before, "echo before >> day").output().unwrap();
     assert_eq!(
-        (code(output.status), place.read("day").as_str()),
-        (0, format!("{}\nbefore\n", ahead[0]).as_str()),
+        (code(output.status), env.read("day").as_str()),
+        (0, format!("{}\nbefore\n", offsets[0]).as_str()),
         "{output:?}"
     );
 }

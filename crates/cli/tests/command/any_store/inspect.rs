@@ -1,6 +1,6 @@
 //! Check 25 and the read-only commands: their JSON and text output.
 
-use crate::test_env::{Place, Running, code, stderr, stdout, until};
+use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
 
 const KEYS: &[&str] = &[
     "holders",
@@ -39,25 +39,25 @@ fn keys(value: &serde_json::Value) -> Vec<&str> {
 }
 
 #[test]
-fn status_says_who_since_when_and_who_waits() {
-    let place = Place::new();
-    let output = place.leasehold(["status", "demo"]).output().unwrap();
+fn status_shows_holders_and_waiters() {
+    let env = TestEnv::new();
+    let output = env.leasehold(["status", "demo"]).output().unwrap();
     assert_eq!(code(output.status), 1);
     assert!(stdout(&output).lines().next().unwrap().ends_with(" FREE"), "{output:?}");
-    let free = place.status("demo");
+    let free = env.status("demo");
     assert_eq!(keys(&free), KEYS);
     assert_eq!((&free["state"], &free["token"], &free["kind"]), (&"free".into(), &().into(), &().into()));
 
-    let holder = place.start(&["--note", "hotfix", "--ttl", "2m"], "sleep 60");
-    let _waiter = Running::of(place.leasehold(["run", "demo", "-w", "1m", "--", "true"]));
-    until("the waiter stands in line", || place.status("demo")["waiters"].as_array().unwrap().len() == 1);
-    let held = place.status("demo");
+    let holder = env.start(&["--note", "hotfix", "--ttl", "2m"], "sleep 60");
+    let _waiter = Running::spawn(env.leasehold(["run", "demo", "-w", "1m", "--", "true"]));
+    wait_until("the waiter is queued", || env.waiters("demo") == 1);
+    let held = env.status("demo");
     assert_eq!(keys(&held), KEYS);
     assert_eq!(keys(&held["holders"][0]), HOLDER_KEYS);
     assert_eq!(keys(&held["waiters"][0]), WAITER_KEYS);
     assert_eq!(held["state"], "held");
     assert_eq!(held["kind"], "mutex");
-    assert_eq!(held["scope"], if place.traits.is_server { "fleet" } else { "host" });
+    assert_eq!(held["scope"], if env.capabilities.is_server { "fleet" } else { "host" });
     assert!(held["token"].as_u64().unwrap() < 1 << 53);
     let first = &held["holders"][0];
     assert_eq!(first["pid"], holder.pid());
@@ -66,14 +66,14 @@ fn status_says_who_since_when_and_who_waits() {
     assert_eq!(first["ttl_ms"], 120_000);
     for key in ["acquired_at", "renewed_at", "expires_at"] {
         let time: jiff::Timestamp = first[key].as_str().unwrap().parse().unwrap();
-        let apart = jiff::Timestamp::from_microsecond(
+        let age = jiff::Timestamp::from_microsecond(
             i64::try_from(leasehold::Clock::system().wall_micros()).unwrap(),
         );
-        let apart = apart.unwrap().duration_since(time).abs();
-        assert!(apart < jiff::SignedDuration::from_secs(180), "{key}: {time}");
+        let age = age.unwrap().duration_since(time).abs();
+        assert!(age < jiff::SignedDuration::from_secs(180), "{key}: {time}");
     }
 
-    let output = place.leasehold(["status", "demo"]).output().unwrap();
+    let output = env.leasehold(["status", "demo"]).output().unwrap();
     let text = stdout(&output);
     assert_eq!(code(output.status), 0);
     for part in
@@ -81,36 +81,36 @@ fn status_says_who_since_when_and_who_waits() {
     {
         assert!(text.contains(part), "{part}: {text}");
     }
-    let output = place.leasehold(["status", "demo", "-q"]).output().unwrap();
+    let output = env.leasehold(["status", "demo", "-q"]).output().unwrap();
     assert!(output.stdout.is_empty() && output.stderr.is_empty(), "{output:?}");
     assert_eq!(code(output.status), 0);
 }
 
 #[test]
-fn a_lease_that_was_renewed_is_not_told_as_just_taken() {
-    let place = Place::new();
-    let _holder = place.start(&["--ttl", "3s"], "sleep 60");
-    place.until_renewed("demo");
-    let holder = place.status("demo")["holders"][0].clone();
-    let text = stdout(&place.leasehold(["status", "demo"]).output().unwrap());
+fn status_reports_a_renewal() {
+    let env = TestEnv::new();
+    let _holder = env.start(&["--ttl", "3s"], "sleep 60");
+    env.wait_for_renewal("demo");
+    let holder = env.status("demo")["holders"][0].clone();
+    let text = stdout(&env.leasehold(["status", "demo"]).output().unwrap());
     // Some stores report neither the number of renewals nor the time of the last one.
     let is_known = holder["renewed_at"] != holder["acquired_at"];
     assert!(!is_known || text.contains("lease     3s, renewed "), "{holder}: {text}");
 }
 
 #[test]
-fn list_prints_one_line_each_and_knows_patterns() {
-    let place = Place::new();
-    let output = place.leasehold(["list"]).output().unwrap();
+fn list_prints_one_line_per_matching_lock() {
+    let env = TestEnv::new();
+    let output = env.leasehold(["list"]).output().unwrap();
     assert_eq!((code(output.status), output.stdout.len(), output.stderr.len()), (0, 0, 0), "{output:?}");
     let names = ["order:1", "order:2", "stock"];
     let holders: Vec<Running> =
-        names.iter().map(|name| Running::of(place.leasehold(["run", name, "--", "sleep", "60"]))).collect();
+        names.iter().map(|name| Running::spawn(env.leasehold(["run", name, "--", "sleep", "60"]))).collect();
     for name in names {
-        until("it is held", || !place.is_free(name));
+        wait_until("the lock is held", || !env.is_free(name));
     }
-    let listed = |words: &[&str]| {
-        let output = place.leasehold(words.iter().copied().chain(["--json"])).output().unwrap();
+    let listed = |args: &[&str]| {
+        let output = env.leasehold(args.iter().copied().chain(["--json"])).output().unwrap();
         let text = stdout(&output);
         let lines: Vec<serde_json::Value> =
             text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -121,7 +121,7 @@ fn list_prints_one_line_each_and_knows_patterns() {
     assert_eq!(listed(&["ls", "order:*"]), ["order:1", "order:2"]);
     assert_eq!(listed(&["ps", "*:2", "stock"]), ["order:2", "stock"]);
     assert_eq!(listed(&["list", "none*"]), [""; 0]);
-    let text = stdout(&place.leasehold(["list"]).output().unwrap());
+    let text = stdout(&env.leasehold(["list"]).output().unwrap());
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines[0].starts_with("NAME     STATE  HOLDER"), "{text}");
     assert!(lines[1].starts_with("order:1  held   "), "{text}");
@@ -131,25 +131,25 @@ fn list_prints_one_line_each_and_knows_patterns() {
 
 #[test]
 fn check_25_every_code_and_topic_is_explained() {
-    let place = Place::bare();
-    let index = stdout(&place.leasehold(["explain"]).output().unwrap());
+    let env = TestEnv::uninitialized();
+    let index = stdout(&env.leasehold(["explain"]).output().unwrap());
     for code in leasehold::Code::ALL {
         let code = code.to_string();
         assert!(index.contains(&code), "{code}");
-        let output = place.leasehold(["explain", &code]).output().unwrap();
+        let output = env.leasehold(["explain", &code]).output().unwrap();
         assert!(output.status.success() && stdout(&output).starts_with(&format!("{code}: ")), "{output:?}");
     }
     for topic in ["exit-codes", "stores", "fencing", "lead", "logging", "traces", "config"] {
         assert!(index.contains(topic));
-        assert!(stdout(&place.leasehold(["explain", topic]).output().unwrap()).len() > 300, "{topic}");
+        assert!(stdout(&env.leasehold(["explain", topic]).output().unwrap()).len() > 300, "{topic}");
     }
-    assert!(stdout(&place.leasehold(["explain", "lh31"]).output().unwrap()).starts_with("LH0031: "));
+    assert!(stdout(&env.leasehold(["explain", "lh31"]).output().unwrap()).starts_with("LH0031: "));
 }
 
 #[test]
-fn the_first_screen_the_help_and_the_version_need_nothing() {
-    let place = Place::bare();
-    let mut first = place.leasehold([] as [&str; 0]);
+fn help_and_version_need_no_store() {
+    let env = TestEnv::uninitialized();
+    let mut first = env.leasehold([] as [&str; 0]);
     let text = stdout(&first.env_remove("LEASEHOLD_STORE").output().unwrap());
     assert!(
         text.starts_with("leasehold · one of N servers runs it\n") && text.contains("this machine only"),
@@ -159,23 +159,23 @@ fn the_first_screen_the_help_and_the_version_need_nothing() {
     let commands =
         ["run", "lead", "acquire", "try", "check", "renew", "release", "list", "status", "break", "explain"];
     for command in [None].into_iter().chain(commands.map(Some)) {
-        let words: Vec<_> = command.into_iter().chain(["-h"]).collect();
-        let output = place.leasehold(&words).output().unwrap();
-        assert!(output.status.success() && stderr(&output).is_empty(), "{words:?}: {output:?}");
-        assert!(stdout(&output).lines().count() <= 50, "{words:?} is one screen");
+        let args: Vec<_> = command.into_iter().chain(["-h"]).collect();
+        let output = env.leasehold(&args).output().unwrap();
+        assert!(output.status.success() && stderr(&output).is_empty(), "{args:?}: {output:?}");
+        assert!(stdout(&output).lines().count() <= 50, "{args:?} must fit on one screen");
     }
-    assert!(stdout(&place.leasehold(["run", "-h"]).output().unwrap()).contains("Examples:"));
-    assert!(stdout(&place.leasehold(["--version"]).output().unwrap()).starts_with("leasehold "));
-    assert!(!place.path("locks.db").exists(), "no store is made for what needs none");
+    assert!(stdout(&env.leasehold(["run", "-h"]).output().unwrap()).contains("Examples:"));
+    assert!(stdout(&env.leasehold(["--version"]).output().unwrap()).starts_with("leasehold "));
+    assert!(!env.path("locks.db").exists(), "help must not create a store");
 }
 
 #[test]
-fn a_reader_that_goes_away_is_no_failure() {
-    let place = Place::new();
+fn broken_pipe_is_not_an_error() {
+    let env = TestEnv::new();
     let script = format!("{} explain | head -1", crate::test_env::BINARY);
     let mut command = std::process::Command::new("sh");
     command.args(["-c", &script]);
-    place.settle(&mut command);
+    env.configure(&mut command);
     let output = command.output().unwrap();
     assert!(output.stderr.is_empty(), "{output:?}");
 }

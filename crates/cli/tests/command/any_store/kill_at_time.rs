@@ -9,24 +9,25 @@ use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_s
 
 use super::guard::guard_of;
 use super::kill_points::{
-    Cleared, ITSELF, Victim, aftermath, all, first, in_a_namespace, is_proof, kill, next, soon,
+    COMMAND_DURATION, KillOnDrop, Victim, in_pid_namespace, is_extended, kill, run_concurrently, spin_until,
+    start_first, start_next, verify_no_overlap,
 };
-use crate::test_env::{Place, code};
+use crate::test_env::{TestEnv, code};
 
 /// Kill points per victim, in the normal and the extended test.
-const SHORT: usize = 18;
-const LONG: usize = 100;
+const POINTS: usize = 18;
+const EXTENDED_POINTS: usize = 100;
 /// How long the command's descendants live: longer than the command, or shorter.
-const OTHERS: Duration = Duration::from_millis(600);
-const SOON: Duration = Duration::from_millis(100);
+const DESCENDANT_LIFETIME: Duration = Duration::from_millis(600);
+const SHORT_DESCENDANT_LIFETIME: Duration = Duration::from_millis(100);
 /// Maximum attempts per point when the machine was starved and the command never started.
-const TRIES: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 /// A scheduling stall this long shows that the machine was too slow to use a one-second lease in time.
 const STARVED: Duration = Duration::from_millis(250);
 
 /// The event from which the delay before a kill is measured.
 #[derive(Debug, Clone, Copy)]
-enum From {
+enum Origin {
     /// The guard has forked.
     Fork,
     /// The command is a zombie.
@@ -39,7 +40,7 @@ enum Phase {
     /// The guard's child had not executed the command yet.
     Before,
     /// The command was running.
-    While,
+    During,
     /// The command had exited, and the lease was still held.
     Between,
     /// The lease was already released.
@@ -48,7 +49,7 @@ enum Phase {
 
 const PHASES: [(Phase, &str); 4] = [
     (Phase::Before, "before the command"),
-    (Phase::While, "while it ran"),
+    (Phase::During, "while it ran"),
     (Phase::Between, "between its end and the release"),
     (Phase::After, "after the release"),
 ];
@@ -57,7 +58,7 @@ const PHASES: [(Phase, &str); 4] = [
 #[derive(Debug, Clone, Copy)]
 struct Point {
     victim: Victim,
-    from: From,
+    origin: Origin,
     micros: u64,
     /// Whether the command's descendants outlive it.
     lingers: bool,
@@ -70,15 +71,15 @@ struct Point {
 }
 
 /// A seeded pseudo-random number generator.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
-    fn below(&mut self, most: u64) -> u64 {
+impl Rng {
+    fn below(&mut self, max: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % most
+        (mixed ^ (mixed >> 31)) % max
     }
 
     fn flip(&mut self) -> bool {
@@ -89,28 +90,28 @@ impl Dice {
 /// Returns the same kill points for each victim: a third soon after the fork, a third during the command, and
 /// a third after its exit. They are evenly spaced, with jitter.
 fn points(count: usize, seed: u64) -> Vec<Point> {
-    let mut dice = Dice(seed);
+    let mut rng = Rng(seed);
     let count = count as u64;
     let each = count.div_ceil(3);
     let mut points = Vec::new();
     for number in 0..count {
         let (step, kind) = (number / 3, number % 3);
-        let lingers = if kind == 2 { step % 2 == 0 } else { dice.flip() };
-        let (from, most) = match (kind, lingers) {
-            (0, _) => (From::Fork, 1_500),
-            (1, _) => (From::Fork, ITSELF.as_micros() as u64),
-            (_, true) => (From::End, (OTHERS - ITSELF).as_micros() as u64),
-            (_, false) => (From::End, 2_500),
+        let lingers = if kind == 2 { step % 2 == 0 } else { rng.flip() };
+        let (origin, max) = match (kind, lingers) {
+            (0, _) => (Origin::Fork, 1_500),
+            (1, _) => (Origin::Fork, COMMAND_DURATION.as_micros() as u64),
+            (_, true) => (Origin::End, (DESCENDANT_LIFETIME - COMMAND_DURATION).as_micros() as u64),
+            (_, false) => (Origin::End, 2_500),
         };
-        let mut micros = (step * most + dice.below(most)) / each;
+        let mut micros = (step * max + rng.below(max)) / each;
         if kind == 0 {
             // Skew towards the fork, because the child executes the command soon after it.
-            micros = micros * micros / most;
+            micros = micros * micros / max;
         }
         for victim in [Victim::Run, Victim::Guard, Victim::Both] {
-            let early = kind != 0 && dice.flip();
+            let early = kind != 0 && rng.flip();
             let frozen = kind == 0 && step % 2 == 0 && victim != Victim::Guard;
-            points.push(Point { victim, frozen, from, micros, lingers, early, guard_first: dice.flip() });
+            points.push(Point { victim, frozen, origin, micros, lingers, early, guard_first: rng.flip() });
         }
     }
     points
@@ -136,17 +137,18 @@ fn has_ended(pid: u32) -> bool {
 }
 
 /// Kills at one moment. Returns the phase of the kill, or a description of the violation.
-fn strike(point: Point, tries: usize) -> Result<Phase, String> {
-    let place = Place::new();
-    let _cleared = Cleared(&place);
-    let mut running = first(&place, &[], if point.lingers { OTHERS } else { SOON });
-    let guard = soon("it has a guard", || guard_of(&running));
+fn kill_at(point: Point, tries: usize) -> Result<Phase, String> {
+    let env = TestEnv::new();
+    let _cleanup = KillOnDrop(&env);
+    let mut running =
+        start_first(&env, &[], if point.lingers { DESCENDANT_LIFETIME } else { SHORT_DESCENDANT_LIFETIME });
+    let guard = spin_until("run has a guard", || guard_of(&running));
     // Use a pidfd, because the pid can be reused after the guard exits.
-    let held = pidfd_open(Pid::from_raw(guard as i32).unwrap(), PidfdFlags::empty()).unwrap();
-    let kill_guard = || _ = pidfd_send_signal(&held, Signal::KILL);
+    let pidfd = pidfd_open(Pid::from_raw(guard as i32).unwrap(), PidfdFlags::empty()).unwrap();
+    let kill_guard = || _ = pidfd_send_signal(&pidfd, Signal::KILL);
     let clock = Clock::system();
     let (mut polled, mut stalled) = (clock.now(), Duration::ZERO);
-    let forks = soon("the guard has forked", || {
+    let forks = spin_until("the guard has forked", || {
         let now = clock.now();
         stalled = stalled.max(now.since(std::mem::replace(&mut polled, now)));
         match child_of(guard) {
@@ -159,7 +161,7 @@ fn strike(point: Point, tries: usize) -> Result<Phase, String> {
         let output = running.output();
         return if code(output.status) == 79 && stalled >= STARVED && tries > 1 {
             println!("{point:?}: repeated, because the machine stalled this thread for {stalled:?}");
-            strike(point, tries - 1)
+            kill_at(point, tries - 1)
         } else {
             Err(format!("{point:?}: longest stall {stalled:?}, {output:?}"))
         };
@@ -168,17 +170,17 @@ fn strike(point: Point, tries: usize) -> Result<Phase, String> {
         // A stopped `run` sends nothing, so a child that is waiting for its go-ahead stays blocked.
         let _ = kill_process(Pid::from_raw(running.pid() as i32).unwrap(), Signal::STOP);
     }
-    let waiter = point.early.then(|| next(&place));
-    if matches!(point.from, From::End) {
-        soon("the command has ended", || has_ended(command).then_some(()));
+    let waiter = point.early.then(|| start_next(&env));
+    if matches!(point.origin, Origin::End) {
+        spin_until("the command has ended", || has_ended(command).then_some(()));
     }
     spin(point.micros);
     // Test for the shortest phase first, and as cheaply as possible.
-    let phase = if is_ours(command) {
+    let phase = if is_leasehold(command) {
         Phase::Before
     } else if !has_ended(command) {
-        Phase::While
-    } else if place.store.is_held_by(running.pid()) {
+        Phase::During
+    } else if env.store.is_held_by(running.pid()) {
         Phase::Between
     } else {
         Phase::After
@@ -195,36 +197,41 @@ fn strike(point: Point, tries: usize) -> Result<Phase, String> {
             kill_guard();
         }
     }
-    let waiter = waiter.unwrap_or_else(|| next(&place));
-    aftermath(&place, point.victim, running, waiter)
+    let waiter = waiter.unwrap_or_else(|| start_next(&env));
+    verify_no_overlap(&env, point.victim, running, waiter)
         .map(|()| phase)
-        .map_err(|wrong| format!("{point:?}, {phase:?}: {wrong}"))
+        .map_err(|violations| format!("{point:?}, {phase:?}: {violations}"))
 }
 
 /// Returns whether a process is still executing the `leasehold` binary.
-fn is_ours(pid: u32) -> bool {
+fn is_leasehold(pid: u32) -> bool {
     std::fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|exe| exe == Path::new(crate::test_env::BINARY))
 }
 
 #[test]
-fn no_child_without_a_lease_wherever_run_and_guard_are_killed() {
-    in_a_namespace(strike_at_all_points);
+fn command_never_outlives_its_lease() {
+    in_pid_namespace(kill_at_all_points);
 }
 
-fn strike_at_all_points() {
-    let told = std::env::var("LEASEHOLD_SEED").ok().and_then(|seed| seed.parse().ok());
-    let seed = told.unwrap_or(1);
-    let points = points(if is_proof() { LONG } else { SHORT }, seed);
-    let struck = all(&points, |point| (point.victim, strike(*point, TRIES)));
-    println!("{} kills, seed {seed}:", struck.len());
+fn kill_at_all_points() {
+    let configured = std::env::var("LEASEHOLD_SEED").ok().and_then(|seed| seed.parse().ok());
+    let seed = configured.unwrap_or(1);
+    let points = points(if is_extended() { EXTENDED_POINTS } else { POINTS }, seed);
+    let results = run_concurrently(&points, |point| (point.victim, kill_at(*point, MAX_ATTEMPTS)));
+    println!("{} kills, seed {seed}:", results.len());
     for (phase, name) in PHASES {
-        let of = |victim| struck.iter().filter(|one| **one == (victim, Ok(phase))).count();
+        let of = |victim| results.iter().filter(|item| **item == (victim, Ok(phase))).count();
         let [run, guard, both] = [Victim::Run, Victim::Guard, Victim::Both].map(of);
         println!("  {name}: run {run}, guard {guard}, both {both}");
     }
-    let wrong: Vec<_> = struck.iter().filter_map(|(_, end)| end.as_ref().err()).collect();
-    assert!(wrong.is_empty(), "LEASEHOLD_SEED={seed}: {} of {}: {wrong:#?}", wrong.len(), struck.len());
-    for phase in [Phase::Before, Phase::While, Phase::Between] {
-        assert!(struck.iter().any(|(_, end)| *end == Ok(phase)), "no kill fell in {phase:?}");
+    let violations: Vec<_> = results.iter().filter_map(|(_, end)| end.as_ref().err()).collect();
+    assert!(
+        violations.is_empty(),
+        "LEASEHOLD_SEED={seed}: {} of {}: {violations:#?}",
+        violations.len(),
+        results.len()
+    );
+    for phase in [Phase::Before, Phase::During, Phase::Between] {
+        assert!(results.iter().any(|(_, end)| *end == Ok(phase)), "no kill fell in {phase:?}");
     }
 }

@@ -2,49 +2,49 @@
 
 use std::time::Duration;
 
-use super::guard::living;
-use super::job_control::{in_line, wait_for};
+use super::guard::alive;
+use super::job_control::sleep_for;
 use super::schema::check;
-use crate::test_env::{Place, Running, code, signal, stderr, stdout, until};
+use crate::test_env::{Running, TestEnv, code, signal, stderr, stdout, wait_until};
 
 /// Records its name, pid and token, and runs until it is stopped.
-const SERVES: &str = "echo $WHO $$ $LEASE_TOKEN >> terms; while :; do sleep 0.02; done";
+const SERVICE: &str = "echo $WHO $$ $LEASE_TOKEN >> terms; while :; do sleep 0.02; done";
 
-fn lead(place: &Place, who: &str, flags: &[&str], script: &str) -> Running {
-    let words = ["lead", "demo", "--ttl", "6s"].into_iter().chain(flags.iter().copied());
-    let mut command = place.leasehold(words.chain(["--", "sh", "-c", script]));
-    command.env("WHO", who);
-    Running::of(command)
+fn lead(env: &TestEnv, name: &str, flags: &[&str], script: &str) -> Running {
+    let args = ["lead", "demo", "--ttl", "6s"].into_iter().chain(flags.iter().copied());
+    let mut command = env.leasehold(args.chain(["--", "sh", "-c", script]));
+    command.env("WHO", name);
+    Running::spawn(command)
 }
 
 /// Returns all terms so far: the leader's name, the command's pid, and the token.
-fn terms(place: &Place) -> Vec<(String, u32, u64)> {
-    let text = place.read("terms");
+fn terms(env: &TestEnv) -> Vec<(String, u32, u64)> {
+    let text = env.read("terms");
     let whole = text.rfind('\n').map_or("", |end| &text[..end]);
     let term = |line: &str| {
-        let mut words = line.split(' ').map(str::to_owned);
-        let mut next = || words.next().unwrap();
+        let mut args = line.split(' ').map(str::to_owned);
+        let mut next = || args.next().unwrap();
         (next(), next().parse().unwrap(), next().parse().unwrap())
     };
     whole.lines().map(term).collect()
 }
 
 #[test]
-fn one_serves_and_when_it_is_killed_the_next_does() {
-    let place = Place::new();
-    let first = lead(&place, "a", &[], SERVES);
-    until("the first one leads", || terms(&place).len() == 1);
-    let mut others = ["b", "c"].map(|who| lead(&place, who, &[], SERVES));
-    until("the others stand by", || in_line(&place) == 2);
+fn standby_takes_over_from_a_killed_leader() {
+    let env = TestEnv::new();
+    let first = lead(&env, "a", &[], SERVICE);
+    wait_until("the first candidate leads", || terms(&env).len() == 1);
+    let mut others = ["b", "c"].map(|name| lead(&env, name, &[], SERVICE));
+    wait_until("the other candidates are queued", || env.waiters("demo") == 2);
     first.signal("KILL");
-    until("another one leads", || terms(&place).len() == 2);
-    let terms = terms(&place);
+    wait_until("another candidate leads", || terms(&env).len() == 2);
+    let terms = terms(&env);
     assert!(terms[0].0 == "a" && terms[1].0 != "a" && terms[1].2 > terms[0].2, "{terms:?}");
-    assert!(living(&[terms[0].1]).is_empty(), "what the first one ran is dead");
+    assert!(alive(&[terms[0].1]).is_empty(), "the old leader's command must be dead");
     assert!(others.iter_mut().all(Running::is_running));
     drop(first.output());
-    until("the first one is in the history", || {
-        let history = place.leasehold(["history", "demo", "--json"]).output().unwrap();
+    wait_until("the first term is in the history", || {
+        let history = env.leasehold(["history", "demo", "--json"]).output().unwrap();
         let runs = stdout(&history);
         let first = runs.lines().find(|run| run.contains(&format!("\"token\":{},", terms[0].2)));
         first.is_some_and(|run| run.contains("\"unknown\""))
@@ -54,122 +54,123 @@ fn one_serves_and_when_it_is_killed_the_next_does() {
         let output = other.output();
         assert_eq!(code(output.status), 143, "{output:?}");
     }
-    until("nobody leads", || place.is_free("demo"));
+    wait_until("the lock is free", || env.is_free("demo"));
 }
 
 #[test]
-fn it_ends_with_a_command_that_ends_well_unless_told_otherwise() {
-    let place = Place::new();
-    let output = lead(&place, "a", &[], "echo $WHO 1 $LEASE_TOKEN >> terms").output();
-    assert_eq!((code(output.status), terms(&place).len()), (0, 1), "{output:?}");
+fn exits_on_success_unless_restart_is_always() {
+    let env = TestEnv::new();
+    let output = lead(&env, "a", &[], "echo $WHO 1 $LEASE_TOKEN >> terms").output();
+    assert_eq!((code(output.status), terms(&env).len()), (0, 1), "{output:?}");
     let flags = ["--restart", "always", "--backoff", "50ms"];
-    let again = lead(&place, "a", &flags, "echo $WHO 1 $LEASE_TOKEN >> terms");
-    until("it ran again and again", || terms(&place).len() > 3);
-    again.signal("TERM");
+    let restarting = lead(&env, "a", &flags, "echo $WHO 1 $LEASE_TOKEN >> terms");
+    wait_until("the command is restarted repeatedly", || terms(&env).len() > 3);
+    restarting.signal("TERM");
     // The signal may arrive just after the command has exited.
-    assert!([0, 143].contains(&code(again.output().status)));
+    assert!([0, 143].contains(&code(restarting.output().status)));
     // On a signal, `lead` lets the command clean up and exits with its status.
     let script =
         "trap 'echo cleaned > cleaned; exit 0' TERM; echo $WHO 1 1 >> up; while :; do sleep 0.02; done";
-    let served = lead(&place, "a", &flags, script);
-    until("it serves", || place.path("up").exists());
-    served.signal("TERM");
-    assert_eq!((code(served.output().status), place.read("cleaned").as_str()), (0, "cleaned\n"));
+    let leader = lead(&env, "a", &flags, script);
+    wait_until("the command has started", || env.path("up").exists());
+    leader.signal("TERM");
+    assert_eq!((code(leader.output().status), env.read("cleaned").as_str()), (0, "cleaned\n"));
 }
 
 #[test]
-fn who_fails_lets_the_others_try() {
-    let place = Place::new();
+fn failed_leader_yields_to_others() {
+    let env = TestEnv::new();
     let fails = "echo $WHO 1 $LEASE_TOKEN >> terms; exit 3";
     let backoff = ["--backoff", "300ms..1s"];
-    let mut both = ["a", "b"].map(|who| lead(&place, who, &backoff, fails));
-    until("both had their turn", || {
-        let terms = terms(&place);
-        ["a", "b"].iter().all(|who| terms.iter().filter(|term| term.0 == *who).count() > 1)
+    let mut both = ["a", "b"].map(|name| lead(&env, name, &backoff, fails));
+    wait_until("both candidates have led twice", || {
+        let terms = terms(&env);
+        ["a", "b"].iter().all(|name| terms.iter().filter(|term| term.0 == *name).count() > 1)
     });
     assert!(both.iter_mut().all(Running::is_running));
-    let [one, _] = both;
-    one.signal("TERM");
-    let output = one.output();
+    let [first, _] = both;
+    first.signal("TERM");
+    let output = first.output();
     assert!(stderr(&output).contains("demo: the command exited with 3 after "), "{output:?}");
     assert!(stderr(&output).contains("; rejoining the queue in 300ms"), "{output:?}");
 }
 
 #[test]
-fn usr1_steps_down_kindly() {
-    let place = Place::new();
-    let cleans =
+fn usr1_steps_down_gracefully() {
+    let env = TestEnv::new();
+    let script =
         "trap 'echo $WHO >> cleaned; exit 0' TERM; trap 'touch usr1' USR1; echo $WHO $$ $LEASE_TOKEN >> terms
         while :; do sleep 0.02; done";
-    let mut first = lead(&place, "a", &[], cleans);
-    until("the first one leads", || terms(&place).len() == 1);
-    let second = lead(&place, "b", &[], cleans);
-    until("the second one stands by", || in_line(&place) == 1);
+    let mut first = lead(&env, "a", &[], script);
+    wait_until("the first candidate leads", || terms(&env).len() == 1);
+    let second = lead(&env, "b", &[], script);
+    wait_until("the second candidate is queued", || env.waiters("demo") == 1);
     first.signal("USR1");
-    until("the second one leads", || terms(&place).len() == 2);
-    assert_eq!(place.read("cleaned"), "a\n");
-    until("the first one stands by", || in_line(&place) == 1);
-    assert!(first.is_running() && !place.path("usr1").exists());
+    wait_until("the second candidate leads", || terms(&env).len() == 2);
+    assert_eq!(env.read("cleaned"), "a\n");
+    wait_until("the first candidate is queued", || env.waiters("demo") == 1);
+    assert!(first.is_running() && !env.path("usr1").exists());
     second.signal("TERM");
     assert_eq!(code(second.output().status), 0);
-    until("the first one leads again", || terms(&place).len() == 3);
-    let history = stdout(&place.leasehold(["history", "demo", "--json"]).output().unwrap());
+    wait_until("the first candidate leads again", || terms(&env).len() == 3);
+    let history = stdout(&env.leasehold(["history", "demo", "--json"]).output().unwrap());
     assert!(check("history", &history) == 3 && history.contains("\"resigned\""), "{history}");
 }
 
 #[test]
-fn who_loses_its_lease_stops_and_campaigns_again() {
-    let place = Place::new();
-    let reloads = format!("trap 'touch reloaded' HUP; {SERVES}");
-    let _only = lead(&place, "a", &[], &reloads);
-    until("it leads", || terms(&place).len() == 1);
+fn campaigns_again_after_lease_loss() {
+    let env = TestEnv::new();
+    let script = format!("trap 'touch reloaded' HUP; {SERVICE}");
+    let _leader = lead(&env, "a", &[], &script);
+    wait_until("the candidate leads", || terms(&env).len() == 1);
     // SIGHUP is meant for the command, and must not prevent the next one from starting.
-    signal(place.status("demo")["holders"][0]["pid"].as_u64().unwrap().try_into().unwrap(), "HUP");
-    until("the command hears of it", || place.path("reloaded").exists());
-    let token = place.status("demo")["token"].to_string();
-    let output = place.leasehold(["break", "demo", "--yes", "--token", &token]).output().unwrap();
+    signal(env.status("demo")["holders"][0]["pid"].as_u64().unwrap().try_into().unwrap(), "HUP");
+    wait_until("the command receives SIGHUP", || env.path("reloaded").exists());
+    let token = env.status("demo")["token"].to_string();
+    let output = env.leasehold(["break", "demo", "--yes", "--token", &token]).output().unwrap();
     assert_eq!(code(output.status), 0, "{output:?}");
-    until("it leads again", || terms(&place).len() == 2);
-    let terms = terms(&place);
-    assert!(terms[1].2 > terms[0].2 && living(&[terms[0].1]).is_empty(), "{terms:?}");
+    wait_until("the candidate leads again", || terms(&env).len() == 2);
+    let terms = terms(&env);
+    assert!(terms[1].2 > terms[0].2 && alive(&[terms[0].1]).is_empty(), "{terms:?}");
 }
 
 #[test]
-fn a_switch_is_off_before_the_next_one_turns_it_on() {
-    let place = Place::new();
-    let switch = |who: &str, more: &[&str]| {
-        let (on, off) = (format!("echo {who} on >> switch"), format!("sleep 0.3; echo {who} off >> switch"));
-        let words = ["lead", "demo", "--ttl", "6s", "--on-elected", &on, "--on-demoted", &off];
-        Running::of(place.leasehold(words.iter().chain(more)))
+fn on_demoted_runs_before_the_next_on_elected() {
+    let env = TestEnv::new();
+    let switch = |name: &str, extra: &[&str]| {
+        let (on, off) =
+            (format!("echo {name} on >> switch"), format!("sleep 0.3; echo {name} off >> switch"));
+        let args = ["lead", "demo", "--ttl", "6s", "--on-elected", &on, "--on-demoted", &off];
+        Running::spawn(env.leasehold(args.iter().chain(extra)))
     };
     let mut first = switch("a", &[]);
-    until("it is on", || place.read("switch") == "a on\n");
+    wait_until("--on-elected has run", || env.read("switch") == "a on\n");
     let second = switch("b", &["--", "sh", "-c", "echo b runs >> switch; while :; do sleep 0.02; done"]);
-    until("the second one stands by", || in_line(&place) == 1);
+    wait_until("the second candidate is queued", || env.waiters("demo") == 1);
     first.signal("USR1");
-    until("the second one has it", || place.read("switch").ends_with("b runs\n"));
-    assert_eq!(place.read("switch"), "a on\na off\nb on\nb runs\n");
+    wait_until("the second candidate leads", || env.read("switch").ends_with("b runs\n"));
+    assert_eq!(env.read("switch"), "a on\na off\nb on\nb runs\n");
     assert!(first.is_running());
     second.signal("TERM");
     assert_eq!(code(second.output().status), 143);
-    until("the first one has it again", || place.read("switch").ends_with("b off\na on\n"));
+    wait_until("the first candidate leads again", || env.read("switch").ends_with("b off\na on\n"));
     first.signal("TERM");
-    assert_eq!((code(first.output().status), place.is_free("demo")), (0, true));
-    assert!(place.read("switch").ends_with("a on\na off\n"));
+    assert_eq!((code(first.output().status), env.is_free("demo")), (0, true));
+    assert!(env.read("switch").ends_with("a on\na off\n"));
 }
 
 #[test]
-fn what_could_not_be_turned_off_in_time_is_turned_off_late() {
-    let place = Place::new();
+fn killed_on_demoted_hook_is_rerun() {
+    let env = TestEnv::new();
     // The first call of the hook exceeds its time limit.
     let off = "[ -e slow ] && echo off >> off && exit; touch slow; sleep 60";
-    let words =
+    let args =
         ["lead", "demo", "--ttl", "6s", "--grace", "2s", "--on-elected", "touch on", "--on-demoted", off];
-    let leads = Running::of(place.leasehold(words));
-    until("it is on", || place.path("on").exists());
-    leads.signal("TERM");
-    let output = leads.output();
-    assert_eq!((code(output.status), place.read("off").as_str()), (137, "off\n"), "{output:?}");
+    let leader = Running::spawn(env.leasehold(args));
+    wait_until("--on-elected has run", || env.path("on").exists());
+    leader.signal("TERM");
+    let output = leader.output();
+    assert_eq!((code(output.status), env.read("off").as_str()), (137, "off\n"), "{output:?}");
     assert!(
         stderr(&output).contains("demo: the command was killed; running --on-demoted late"),
         "{output:?}"
@@ -177,57 +178,59 @@ fn what_could_not_be_turned_off_in_time_is_turned_off_late() {
 }
 
 #[test]
-fn one_that_is_frozen_leads_no_more_and_stands_by_when_it_wakes() {
-    let place = Place::new();
-    let mut first = lead(&place, "a", &[], SERVES);
-    until("the first one leads", || terms(&place).len() == 1);
-    let _second = lead(&place, "b", &[], SERVES);
-    until("the second one stands by", || in_line(&place) == 1);
-    place.freeze(first.pid());
-    until("the second one leads", || terms(&place).len() == 2);
-    assert!(living(&[terms(&place)[0].1]).is_empty(), "its guard has stopped what it ran");
+fn frozen_leader_resumes_as_standby() {
+    let env = TestEnv::new();
+    let mut first = lead(&env, "a", &[], SERVICE);
+    wait_until("the first candidate leads", || terms(&env).len() == 1);
+    let _second = lead(&env, "b", &[], SERVICE);
+    wait_until("the second candidate is queued", || env.waiters("demo") == 1);
+    env.freeze(first.pid());
+    wait_until("the second candidate leads", || terms(&env).len() == 2);
+    assert!(alive(&[terms(&env)[0].1]).is_empty(), "the guard must stop the frozen leader's command");
     first.signal("CONT");
-    until("the first one stands by", || in_line(&place) == 1);
-    assert!(first.is_running() && terms(&place).len() == 2);
+    wait_until("the first candidate is queued", || env.waiters("demo") == 1);
+    assert!(first.is_running() && terms(&env).len() == 2);
 }
 
 #[test]
-fn several_of_many_may_serve() {
-    let place = Place::new();
-    let _all = ["a", "b", "c"].map(|who| lead(&place, who, &["--slots", "2"], SERVES));
-    until("two lead and one stands by", || terms(&place).len() == 2 && in_line(&place) == 1);
-    wait_for(Duration::from_millis(300));
-    assert_eq!(terms(&place).len(), 2);
-    signal(terms(&place)[0].1, "KILL");
-    until("the third one follows", || terms(&place).len() == 3);
+fn slots_allow_several_leaders() {
+    let env = TestEnv::new();
+    let _all = ["a", "b", "c"].map(|name| lead(&env, name, &["--slots", "2"], SERVICE));
+    wait_until("two candidates lead and one is queued", || {
+        terms(&env).len() == 2 && env.waiters("demo") == 1
+    });
+    sleep_for(Duration::from_millis(300));
+    assert_eq!(terms(&env).len(), 2);
+    signal(terms(&env)[0].1, "KILL");
+    wait_until("the third candidate leads", || terms(&env).len() == 3);
 }
 
 #[test]
-fn a_pause_keeps_everybody_from_leading() {
-    let place = Place::new();
-    let pause = |words: &[&str]| assert_eq!(code(place.leasehold(words).output().unwrap().status), 0);
+fn pause_prevents_leading() {
+    let env = TestEnv::new();
+    let pause = |args: &[&str]| assert_eq!(code(env.leasehold(args).output().unwrap().status), 0);
     pause(&["pause", "demo", "--for", "1h"]);
-    let mut waits = lead(&place, "a", &[], SERVES);
-    wait_for(Duration::from_secs(1));
-    assert!(waits.is_running() && terms(&place).is_empty());
+    let mut candidate = lead(&env, "a", &[], SERVICE);
+    sleep_for(Duration::from_secs(1));
+    assert!(candidate.is_running() && terms(&env).is_empty());
     pause(&["resume", "demo"]);
-    until("it leads", || terms(&place).len() == 1);
+    wait_until("the candidate leads", || terms(&env).len() == 1);
 }
 
 #[test]
-fn what_is_wrong_is_said_at_once() {
-    let place = Place::new();
+fn usage_errors_are_reported() {
+    let env = TestEnv::new();
     for (line, part) in [
         ("lead demo ./serve --now", "leasehold lead demo -- ./serve --now"),
         ("lead demo", "leasehold lead demo -- COMMAND"),
         ("lead demo --backoff 2m..1s -- true", "write a range such as 1s..1m"),
         ("lead demo --restart often -- true", "write failure or always"),
     ] {
-        let output = place.leasehold(line.split(' ')).output().unwrap();
+        let output = env.leasehold(line.split(' ')).output().unwrap();
         assert_eq!(code(output.status), 64, "{line}: {output:?}");
         assert!(stderr(&output).contains(part), "{line}: {output:?}");
     }
-    let output = place.shell("\"$LH\" run demo -- \"$LH\" lead demo -- touch ran").output().unwrap();
+    let output = env.shell("\"$LH\" run demo -- \"$LH\" lead demo -- touch ran").output().unwrap();
     assert_eq!(code(output.status), 75, "{output:?}");
-    assert!(stderr(&output).starts_with("error[LH0042]") && !place.path("ran").exists(), "{output:?}");
+    assert!(stderr(&output).starts_with("error[LH0042]") && !env.path("ran").exists(), "{output:?}");
 }

@@ -4,16 +4,18 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use crate::test_env::{PROMPTLY, Place, Running, code, signal, split_traps, stderr, stdout, timed, until};
+use crate::test_env::{
+    MAX_DELAY, Running, TestEnv, code, signal, split_traps, stderr, stdout, timed, wait_until,
+};
 use crate::tools::has;
 
 /// Starts a command. Returns the run and the path in its `LEASE_SOCK`.
-fn start(place: &Place, flags: &[&str], script: &str) -> (Running, PathBuf) {
+fn start(env: &TestEnv, flags: &[&str], script: &str) -> (Running, PathBuf) {
     let (traps, rest) = split_traps(script);
-    let running = place.start(flags, &format!("{traps} echo $LEASE_SOCK > sock; {rest}"));
-    until("it has told its socket", || place.read("sock").ends_with('\n'));
-    let path = PathBuf::from(place.read("sock").trim_end());
-    assert_eq!(path.parent(), Some(place.path("leasehold").as_path()), "{path:?}");
+    let running = env.start(flags, &format!("{traps} echo $LEASE_SOCK > sock; {rest}"));
+    wait_until("the socket path is written", || env.read("sock").ends_with('\n'));
+    let path = PathBuf::from(env.read("sock").trim_end());
+    assert_eq!(path.parent(), Some(env.path("leasehold").as_path()), "{path:?}");
     (running, path)
 }
 
@@ -22,23 +24,23 @@ pub(crate) fn send(path: &Path, bytes: &[u8]) -> String {
     let mut stream = UnixStream::connect(path).unwrap();
     // The server may close the connection mid-write.
     let _ = stream.write_all(bytes);
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer);
-    String::from_utf8(answer).unwrap()
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    String::from_utf8(response).unwrap()
 }
 
-pub(crate) fn body(answer: &str) -> serde_json::Value {
-    serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap()
+pub(crate) fn body(response: &str) -> serde_json::Value {
+    serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
 }
 
 #[test]
-fn the_lease_is_one_line_of_json() {
+fn get_lease_returns_one_json_line() {
     use std::os::unix::fs::PermissionsExt;
-    let place = Place::new();
-    let (holder, path) = start(&place, &["--ttl", "1m"], "while [ ! -e done ]; do sleep 0.02; done");
-    let answer = send(&path, b"GET /lease HTTP/1.1\r\nHost: x\r\n\r\n");
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.ends_with("}\n"), "{answer}");
-    let (status, lease) = (place.status("demo"), body(&answer));
+    let env = TestEnv::new();
+    let (holder, path) = start(&env, &["--ttl", "1m"], "while [ ! -e done ]; do sleep 0.02; done");
+    let response = send(&path, b"GET /lease HTTP/1.1\r\nHost: x\r\n\r\n");
+    assert!(response.starts_with("HTTP/1.1 200 OK\r\n") && response.ends_with("}\n"), "{response}");
+    let (status, lease) = (env.status("demo"), body(&response));
     assert_eq!(lease["token"], status["token"]);
     assert_eq!(lease["holder"], status["holders"][0]["id"]);
     assert_eq!((&lease["name"], &lease["state"]), (&"demo".into(), &"held".into()));
@@ -48,107 +50,107 @@ fn the_lease_is_one_line_of_json() {
     if has("curl") {
         let mut curl = std::process::Command::new("curl");
         curl.args(["-sf", "--unix-socket", path.to_str().unwrap(), "http://x/lease"]);
-        place.settle(&mut curl);
+        env.configure(&mut curl);
         let output = curl.output().unwrap();
         assert_eq!(code(output.status), 0, "{output:?}");
         assert_eq!(stdout(&output).lines().count(), 1, "{output:?}");
     }
-    place.write("done", "");
+    env.write("done", "");
     assert_eq!(code(holder.output().status), 0);
-    assert!(!path.exists(), "it goes with the run");
+    assert!(!path.exists(), "the socket must be removed on exit");
 }
 
 #[test]
-fn check_asks_the_run_and_not_the_store() {
-    let place = Place::new();
+fn check_uses_the_socket() {
+    let env = TestEnv::new();
     let script = "while [ ! -e go ]; do sleep 0.02; done; \"$LH\" check --json > checked; echo $? > code";
-    let (holder, _) = start(&place, &["--ttl", "1m"], script);
-    let blocked = place.store.block();
-    place.write("go", "");
-    let ((), took) = timed(|| until("it has checked", || place.read("code").ends_with('\n')));
-    assert_eq!(place.read("code"), "0\n");
-    assert!(took < PROMPTLY, "{took:?}");
-    let checked: serde_json::Value = serde_json::from_str(&place.read("checked")).unwrap();
+    let (holder, _) = start(&env, &["--ttl", "1m"], script);
+    let blocked = env.store.block();
+    env.write("go", "");
+    let ((), took) = timed(|| wait_until("check has run", || env.read("code").ends_with('\n')));
+    assert_eq!(env.read("code"), "0\n");
+    assert!(took < MAX_DELAY, "{took:?}");
+    let checked: serde_json::Value = serde_json::from_str(&env.read("checked")).unwrap();
     assert_eq!(checked["name"], "demo");
     drop(blocked);
     assert_eq!(code(holder.output().status), 0);
 }
 
 #[test]
-fn renew_leaves_it_to_the_run() {
-    let place = Place::new();
+fn renew_uses_the_socket() {
+    let env = TestEnv::new();
     // `renew` must go through the socket. Going to a store itself, it would not find the lease, or on some
     // stores would take it over.
     let script = "LEASEHOLD_STORE=sqlite:/none/x \"$LH\" renew && echo renewed > renewed; sleep 0.5";
-    let output = place.start(&[], script).output();
-    assert_eq!((code(output.status), place.read("renewed").as_str()), (0, "renewed\n"), "{output:?}");
+    let output = env.start(&[], script).output();
+    assert_eq!((code(output.status), env.read("renewed").as_str()), (0, "renewed\n"), "{output:?}");
 }
 
 #[test]
-fn check_has_the_run_renew_if_less_is_left() {
-    let place = Place::new();
+fn check_left_renews_through_the_socket() {
+    let env = TestEnv::new();
     // On stores that renew a session in the background, a renewal reports the last known state, which is a
     // few twelfths of the TTL old. The first automatic renewal comes after a third of the TTL.
-    let (ttl, least) = if place.traits.reports_remaining { ("1m", 59_300) } else { ("24s", 20_000) };
-    let least = least - 2 * u64::try_from(place.traits.resolution.as_millis()).unwrap();
+    let (ttl, min_left) = if env.capabilities.reports_remaining { ("1m", 59_300) } else { ("24s", 20_000) };
+    let min_left = min_left - 2 * u64::try_from(env.capabilities.resolution.as_millis()).unwrap();
     let script = format!(
         "
         while [ ! -e go ]; do sleep 0.02; done
-        \"$LH\" check --left {least}ms; echo $? > code; \"$LH\" check --left 2m 2> said; echo $? > code2
+        \"$LH\" check --left {min_left}ms; echo $? > code; \"$LH\" check --left 2m 2> stderr; echo $? > code2
         while [ ! -e done ]; do sleep 0.02; done"
     );
-    let (holder, path) = start(&place, &["--ttl", ttl], &script);
+    let (holder, path) = start(&env, &["--ttl", ttl], &script);
     let left = || body(&send(&path, b"GET /lease HTTP/1.1\r\n\r\n"))["left_ms"].as_u64().unwrap();
-    until("some of it is gone", || left() < least);
-    let (before, left_before) = (place.ends("demo"), left());
-    place.write("go", "");
-    until("it has checked", || place.read("code2").ends_with('\n'));
-    assert_eq!((place.read("code").as_str(), place.read("code2").as_str()), ("0\n", "78\n"));
-    assert!(place.read("said").contains("cannot ensure "), "{}", place.read("said"));
+    wait_until("part of the TTL has passed", || left() < min_left);
+    let (before, left_before) = (env.expires_at("demo"), left());
+    env.write("go", "");
+    wait_until("check has run", || env.read("code2").ends_with('\n'));
+    assert_eq!((env.read("code").as_str(), env.read("code2").as_str()), ("0\n", "78\n"));
+    assert!(env.read("stderr").contains("cannot ensure "), "{}", env.read("stderr"));
     let left = left();
-    assert!(left > left_before, "nobody renewed it: {left_before} ms were left, and {left}");
+    assert!(left > left_before, "not renewed: {left_before} ms left before, {left} ms after");
     assert!(
-        !place.traits.reports_remaining || place.is_renewed(before, place.ends("demo")),
-        "the store knows of it"
+        !env.capabilities.reports_remaining || env.is_renewed(before, env.expires_at("demo")),
+        "the renewal must reach the store"
     );
-    place.write("done", "");
+    env.write("done", "");
     assert_eq!(code(holder.output().status), 0);
 }
 
 #[test]
-fn check_says_no_once_it_is_lost() {
-    let place = Place::new();
-    let script = "trap '\"$LH\" check 2> said; echo $? > code; exit 0' TERM; while :; do sleep 0.02; done";
-    let (holder, _) = start(&place, &["--ttl", "6s"], script);
-    place.store.take_away();
+fn check_fails_after_lease_loss() {
+    let env = TestEnv::new();
+    let script = "trap '\"$LH\" check 2> stderr; echo $? > code; exit 0' TERM; while :; do sleep 0.02; done";
+    let (holder, _) = start(&env, &["--ttl", "6s"], script);
+    env.store.delete_leases();
     assert_eq!(code(holder.output().status), 79);
-    assert_eq!(place.read("code"), "79\n");
-    assert!(place.read("said").starts_with("error[LH0031]: lost demo (token "), "{}", place.read("said"));
+    assert_eq!(env.read("code"), "79\n");
+    assert!(env.read("stderr").starts_with("error[LH0031]: lost demo (token "), "{}", env.read("stderr"));
 }
 
 #[test]
-fn a_socket_of_another_lease_and_a_dead_one_are_not_believed() {
-    let place = Place::new();
-    let (holder, path) = start(&place, &[], "while [ ! -e done ]; do sleep 0.02; done");
-    let output = place.leasehold(["acquire", "other"]).output().unwrap();
+fn check_ignores_an_unrelated_or_dead_socket() {
+    let env = TestEnv::new();
+    let (holder, path) = start(&env, &[], "while [ ! -e done ]; do sleep 0.02; done");
+    let output = env.leasehold(["acquire", "other"]).output().unwrap();
     let token = stdout(&output);
     let check = |token: &str| {
-        let mut check = place.leasehold(["check"]);
+        let mut check = env.leasehold(["check"]);
         check.env("LEASE_NAME", "other").env("LEASE_TOKEN", token).env("LEASE_SOCK", &path);
         code(check.output().unwrap().status)
     };
-    assert_eq!((check(token.trim()), check("7")), (0, 79), "the store was asked");
-    place.write("done", "");
+    assert_eq!((check(token.trim()), check("7")), (0, 79), "check must fall back to the store");
+    env.write("done", "");
     drop(holder.output());
-    assert_eq!((check(token.trim()), check("7")), (0, 79), "the store was asked");
+    assert_eq!((check(token.trim()), check("7")), (0, 79), "check must fall back to the store");
 }
 
 #[test]
-fn nothing_that_is_sent_disturbs_it() {
-    let place = Place::new();
-    let (mut holder, path) = start(&place, &["--ttl", "6s"], "while [ ! -e done ]; do sleep 0.02; done");
+fn malformed_requests_are_rejected() {
+    let env = TestEnv::new();
+    let (mut holder, path) = start(&env, &["--ttl", "6s"], "while [ ! -e done ]; do sleep 0.02; done");
     // Idle connections, more than the server handles at once.
-    let silent: Vec<UnixStream> = (0..40).map(|_| UnixStream::connect(&path).unwrap()).collect();
+    let idle: Vec<UnixStream> = (0..40).map(|_| UnixStream::connect(&path).unwrap()).collect();
     let long = [b"GET /lease HTTP/1.1\r\n".to_vec(), vec![b'x'; 64 << 10]].concat();
     for (bytes, status) in [
         (&b"\x00\xff\r\n\r\n"[..], "400"),
@@ -160,41 +162,41 @@ fn nothing_that_is_sent_disturbs_it() {
         (b"POST /renew HTTP/1.1\r\nContent-Length: 1\r\n\r\n{", "400"),
         (b"POST /holds HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}", "200"),
     ] {
-        let answer = send(&path, bytes);
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{bytes:?}: {answer}");
-        assert_ne!(body(&answer)["yes"], true);
+        let response = send(&path, bytes);
+        assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{bytes:?}: {response}");
+        assert_ne!(body(&response)["yes"], true);
     }
     let ((), took) = timed(|| drop(send(&path, &long)));
-    assert!(took < PROMPTLY, "{took:?}");
-    drop(silent);
+    assert!(took < MAX_DELAY, "{took:?}");
+    drop(idle);
     assert_eq!(body(&send(&path, b"GET /lease HTTP/1.1\r\n\r\n"))["state"], "held");
     assert!(holder.is_running());
-    place.write("done", "");
+    env.write("done", "");
     let output = holder.output();
     assert_eq!((code(output.status), output.stderr.len()), (0, 0), "{output:?}");
 }
 
 #[test]
-fn what_a_killed_run_leaves_behind_is_tidied_up() {
-    let place = Place::new();
-    let (holder, path) = start(&place, &[], "exec sleep 5");
-    let (pid, command) = (holder.pid(), place.read("sock"));
+fn stale_socket_is_removed() {
+    let env = TestEnv::new();
+    let (holder, path) = start(&env, &[], "exec sleep 5");
+    let (pid, command) = (holder.pid(), env.read("sock"));
     signal(pid, "KILL");
     drop(holder);
     assert!(!command.is_empty() && path.exists());
-    let output = place.leasehold(["run", "other", "--", "true"]).output().unwrap();
+    let output = env.leasehold(["run", "other", "--", "true"]).output().unwrap();
     assert_eq!(code(output.status), 0, "{}", stderr(&output));
     assert!(!path.exists());
 }
 
 #[test]
-fn without_a_place_for_it_the_command_runs_all_the_same() {
-    let place = Place::new();
+fn command_runs_without_a_socket() {
+    let env = TestEnv::new();
     // A directory that other users can write to is not trusted.
-    let folder = place.path("leasehold");
-    std::fs::create_dir(&folder).unwrap();
-    std::fs::set_permissions(&folder, std::os::unix::fs::PermissionsExt::from_mode(0o777)).unwrap();
-    let mut command = place.leasehold(["run", "demo", "-v", "--", "sh", "-c", "echo \"<$LEASE_SOCK>\""]);
+    let dir = env.path("leasehold");
+    std::fs::create_dir(&dir).unwrap();
+    std::fs::set_permissions(&dir, std::os::unix::fs::PermissionsExt::from_mode(0o777)).unwrap();
+    let mut command = env.leasehold(["run", "demo", "-v", "--", "sh", "-c", "echo \"<$LEASE_SOCK>\""]);
     let output = command.env("LEASE_SOCK", "/of/an/outer/run").output().unwrap();
     assert_eq!((code(output.status), stdout(&output).as_str()), (0, "<>\n"), "{output:?}");
     assert!(stderr(&output).contains("no LEASE_SOCK for the command"), "{output:?}");

@@ -1,80 +1,80 @@
 //! Locks with several concurrent holders: `--shared` and `--slots`.
 
-use crate::test_env::{PROMPTLY, Place, Running, code, stderr, stdout, timed, until};
+use crate::test_env::{MAX_DELAY, Running, TestEnv, code, stderr, stdout, timed, wait_until};
 
 /// Returns the exit code of a `run` that does not wait.
-fn tried(place: &Place, flags: &[&str]) -> i32 {
-    let words = ["run", "demo", "--busy", "fail"].into_iter().chain(flags.iter().copied());
-    code(place.leasehold(words.chain(["--", "touch", "ran"])).output().unwrap().status)
+fn try_run(env: &TestEnv, flags: &[&str]) -> i32 {
+    let args = ["run", "demo", "--busy", "fail"].into_iter().chain(flags.iter().copied());
+    code(env.leasehold(args.chain(["--", "touch", "ran"])).output().unwrap().status)
 }
 
 const UNTIL_DONE: &str = "while [ ! -e done ]; do sleep 0.02; done";
 
 #[test]
-fn readers_run_beside_each_other_and_a_writer_alone() {
-    let place = Place::new();
-    let readers = [place.start(&["--shared"], UNTIL_DONE), place.start(&["--shared"], UNTIL_DONE)];
-    assert_eq!(place.status("demo")["holders"].as_array().unwrap().len(), 2);
-    assert_eq!(tried(&place, &[]), 75, "who writes waits for all who read");
+fn readers_share_and_a_writer_excludes() {
+    let env = TestEnv::new();
+    let readers = [env.start(&["--shared"], UNTIL_DONE), env.start(&["--shared"], UNTIL_DONE)];
+    assert_eq!(env.status("demo")["holders"].as_array().unwrap().len(), 2);
+    assert_eq!(try_run(&env, &[]), 75, "readers block a writer");
     let writer =
         "[ -e done ] && echo alone > wrote; touch writes; while [ ! -e written ]; do sleep 0.02; done";
-    let writer = Running::of(place.leasehold(["run", "demo", "--fair", "-w60s", "--", "sh", "-c", writer]));
-    until("the writer stands in line", || place.status("demo")["waiters"].as_array().unwrap().len() == 1);
-    assert_eq!(tried(&place, &["--shared"]), 75, "no reader passes a writer who waits");
-    assert!(!place.path("writes").exists());
-    place.write("done", "");
+    let writer = Running::spawn(env.leasehold(["run", "demo", "--fair", "-w60s", "--", "sh", "-c", writer]));
+    wait_until("the writer is queued", || env.waiters("demo") == 1);
+    assert_eq!(try_run(&env, &["--shared"]), 75, "a queued writer blocks new readers");
+    assert!(!env.path("writes").exists());
+    env.write("done", "");
     for reader in readers {
         assert_eq!(code(reader.output().status), 0);
     }
-    until("the writer has its turn", || place.path("writes").exists());
-    assert_eq!(tried(&place, &["--shared"]), 75, "nobody reads while somebody writes");
-    place.write("written", "");
-    assert_eq!((code(writer.output().status), place.read("wrote").as_str()), (0, "alone\n"));
-    assert!(!place.path("ran").exists());
+    wait_until("the writer has started", || env.path("writes").exists());
+    assert_eq!(try_run(&env, &["--shared"]), 75, "a writer blocks readers");
+    env.write("written", "");
+    assert_eq!((code(writer.output().status), env.read("wrote").as_str()), (0, "alone\n"));
+    assert!(!env.path("ran").exists());
 }
 
 #[test]
-fn so_many_at_once_and_all_must_say_the_same_number() {
-    let place = Place::new();
-    let first = place.start(&["--slots", "2"], UNTIL_DONE);
-    let _second = place.start(&["--slots", "2"], "sleep 60");
-    assert_eq!(tried(&place, &["--slots", "2"]), 75);
-    assert_eq!(tried(&place, &[]), 75, "who asks for all of it waits for all");
-    let output = place.leasehold(["run", "demo", "--slots", "5", "--", "touch", "ran"]).output().unwrap();
+fn slots_limit_holders_and_must_agree() {
+    let env = TestEnv::new();
+    let first = env.start(&["--slots", "2"], UNTIL_DONE);
+    let _second = env.start(&["--slots", "2"], "sleep 60");
+    assert_eq!(try_run(&env, &["--slots", "2"]), 75);
+    assert_eq!(try_run(&env, &[]), 75, "slot holders block an exclusive run");
+    let output = env.leasehold(["run", "demo", "--slots", "5", "--", "touch", "ran"]).output().unwrap();
     assert_eq!(code(output.status), 78, "{output:?}");
     assert!(stderr(&output).starts_with("error[LH0132]"), "{output:?}");
-    assert!(!place.path("ran").exists());
-    place.write("done", "");
+    assert!(!env.path("ran").exists());
+    env.write("done", "");
     assert_eq!(code(first.output().status), 0);
-    assert_eq!(tried(&place, &["--slots", "2"]), 0, "a slot is free again");
+    assert_eq!(try_run(&env, &["--slots", "2"]), 0, "a slot is free again");
 }
 
 #[test]
-fn the_file_says_it_for_all_hosts() {
-    let place = Place::new();
+fn config_sets_the_lock_mode() {
+    let env = TestEnv::new();
     let config = ".config/leasehold/config.toml";
-    place.write(config, "[run]\nat_least = '60s'\n[[lock]]\nmatch = 'demo'\nslots = 2\n");
-    let _one = place.start(&[], "sleep 60");
-    let two = place.start(&[], "true");
+    env.write(config, "[run]\nat_least = '60s'\n[[lock]]\nmatch = 'demo'\nslots = 2\n");
+    let _one = env.start(&[], "sleep 60");
+    let two = env.start(&[], "true");
     assert_eq!(code(two.output().status), 0);
-    assert_eq!(tried(&place, &[]), 0, "at_least is for who is alone: {}", place.status("demo"));
-    let output = place.leasehold(["run", "demo", "--dry-run", "--", "true"]).output().unwrap();
+    assert_eq!(try_run(&env, &[]), 0, "at_least applies only to exclusive locks: {}", env.status("demo"));
+    let output = env.leasehold(["run", "demo", "--dry-run", "--", "true"]).output().unwrap();
     assert!(stdout(&output).contains("1 of 2") && stdout(&output).contains("would    run"), "{output:?}");
     for (text, part) in [
         ("slots = 2\nshared = true", "[[lock]] \"demo\" shared cannot be used with "),
         ("slots = 2\nonce = 'daily'", "[[lock]] \"demo\" once cannot be used with "),
         ("slots = 0", "nonzero"),
     ] {
-        place.write(config, &format!("[[lock]]\nmatch = 'demo'\n{text}\n"));
-        let output = place.leasehold(["run", "demo", "--", "true"]).output().unwrap();
+        env.write(config, &format!("[[lock]]\nmatch = 'demo'\n{text}\n"));
+        let output = env.leasehold(["run", "demo", "--", "true"]).output().unwrap();
         assert_eq!(code(output.status), 78, "{text}: {output:?}");
         assert!(stderr(&output).contains(part), "{text}: {output:?}");
     }
 }
 
 #[test]
-fn what_contradicts_itself_is_refused() {
-    let place = Place::new();
+fn conflicting_flags_are_refused() {
+    let env = TestEnv::new();
     for (flags, part) in [
         ("--shared --slots 2", "--shared cannot be used with --slots"),
         ("--slots 0", "--slots 0: expected a number of at least 1"),
@@ -83,17 +83,17 @@ fn what_contradicts_itself_is_refused() {
         ("--shared --once daily", "--once cannot be used with --shared"),
         ("--slots 2 --at-least 5s", "--at-least cannot be used with --slots"),
     ] {
-        let words = ["run", "demo"].into_iter().chain(flags.split(' ')).chain(["--", "touch", "ran"]);
-        let output = place.leasehold(words).output().unwrap();
+        let args = ["run", "demo"].into_iter().chain(flags.split(' ')).chain(["--", "touch", "ran"]);
+        let output = env.leasehold(args).output().unwrap();
         assert_eq!(code(output.status), 64, "{flags}: {output:?}");
         assert!(stderr(&output).contains(part), "{flags}: {output:?}");
     }
-    assert!(!place.path("ran").exists());
+    assert!(!env.path("ran").exists());
 }
 
 #[test]
-fn inside_a_run_the_same_share_goes_on_and_another_is_refused() {
-    let place = Place::new();
+fn nested_run_needs_the_same_mode() {
+    let env = TestEnv::new();
     for (outer, inner, exit) in [
         ("--shared", "--shared", 0),
         ("--slots 2", "--slots 2", 0),
@@ -104,9 +104,9 @@ fn inside_a_run_the_same_share_goes_on_and_another_is_refused() {
         let script = format!(
             "\"$LH\" run demo {outer} -- sh -c 'echo $LEASE_TOKEN; \"$LH\" run demo {inner} -w forever -- sh -c \"echo \\$LEASE_TOKEN\"'"
         );
-        let (output, took) = timed(|| place.shell(&script).output().unwrap());
+        let (output, took) = timed(|| env.shell(&script).output().unwrap());
         assert_eq!(code(output.status), exit, "{outer} around {inner}: {output:?}");
-        assert!(took < PROMPTLY, "{took:?}");
+        assert!(took < MAX_DELAY, "{took:?}");
         let text = stdout(&output);
         let tokens: Vec<_> = text.lines().collect();
         if exit == 0 {

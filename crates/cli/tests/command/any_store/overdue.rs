@@ -2,27 +2,27 @@
 
 use std::time::Duration;
 
-use crate::test_env::{Place, code, stderr, until};
+use crate::test_env::{TestEnv, code, stderr, wait_until};
 
 #[test]
-fn check_22_one_message_per_host_and_hour_and_none_before_the_limit() {
-    let place = Place::new();
+fn check_22_warns_once_per_host_and_hour_after_the_limit() {
+    let env = TestEnv::new();
     let run = |name: &str, limit: &str, shell: &str| {
-        let words = ["run", name, "--overdue", limit, "--", "sh", "-c", shell];
-        let output = place.leasehold(words).output().unwrap();
+        let args = ["run", name, "--overdue", limit, "--", "sh", "-c", shell];
+        let output = env.leasehold(args).output().unwrap();
         (code(output.status), stderr(&output))
     };
     assert_eq!(run("demo", "1h", "exit 0"), (0, String::new()));
-    let _holder = place.start(&["--ttl", "60s"], "sleep 60");
+    let _holder = env.start(&["--ttl", "60s"], "sleep 60");
     assert_eq!(run("demo", "1h", "true"), (0, String::new()), "long before the limit");
-    std::thread::sleep(Duration::from_millis(20) + place.traits.resolution);
-    let mut told = Vec::new();
+    std::thread::sleep(Duration::from_millis(20) + env.capabilities.resolution);
+    let mut warnings = Vec::new();
     for _ in 0..4 {
         let (code, text) = run("demo", "10ms", "true");
         assert_eq!(code, 0);
-        told.push(text);
+        warnings.push(text);
     }
-    assert!(told[1..].iter().all(String::is_empty), "once in an hour: {told:?}");
+    assert!(warnings[1..].iter().all(String::is_empty), "at most one warning per hour: {warnings:?}");
     for part in [
         "leasehold: demo is overdue: last successful run ended ",
         " ago (limit 10ms)",
@@ -33,13 +33,13 @@ fn check_22_one_message_per_host_and_hour_and_none_before_the_limit() {
         "leasehold break demo --token ",
         "leasehold explain LH0051",
     ] {
-        assert!(told[0].contains(part), "{part}: {}", told[0]);
+        assert!(warnings[0].contains(part), "{part}: {}", warnings[0]);
     }
 
     // A job that has never succeeded.
     assert_eq!(run("other", "1h", "exit 3"), (3, String::new()));
     let mut text = String::new();
-    until("it is overdue", || {
+    wait_until("the job is overdue", || {
         text = run("other", "100ms", "exit 3").1;
         !text.is_empty()
     });
@@ -52,15 +52,15 @@ fn check_22_one_message_per_host_and_hour_and_none_before_the_limit() {
 }
 
 #[test]
-fn a_good_run_is_the_end_of_it() {
-    let place = Place::new();
+fn successful_run_clears_the_warning() {
+    let env = TestEnv::new();
     let run = |shell: &str, limit: &str| {
-        let words = ["run", "demo", "--overdue", limit, "--", "sh", "-c", shell];
-        stderr(&place.leasehold(words).output().unwrap())
+        let args = ["run", "demo", "--overdue", limit, "--", "sh", "-c", shell];
+        stderr(&env.leasehold(args).output().unwrap())
     };
     assert_eq!(run("exit 3", "1h"), "");
     std::thread::sleep(Duration::from_millis(20));
-    assert_eq!(run("exit 0", "10ms"), "", "it has just gone well");
-    let status = place.status("demo");
+    assert_eq!(run("exit 0", "10ms"), "", "a successful run is not overdue");
+    let status = env.status("demo");
     assert_eq!((&status["skips_since_ok"], &status["last_ok"]["exit_code"]), (&0.into(), &0.into()));
 }

@@ -1,92 +1,92 @@
 //! `pause` and `resume`: no new run starts, current runs may finish, and the reason is visible.
 
-use crate::test_env::{Place, Running, code, stderr, stdout, until};
+use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
 
-fn said(place: &Place, words: &[&str]) -> String {
-    let output = place.leasehold(words).output().unwrap();
-    assert!(output.status.success(), "{words:?}: {output:?}");
+fn run_ok(env: &TestEnv, args: &[&str]) -> String {
+    let output = env.leasehold(args).output().unwrap();
+    assert!(output.status.success(), "{args:?}: {output:?}");
     stdout(&output)
 }
 
 #[test]
-fn nobody_starts_and_whoever_runs_may_finish() {
-    let place = Place::new();
-    let holder = place.start(&[], "until [ -e done ]; do sleep 0.02; done");
-    let text = said(&place, &["pause", "de*", "--for", "2h", "--note", "ledger migration"]);
+fn pause_blocks_new_runs_and_lets_holders_finish() {
+    let env = TestEnv::new();
+    let holder = env.start(&[], "until [ -e done ]; do sleep 0.02; done");
+    let text = run_ok(&env, &["pause", "de*", "--for", "2h", "--note", "ledger migration"]);
     assert!(text.starts_with("paused de* until ") && text.contains("Z: demo\n"), "{text}");
     assert!(text.contains("  demo is held by ") && text.contains("it may finish"), "{text}");
-    assert_eq!(place.status("demo")["state"], "held");
+    assert_eq!(env.status("demo")["state"], "held");
     for flags in [&[][..], &["--busy", "fail"], &["--wait", "10s"], &["--once", "daily"]] {
-        let words = ["run", "demo"].iter().chain(flags).chain(&["--", "touch", "ran"]).copied();
-        let output = place.leasehold(words).output().unwrap();
+        let args = ["run", "demo"].iter().chain(flags).chain(&["--", "touch", "ran"]).copied();
+        let output = env.leasehold(args).output().unwrap();
         let warns = flags.contains(&"--busy") || flags.contains(&"--wait");
         assert_eq!((code(output.status), !output.stderr.is_empty()), (0, warns), "{output:?}");
     }
-    place.write("done", "");
-    assert_eq!(code(holder.output().status), 0, "it was let finish");
+    env.write("done", "");
+    assert_eq!(code(holder.output().status), 0, "a pause must let the holder finish");
 
-    let output = place.leasehold(["status", "demo"]).output().unwrap();
+    let output = env.leasehold(["status", "demo"]).output().unwrap();
     assert_eq!(code(output.status), 2, "{output:?}");
     let text = stdout(&output);
     assert!(text.contains(" PAUSED") && text.contains("paused    paused until "), "{text}");
     assert!(text.contains("(\"ledger migration\")"), "{text}");
-    assert_eq!(place.status("demo")["state"], "paused");
-    let output = place.leasehold(["run", "demo", "-v", "--", "touch", "ran"]).output().unwrap();
+    assert_eq!(env.status("demo")["state"], "paused");
+    let output = env.leasehold(["run", "demo", "-v", "--", "touch", "ran"]).output().unwrap();
     assert!(stderr(&output).contains("skipped, demo is paused until "), "{output:?}");
-    assert!(!place.path("ran").exists());
-    assert_eq!(code(place.leasehold(["run", "other", "--", "touch", "ran"]).output().unwrap().status), 0);
-    assert!(place.path("ran").exists(), "only what matches is paused");
+    assert!(!env.path("ran").exists());
+    assert_eq!(code(env.leasehold(["run", "other", "--", "touch", "ran"]).output().unwrap().status), 0);
+    assert!(env.path("ran").exists(), "only matching locks are paused");
 }
 
 #[test]
-fn a_pause_ends_by_itself_or_by_resume() {
-    let place = Place::new();
+fn pause_ends_by_expiry_or_resume() {
+    let env = TestEnv::new();
     let ran = |name: &str| {
         let file = format!("ran-{name}");
-        let output = place.leasehold(["run", name, "--", "touch", &file]).output().unwrap();
+        let output = env.leasehold(["run", name, "--", "touch", &file]).output().unwrap();
         assert_eq!(code(output.status), 0, "{output:?}");
-        place.path(&file).exists()
+        env.path(&file).exists()
     };
-    said(&place, &["pause", "one", "--for", "1h"]);
-    said(&place, &["pause", "o*", "--for", "1h"]);
+    run_ok(&env, &["pause", "one", "--for", "1h"]);
+    run_ok(&env, &["pause", "o*", "--for", "1h"]);
     assert!(!ran("one"));
-    let text = said(&place, &["resume", "one"]);
+    let text = run_ok(&env, &["resume", "one"]);
     assert!(text.starts_with("resumed one\n") && text.contains("  o* is still paused until "), "{text}");
-    assert!(!ran("one"), "the other pause stands");
-    assert!(said(&place, &["resume", "one"]).starts_with("one has no pause of its own"));
-    said(&place, &["resume", "o*"]);
+    assert!(!ran("one"), "the other pause still applies");
+    assert!(run_ok(&env, &["resume", "one"]).starts_with("one has no pause of its own"));
+    run_ok(&env, &["resume", "o*"]);
     assert!(ran("one"));
     // A later pause replaces an earlier one.
-    said(&place, &["pause", "two", "--for", "1h"]);
-    said(&place, &["pause", "two", "--for", "300ms"]);
-    until("the pause is over", || ran("two"));
-    let output = place.leasehold(["pause", "two", "--for", "0"]).output().unwrap();
+    run_ok(&env, &["pause", "two", "--for", "1h"]);
+    run_ok(&env, &["pause", "two", "--for", "300ms"]);
+    wait_until("the pause is over", || ran("two"));
+    let output = env.leasehold(["pause", "two", "--for", "0"]).output().unwrap();
     assert_eq!(code(output.status), 64, "{output:?}");
-    let output = place.leasehold(["pause", "two"]).output().unwrap();
-    assert_eq!(code(output.status), 64, "a pause has an end: {output:?}");
+    let output = env.leasehold(["pause", "two"]).output().unwrap();
+    assert_eq!(code(output.status), 64, "--for is required: {output:?}");
 }
 
 #[test]
-fn who_waits_when_a_pause_begins_does_not_start() {
-    let place = Place::new();
-    let holder = place.start(&[], "until [ -e done ]; do sleep 0.02; done");
-    let waiter = Running::of(place.leasehold(["run", "demo", "-w30s", "--", "touch", "ran"]));
-    until("the waiter stands in line", || place.status("demo")["waiters"].as_array().unwrap().len() == 1);
-    said(&place, &["pause", "demo", "--for", "1h"]);
-    place.write("done", "");
+fn queued_waiter_respects_a_new_pause() {
+    let env = TestEnv::new();
+    let holder = env.start(&[], "until [ -e done ]; do sleep 0.02; done");
+    let waiter = Running::spawn(env.leasehold(["run", "demo", "-w30s", "--", "touch", "ran"]));
+    wait_until("the waiter is queued", || env.waiters("demo") == 1);
+    run_ok(&env, &["pause", "demo", "--for", "1h"]);
+    env.write("done", "");
     assert_eq!(code(holder.output().status), 0);
     assert_eq!(code(waiter.output().status), 0);
-    assert!(!place.path("ran").exists());
+    assert!(!env.path("ran").exists());
 }
 
 #[test]
-fn namespaces_are_paused_apart() {
-    let place = Place::new();
-    said(&place, &["pause", "demo", "--for", "1h", "--namespace", "prod"]);
-    let run = |space: &str, file: &str| {
-        let words = ["run", "demo", "--namespace", space, "--", "touch", file];
-        assert_eq!(code(place.leasehold(words).output().unwrap().status), 0);
-        place.path(file).exists()
+fn pause_is_per_namespace() {
+    let env = TestEnv::new();
+    run_ok(&env, &["pause", "demo", "--for", "1h", "--namespace", "prod"]);
+    let run = |namespace: &str, file: &str| {
+        let args = ["run", "demo", "--namespace", namespace, "--", "touch", file];
+        assert_eq!(code(env.leasehold(args).output().unwrap().status), 0);
+        env.path(file).exists()
     };
     assert!(!run("prod", "in-prod"));
     assert!(run("test", "in-test"));

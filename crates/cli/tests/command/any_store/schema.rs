@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use crate::test_env::{Place, Running, stderr, stdout, until};
+use crate::test_env::{Running, TestEnv, stderr, stdout, wait_until};
 
 /// Commands that print no JSON object of their own, and why.
 const WITHOUT: &[(&str, &str)] = &[
@@ -120,7 +120,7 @@ pub(crate) fn check(file: &str, text: &str) -> usize {
 
 #[test]
 fn check_25_what_each_command_prints_is_what_its_schema_says() {
-    let place = Place::new();
+    let place = TestEnv::new();
     for script in ["true", "exit 3"] {
         place.leasehold(["run", "demo", "--once", "k", "-c", script]).output().unwrap();
     }
@@ -128,8 +128,10 @@ fn check_25_what_each_command_prints_is_what_its_schema_says() {
     place.leasehold(words).output().unwrap();
     assert_eq!(check("report", &place.read("report.json")), 1);
     let holder = place.start(&["--note", "hotfix", "--ttl", "2m"], "sleep 60");
-    let waiter = Running::of(place.leasehold(["run", "demo", "-w", "1m", "--", "true"]));
-    until("the waiter stands in line", || place.status("demo")["waiters"].as_array().unwrap().len() == 1);
+    let waiter = Running::spawn(place.leasehold(["run", "demo", "-w", "1m", "--", "true"]));
+    wait_until("the waiter stands in line", || {
+        place.status("demo")["waiters"].as_array().unwrap().len() == 1
+    });
     let token = place.status("demo")["token"].to_string();
 
     let mut told = BTreeSet::from(["run", "check", "report", "error", "warning"]);

@@ -3,14 +3,16 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use crate::test_env::{PROMPTLY, Place, Running, code, named_the_holder, stderr, stdout, timed, until};
+use crate::test_env::{
+    MAX_DELAY, Running, TestEnv, code, retry_until_holder_named, stderr, stdout, timed, wait_until,
+};
 
 /// The default TTL.
 const TTL: Duration = Duration::from_secs(30);
 
 /// Runs `acquire` and returns the token that it printed.
-fn token(place: &Place, words: &[&str]) -> String {
-    let output = place.leasehold(words).output().unwrap();
+fn token(env: &TestEnv, args: &[&str]) -> String {
+    let output = env.leasehold(args).output().unwrap();
     assert_eq!(code(output.status), 0, "{output:?}");
     assert!(output.stderr.is_empty(), "{output:?}");
     let text = stdout(&output);
@@ -20,8 +22,8 @@ fn token(place: &Place, words: &[&str]) -> String {
 }
 
 /// Runs a subcommand as a script that holds `demo` with this token. Returns the exit code.
-fn held(place: &Place, words: &[&str], token: &str) -> i32 {
-    let mut command = place.leasehold(words);
+fn run_with_token(env: &TestEnv, args: &[&str], token: &str) -> i32 {
+    let mut command = env.leasehold(args);
     let output = command.env("LEASE_NAME", "demo").env("LEASE_TOKEN", token).output().unwrap();
     assert!(output.stdout.is_empty(), "{output:?}");
     if code(output.status) == 79 {
@@ -31,9 +33,9 @@ fn held(place: &Place, words: &[&str], token: &str) -> i32 {
 }
 
 #[test]
-fn the_two_lines_of_the_help_hold_from_acquire_to_release() {
-    let place = Place::new();
-    let help = stdout(&place.leasehold(["acquire", "--help"]).output().unwrap());
+fn help_example_holds_from_acquire_to_release() {
+    let env = TestEnv::new();
+    let help = stdout(&env.leasehold(["acquire", "--help"]).output().unwrap());
     for line in ["--print sh) || exit\n", "  eval \"$vars\"\n", "  trap 'leasehold release' EXIT\n"] {
         assert!(help.contains(line), "{line:?} is missing in {help}");
     }
@@ -44,23 +46,23 @@ fn the_two_lines_of_the_help_hold_from_acquire_to_release() {
         trap '\"$LH\" release' EXIT
         \"$LH\" status import --json > held
         \"$LH\" check && \"$LH\" renew && \"$LH\" check --left 4m && echo \"$LEASE_NAME $LEASE_TOKEN $LEASE_HOLDER\"";
-    let output = place.shell(script).output().unwrap();
+    let output = env.shell(script).output().unwrap();
     assert_eq!(code(output.status), 0, "{output:?}");
     assert!(output.stderr.is_empty(), "{output:?}");
-    let status: serde_json::Value = serde_json::from_str(&place.read("held")).unwrap();
+    let status: serde_json::Value = serde_json::from_str(&env.read("held")).unwrap();
     let holder = &status["holders"][0];
     let expected = format!("import {} {}\n", status["token"], holder["id"].as_str().unwrap());
     assert_eq!(stdout(&output), expected);
-    assert_eq!(holder["command"], "sh", "others see the script, not a process that is gone: {holder}");
-    assert!(place.is_free("import"), "the trap gave it back");
+    assert_eq!(holder["command"], "sh", "the holder must be the script, not acquire: {holder}");
+    assert!(env.is_free("import"), "the trap must release the lock");
 }
 
 #[test]
-fn a_failed_acquire_prints_nothing_and_the_script_ends() {
-    let place = Place::new();
-    let _holder = place.start(&["--note", "job #5512"], "sleep 60");
+fn failed_acquire_prints_nothing() {
+    let env = TestEnv::new();
+    let _holder = env.start(&["--note", "job #5512"], "sleep 60");
     let script = "vars=$(\"$LH\" try demo --print sh) || exit; eval \"$vars\"; touch ran";
-    let output = named_the_holder(|| place.shell(script).output().unwrap());
+    let output = retry_until_holder_named(|| env.shell(script).output().unwrap());
     assert_eq!((code(output.status), output.stdout.len()), (75, 0), "{output:?}");
     let text = stderr(&output);
     for part in
@@ -68,101 +70,102 @@ fn a_failed_acquire_prints_nothing_and_the_script_ends() {
     {
         assert!(text.contains(part), "{part} is missing in {text}");
     }
-    assert!(!place.path("ran").exists());
-    let (output, took) = timed(|| place.leasehold(["acquire", "demo", "--wait", "300ms"]).output().unwrap());
+    assert!(!env.path("ran").exists());
+    let (output, took) = timed(|| env.leasehold(["acquire", "demo", "--wait", "300ms"]).output().unwrap());
     assert_eq!((code(output.status), output.stdout.len()), (75, 0), "{output:?}");
     assert!(stderr(&output).starts_with("error[LH0012]: still busy after 300ms: demo\n"), "{output:?}");
     assert!(took >= Duration::from_millis(300), "{took:?}");
-    let output = place.leasehold(["acquire", "demo", "--no-wait"]).output().unwrap();
+    let output = env.leasehold(["acquire", "demo", "--no-wait"]).output().unwrap();
     assert_eq!(code(output.status), 75, "{output:?}");
 }
 
 #[test]
-fn a_store_that_is_not_there_is_told_in_time() {
-    let place = Place::bare();
-    let store = place.store.absent_url();
-    for words in [&["acquire", "demo"][..], &["try", "demo"], &["check"], &["renew"], &["release"]] {
-        let mut command = place.leasehold(words);
+fn unreachable_store_fails_within_the_timeout() {
+    let env = TestEnv::uninitialized();
+    let store = env.store.absent_url();
+    for args in [&["acquire", "demo"][..], &["try", "demo"], &["check"], &["renew"], &["release"]] {
+        let mut command = env.leasehold(args);
         command.args(["--timeout", "1s"]).env("LEASEHOLD_STORE", &store);
         command.env("LEASE_NAME", "demo").env("LEASE_TOKEN", "7");
         let (output, took) = timed(|| command.output().unwrap());
-        assert_eq!((code(output.status), output.stdout.len()), (69, 0), "{words:?}: {output:?}");
-        assert!(stderr(&output).starts_with("error[LH0101]: "), "{words:?}: {output:?}");
-        assert!(took < PROMPTLY, "{words:?}: {took:?}");
+        assert_eq!((code(output.status), output.stdout.len()), (69, 0), "{args:?}: {output:?}");
+        assert!(stderr(&output).starts_with("error[LH0101]: "), "{args:?}: {output:?}");
+        assert!(took < MAX_DELAY, "{args:?}: {took:?}");
     }
 }
 
 #[test]
-fn the_token_is_enough_and_an_old_one_is_not() {
-    let place = Place::new();
-    let first = token(&place, &["acquire", "demo", "--note", "by hand"]);
-    assert_eq!(place.status("demo")["token"].to_string(), first, "it outlives the process that took it");
-    assert_eq!(place.status("demo")["holders"][0]["note"], "by hand");
-    for (words, renews) in [("check", false), ("renew", true), ("check", false)] {
-        if !place.traits.reports_remaining {
-            assert_eq!(held(&place, &[words], &first), 0, "{words}");
+fn only_the_current_token_is_accepted() {
+    let env = TestEnv::new();
+    let first = token(&env, &["acquire", "demo", "--note", "by hand"]);
+    assert_eq!(env.status("demo")["token"].to_string(), first, "the lease must outlive acquire");
+    assert_eq!(env.status("demo")["holders"][0]["note"], "by hand");
+    for (subcommand, renews) in [("check", false), ("renew", true), ("check", false)] {
+        if !env.capabilities.reports_remaining {
+            assert_eq!(run_with_token(&env, &[subcommand], &first), 0, "{subcommand}");
             continue;
         }
-        let before = place.ends("demo");
-        until("some of it is gone", || {
-            place.left("demo") + 2 * place.traits.resolution < TTL - Duration::from_millis(300)
+        let before = env.expires_at("demo");
+        wait_until("part of the TTL has passed", || {
+            env.remaining("demo") + 2 * env.capabilities.resolution < TTL - Duration::from_millis(300)
         });
-        assert_eq!(held(&place, &[words], &first), 0, "{words}");
-        assert_eq!(place.is_renewed(before, place.ends("demo")), renews, "{words}");
+        assert_eq!(run_with_token(&env, &[subcommand], &first), 0, "{subcommand}");
+        assert_eq!(env.is_renewed(before, env.expires_at("demo")), renews, "{subcommand}");
     }
-    assert_eq!(held(&place, &["release"], &first), 0);
-    assert!(place.is_free("demo"));
-    for words in ["check", "renew", "release"] {
-        assert_eq!(held(&place, &[words], &first), 79, "{words}");
+    assert_eq!(run_with_token(&env, &["release"], &first), 0);
+    assert!(env.is_free("demo"));
+    for subcommand in ["check", "renew", "release"] {
+        assert_eq!(run_with_token(&env, &[subcommand], &first), 79, "{subcommand}");
     }
-    let second = token(&place, &["try", "demo"]);
+    let second = token(&env, &["try", "demo"]);
     assert!(second.parse::<u64>().unwrap() > first.parse().unwrap());
-    for words in ["check", "renew", "release"] {
-        assert_eq!(held(&place, &[words], &first), 79, "{words} with the token of the one before");
+    for subcommand in ["check", "renew", "release"] {
+        assert_eq!(run_with_token(&env, &[subcommand], &first), 79, "{subcommand} with a stale token");
     }
-    assert_eq!(held(&place, &["check"], &second), 0, "nothing was done to the newer one");
-    let mut other = place.leasehold(["release", "other"]);
+    assert_eq!(run_with_token(&env, &["check"], &second), 0, "the newer lease must be unaffected");
+    let mut other = env.leasehold(["release", "other"]);
     let output = other.env("LEASE_NAME", "demo").env("LEASE_TOKEN", &second).output().unwrap();
-    assert_eq!(code(output.status), 64, "a token is of one lock: {output:?}");
+    assert_eq!(code(output.status), 64, "the token belongs to another lock: {output:?}");
 }
 
 #[test]
-fn nobody_renews_it_and_check_says_so() {
-    let place = Place::new();
+fn unrenewed_lease_expires() {
+    let env = TestEnv::new();
     let (took, token) = {
-        let (token, _) = timed(|| token(&place, &["acquire", "demo", "--ttl", "3s"]));
-        let ((), took) = timed(|| until("it ran out", || held(&place, &["check"], &token) == 79));
+        let (token, _) = timed(|| token(&env, &["acquire", "demo", "--ttl", "3s"]));
+        let ((), took) =
+            timed(|| wait_until("the lease expires", || run_with_token(&env, &["check"], &token) == 79));
         (took, token)
     };
     // Each poll starts a process, and the machine may be busy.
-    assert!(took < PROMPTLY, "{took:?}");
-    assert_eq!(held(&place, &["renew"], &token), 79);
-    assert!(place.is_free("demo"));
+    assert!(took < MAX_DELAY, "{took:?}");
+    assert_eq!(run_with_token(&env, &["renew"], &token), 79);
+    assert!(env.is_free("demo"));
 }
 
 #[test]
-fn check_renews_if_less_is_left() {
-    let place = Place::new();
-    let token = token(&place, &["acquire", "demo", "--ttl", "1m"]);
-    if !place.traits.reports_remaining {
-        assert_eq!(held(&place, &["check", "--left", "30s"], &token), 0);
-        assert_eq!(held(&place, &["check", "--left", "2m"], &token), 78, "a minute never has two left");
+fn check_left_renews_when_needed() {
+    let env = TestEnv::new();
+    let token = token(&env, &["acquire", "demo", "--ttl", "1m"]);
+    if !env.capabilities.reports_remaining {
+        assert_eq!(run_with_token(&env, &["check", "--left", "30s"], &token), 0);
+        assert_eq!(run_with_token(&env, &["check", "--left", "2m"], &token), 78, "--left exceeds the TTL");
         return;
     }
-    let before = place.ends("demo");
-    until("some of it is gone", || {
-        place.left("demo") + 2 * place.traits.resolution < Duration::from_millis(59_300)
+    let before = env.expires_at("demo");
+    wait_until("part of the TTL has passed", || {
+        env.remaining("demo") + 2 * env.capabilities.resolution < Duration::from_millis(59_300)
     });
-    assert_eq!(held(&place, &["check", "--left", "30s"], &token), 0);
-    assert!(!place.is_renewed(before, place.ends("demo")), "enough was left");
-    assert_eq!(held(&place, &["check", "--left", "59300ms"], &token), 0);
-    assert!(place.is_renewed(before, place.ends("demo")));
-    assert_eq!(held(&place, &["check", "--left", "2m"], &token), 78, "a minute never has two left");
+    assert_eq!(run_with_token(&env, &["check", "--left", "30s"], &token), 0);
+    assert!(!env.is_renewed(before, env.expires_at("demo")), "no renewal was needed");
+    assert_eq!(run_with_token(&env, &["check", "--left", "59300ms"], &token), 0);
+    assert!(env.is_renewed(before, env.expires_at("demo")));
+    assert_eq!(run_with_token(&env, &["check", "--left", "2m"], &token), 78, "--left exceeds the TTL");
 }
 
 #[test]
-fn what_is_printed_for_a_shell_evaluates_nothing() {
-    let place = Place::new();
+fn print_sh_quotes_its_values() {
+    let env = TestEnv::new();
     let names = [
         "it's",
         "'; touch ran; '",
@@ -179,7 +182,7 @@ fn what_is_printed_for_a_shell_evaluates_nothing() {
         "-n",
     ];
     for name in names {
-        let output = place
+        let output = env
             .leasehold([
                 "acquire",
                 "--raw-name",
@@ -195,48 +198,48 @@ fn what_is_printed_for_a_shell_evaluates_nothing() {
         assert_eq!(code(output.status), 0, "{name}: {output:?}");
         let script = "set -eu; eval \"$VARS\"; printf %s \"$LEASE_NAME\"; \"$LH\" release";
         let vars = stdout(&output);
-        let done = place.shell(script).env("VARS", vars.trim_end_matches('\n')).output().unwrap();
+        let done = env.shell(script).env("VARS", vars.trim_end_matches('\n')).output().unwrap();
         assert_eq!((code(done.status), stdout(&done).as_str()), (0, name), "{done:?}");
-        assert!(done.stderr.is_empty() && !place.path("ran").exists(), "{name}: {done:?}");
+        assert!(done.stderr.is_empty() && !env.path("ran").exists(), "{name}: {done:?}");
     }
 }
 
 #[test]
-fn json_says_what_was_taken() {
-    let place = Place::new();
-    let output = place.leasehold(["acquire", "demo", "--json", "--ttl", "1m"]).output().unwrap();
-    let taken: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-    let keys: Vec<_> = taken.as_object().unwrap().keys().collect();
+fn json_describes_the_lease() {
+    let env = TestEnv::new();
+    let output = env.leasehold(["acquire", "demo", "--json", "--ttl", "1m"]).output().unwrap();
+    let acquired: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let keys: Vec<_> = acquired.as_object().unwrap().keys().collect();
     assert_eq!(keys, ["holder", "left_ms", "name", "token", "ttl_ms", "v"]);
-    assert_eq!((&taken["name"], &taken["ttl_ms"]), (&"demo".into(), &60_000.into()));
-    let mut check = place.leasehold(["check", "--json"]);
-    check.env("LEASE_NAME", "demo").env("LEASE_TOKEN", taken["token"].to_string());
+    assert_eq!((&acquired["name"], &acquired["ttl_ms"]), (&"demo".into(), &60_000.into()));
+    let mut check = env.leasehold(["check", "--json"]);
+    check.env("LEASE_NAME", "demo").env("LEASE_TOKEN", acquired["token"].to_string());
     let checked: serde_json::Value = serde_json::from_slice(&check.output().unwrap().stdout).unwrap();
-    assert_eq!(checked["token"], taken["token"]);
+    assert_eq!(checked["token"], acquired["token"]);
     assert!(checked["left_ms"].as_u64() > Some(30_000), "{checked}");
 }
 
 #[test]
-fn what_was_waited_for_lasts_its_ttl_too() {
-    let place = Place::new();
-    let holder = place.start(&[], "while [ ! -e done ]; do sleep 0.02; done");
-    let waiter = Running::of(place.leasehold(["acquire", "demo", "--ttl", "1m"]));
-    until("it stands in line", || place.status("demo")["waiters"].as_array().unwrap().len() == 1);
-    place.write("done", "");
+fn lease_has_the_full_ttl_after_a_wait() {
+    let env = TestEnv::new();
+    let holder = env.start(&[], "while [ ! -e done ]; do sleep 0.02; done");
+    let waiter = Running::spawn(env.leasehold(["acquire", "demo", "--ttl", "1m"]));
+    wait_until("the waiter is queued", || env.waiters("demo") == 1);
+    env.write("done", "");
     drop(holder.output());
     let output = waiter.output();
     assert_eq!(code(output.status), 0, "{output:?}");
-    let left = place.status("demo")["holders"][0]["left_ms"].as_u64();
-    assert!(left > Some(40_000), "{left:?}: not the short grant of one who has waited");
+    let left = env.status("demo")["holders"][0]["left_ms"].as_u64();
+    assert!(left > Some(40_000), "{left:?}: expected the full TTL, not a waiter's short grant");
 }
 
 #[test]
-fn a_signal_ends_the_wait_and_leaves_no_place() {
-    let place = Place::new();
-    let _holder = place.start(&[], "sleep 60");
-    let waiter = Running::of(place.leasehold(["acquire", "demo"]));
-    let waiting = || place.status("demo")["waiters"].as_array().unwrap().len();
-    until("it stands in line", || waiting() == 1);
+fn signal_ends_the_wait_and_leaves_the_queue() {
+    let env = TestEnv::new();
+    let _holder = env.start(&[], "sleep 60");
+    let waiter = Running::spawn(env.leasehold(["acquire", "demo"]));
+    let waiting = || env.waiters("demo");
+    wait_until("the waiter is queued", || waiting() == 1);
     waiter.signal("TERM");
     let output = waiter.output();
     assert_eq!((code(output.status), output.stdout.len()), (143, 0), "{output:?}");
@@ -244,18 +247,18 @@ fn a_signal_ends_the_wait_and_leaves_no_place() {
 }
 
 #[test]
-fn a_token_that_nobody_reads_is_given_back() {
-    let place = Place::new();
-    let mut command = place.leasehold(["acquire", "demo"]);
+fn closed_stdout_releases_the_lease() {
+    let env = TestEnv::new();
+    let mut command = env.leasehold(["acquire", "demo"]);
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let output = command.stdout(Stdio::from(writer)).output().unwrap();
     assert_eq!(code(output.status), 125, "{output:?}");
-    assert!(place.is_free("demo"), "{output:?}");
+    assert!(env.is_free("demo"), "{output:?}");
 }
 
 /// Returns the background renewers of a process.
-fn keepers(pid: u32) -> Vec<std::path::PathBuf> {
+fn renewers_of(pid: u32) -> Vec<std::path::PathBuf> {
     let wanted = format!("keeper\0--pid\0{pid}\0");
     let processes = std::fs::read_dir("/proc").unwrap().flatten().map(|process| process.path());
     let line = |process: &std::path::PathBuf| std::fs::read(process.join("cmdline")).unwrap_or_default();
@@ -263,22 +266,22 @@ fn keepers(pid: u32) -> Vec<std::path::PathBuf> {
 }
 
 #[test]
-fn while_pid_renews_until_that_process_ends() {
-    let place = Place::new();
+fn while_pid_renews_until_the_process_exits() {
+    let env = TestEnv::new();
     let mut sleep = std::process::Command::new("sleep");
     sleep.arg("60");
-    let script = Running::of(sleep);
+    let script = Running::spawn(sleep);
     let pid = script.pid();
-    let printed = token(&place, &["acquire", "demo", "--ttl", "4s", "--while-pid", &pid.to_string()]);
-    assert_eq!(place.status("demo")["holders"][0]["pid"], pid);
-    assert_eq!(place.status("demo")["holders"][0]["command"], "sleep");
+    let printed = token(&env, &["acquire", "demo", "--ttl", "4s", "--while-pid", &pid.to_string()]);
+    assert_eq!(env.status("demo")["holders"][0]["pid"], pid);
+    assert_eq!(env.status("demo")["holders"][0]["command"], "sleep");
     // Wait longer than the TTL.
-    (0..4).for_each(|_| place.until_renewed("demo"));
-    assert_eq!(held(&place, &["check"], &printed), 0);
-    let renewers = keepers(pid);
+    (0..4).for_each(|_| env.wait_for_renewal("demo"));
+    assert_eq!(run_with_token(&env, &["check"], &printed), 0);
+    let renewers = renewers_of(pid);
     assert_eq!(renewers.len(), 1);
     // The claim id must not leak: a user who can list processes could release the lock with it.
-    let hex = place.store.id();
+    let hex = env.store.claim_id();
     let digits = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
     let id: Vec<u8> = (0..hex.len()).step_by(2).map(digits).collect();
     for file in ["cmdline", "environ"] {
@@ -291,69 +294,69 @@ fn while_pid_renews_until_that_process_ends() {
         assert_eq!(target.to_str(), Some("/dev/null"), "{fd}");
     }
     // This one cannot expire during the test.
-    token(&place, &["acquire", "long", "--ttl", "5m", "--while-pid", &pid.to_string()]);
+    token(&env, &["acquire", "long", "--ttl", "5m", "--while-pid", &pid.to_string()]);
     drop(script);
-    until("both are released", || place.is_free("demo") && place.is_free("long"));
-    until("the renewer ends", || keepers(pid).is_empty());
+    wait_until("both are released", || env.is_free("demo") && env.is_free("long"));
+    wait_until("the renewer ends", || renewers_of(pid).is_empty());
 }
 
 #[test]
-fn while_pid_of_the_script_itself_ends_with_release_too() {
-    let place = Place::new();
+fn while_pid_renewer_exits_on_release() {
+    let env = TestEnv::new();
     let script = "
         vars=$(\"$LH\" acquire demo --ttl 4s --print sh --while-pid $$) || exit
         eval \"$vars\"
         while [ ! -e done ]; do \"$LH\" check || exit; sleep 0.2; done
         \"$LH\" release; touch released; while [ ! -e end ]; do sleep 0.02; done";
-    let running = Running::of(place.shell(script));
-    until("it is held", || !place.is_free("demo"));
+    let running = Running::spawn(env.shell(script));
+    wait_until("the lock is held", || !env.is_free("demo"));
     // Wait longer than the TTL.
-    (0..4).for_each(|_| place.until_renewed("demo"));
-    place.write("done", "");
-    until("it is released", || place.path("released").exists());
-    assert!(place.is_free("demo"));
-    until("the renewer ends", || keepers(running.pid()).is_empty());
-    place.write("end", "");
+    (0..4).for_each(|_| env.wait_for_renewal("demo"));
+    env.write("done", "");
+    wait_until("the lock is released", || env.path("released").exists());
+    assert!(env.is_free("demo"));
+    wait_until("the renewer ends", || renewers_of(running.pid()).is_empty());
+    env.write("end", "");
     let output = running.output();
     assert_eq!(code(output.status), 0, "{output:?}");
 }
 
 #[test]
-fn a_number_that_is_used_again_does_not_count() {
-    let place = Place::new();
+fn while_pid_detects_pid_reuse() {
+    let env = TestEnv::new();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let ticket = runtime.block_on(async {
-        let client = leasehold::Leasehold::builder().detached().connect(&place.url()).await.unwrap();
+        let client = leasehold::Leasehold::builder().detached().connect(&env.url()).await.unwrap();
         let lease = client.lock("demo").ttl(Duration::from_secs(60)).attempt().await.unwrap();
         let ticket = lease.ticket().await.unwrap();
         lease.keep();
         client.close().await.unwrap();
         ticket
     });
-    assert!(!place.is_free("demo"));
+    assert!(!env.is_free("demo"));
     // Simulates pid reuse: this process's pid with a different start time.
     let pid = std::process::id().to_string();
-    let mut keeper = place.leasehold(["keeper", "--pid", &pid, "--started", "1", "demo"]);
-    let mut keeper = Running::of({
+    let mut keeper = env.leasehold(["keeper", "--pid", &pid, "--started", "1", "demo"]);
+    let mut keeper = Running::spawn({
         keeper.stdin(Stdio::piped());
         keeper
     });
-    keeper.type_in_all(&ticket.to_bytes());
-    let ((), took) = timed(|| until("it ends", || !keeper.is_running()));
+    keeper.send_and_close(&ticket.to_bytes());
+    let ((), took) = timed(|| wait_until("the process exits", || !keeper.is_running()));
     let output = keeper.output();
     assert_eq!((code(output.status), stdout(&output).as_str()), (0, "ready"), "{output:?}");
-    assert!(place.is_free("demo"));
-    assert!(took < PROMPTLY, "{took:?}");
+    assert!(env.is_free("demo"));
+    assert!(took < MAX_DELAY, "{took:?}");
     let mut sleep = std::process::Command::new("sleep");
     let dead = {
-        let running = Running::of({
+        let running = Running::spawn({
             sleep.arg("60");
             sleep
         });
         running.pid()
     };
-    let output = place.leasehold(["acquire", "demo", "--while-pid", &dead.to_string()]).output().unwrap();
+    let output = env.leasehold(["acquire", "demo", "--while-pid", &dead.to_string()]).output().unwrap();
     assert_eq!((code(output.status), output.stdout.len()), (64, 0), "{output:?}");
     assert!(stderr(&output).contains("there is no such process"), "{output:?}");
-    assert!(place.is_free("demo"));
+    assert!(env.is_free("demo"));
 }

@@ -4,20 +4,20 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-use crate::test_env::{Place, Running, code, until};
+use crate::test_env::{Running, TestEnv, code, wait_until};
 
 /// Starts `lead` with this notification socket.
-fn lead(place: &Place, socket: &str) -> Running {
+fn lead(env: &TestEnv, socket: &str) -> Running {
     let script = "env > env; while :; do sleep 0.02; done";
-    let mut command = place.leasehold(["lead", "demo", "--", "sh", "-c", script]);
-    Running::of({
+    let mut command = env.leasehold(["lead", "demo", "--", "sh", "-c", script]);
+    Running::spawn({
         command.env("NOTIFY_SOCKET", socket).env("WATCHDOG_USEC", "300000");
         command
     })
 }
 
 /// Waits for a message that contains `part`, and returns all lines received so far.
-fn heard(socket: &UnixDatagram, part: &str) -> Vec<String> {
+fn receive_until(socket: &UnixDatagram, part: &str) -> Vec<String> {
     socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
     let mut lines: Vec<String> = Vec::new();
     while !lines.iter().any(|line| line.contains(part)) {
@@ -29,26 +29,26 @@ fn heard(socket: &UnixDatagram, part: &str) -> Vec<String> {
 }
 
 #[test]
-fn it_is_told_who_leads_and_that_all_is_well() {
-    let place = Place::new();
-    let first = UnixDatagram::bind(place.path("notify")).unwrap();
-    let leader = lead(&place, place.path("notify").to_str().unwrap());
-    let lines = heard(&first, "STATUS=leading, token ");
+fn reports_readiness_status_and_watchdog() {
+    let env = TestEnv::new();
+    let first = UnixDatagram::bind(env.path("notify")).unwrap();
+    let leader = lead(&env, env.path("notify").to_str().unwrap());
+    let lines = receive_until(&first, "STATUS=leading, token ");
     assert_eq!(lines[0], "READY=1", "{lines:?}");
-    heard(&first, "WATCHDOG=1");
-    heard(&first, "WATCHDOG=1");
-    until("the command has told its environment", || place.read("env").contains("LEASE_TOKEN="));
-    assert!(!place.read("env").contains("NOTIFY_SOCKET") && !place.read("env").contains("WATCHDOG_"));
+    receive_until(&first, "WATCHDOG=1");
+    receive_until(&first, "WATCHDOG=1");
+    wait_until("the environment is written", || env.read("env").contains("LEASE_TOKEN="));
+    assert!(!env.read("env").contains("NOTIFY_SOCKET") && !env.read("env").contains("WATCHDOG_"));
 
     // A socket in the abstract namespace.
     let name = format!("leasehold-test-{}", leader.pid());
     let second = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
-    let other = lead(&place, &format!("@{name}"));
-    let host = place.status("demo")["holders"][0]["host"].as_str().unwrap().to_owned();
-    heard(&second, &format!("STATUS=standby, leader is {host}"));
+    let other = lead(&env, &format!("@{name}"));
+    let host = env.status("demo")["holders"][0]["host"].as_str().unwrap().to_owned();
+    receive_until(&second, &format!("STATUS=standby, leader is {host}"));
     leader.signal("TERM");
-    heard(&first, "STOPPING=1");
+    receive_until(&first, "STOPPING=1");
     assert_eq!(code(leader.output().status), 143);
-    heard(&second, "STATUS=leading, token ");
+    receive_until(&second, "STATUS=leading, token ");
     drop(other);
 }

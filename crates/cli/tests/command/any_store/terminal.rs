@@ -1,6 +1,6 @@
 //! The second part of check 2, and messages at a terminal. Reports a skip if `script` is not installed.
 
-use crate::test_env::{BINARY, Place, code, on_a_terminal, stdout, until};
+use crate::test_env::{BINARY, TestEnv, code, spawn_in_terminal, stdout, wait_until};
 use crate::tools::has;
 
 /// Builds a `run` line. `exec` makes leasehold the session leader, and so a process group leader like a
@@ -10,19 +10,22 @@ fn run(flags: &str, script: &str) -> String {
 }
 
 #[test]
-fn a_person_is_told_what_is_held_and_what_to_do() {
+fn shows_progress_and_hints() {
     if !has("script") {
         return;
     }
-    let place = Place::new();
-    let output = on_a_terminal(&place, &run("", "test -t 0 && test -t 1 && test -t 2; exit $?")).output();
+    let env = TestEnv::new();
+    let output = spawn_in_terminal(&env, &run("", "test -t 0 && test -t 1 && test -t 2; exit $?")).output();
     let text = stdout(&output);
     assert_eq!(code(output.status), 0, "{text}");
-    assert!(text.contains("leasehold: demo held (token ") && text.contains(place.traits.shown), "{text}");
+    assert!(
+        text.contains("leasehold: demo held (token ") && text.contains(env.capabilities.display_prefix),
+        "{text}"
+    );
     assert!(text.contains("leasehold: demo released after 0."), "{text}");
 
-    let _holder = place.start(&["--note", "hotfix"], "sleep 60");
-    let output = on_a_terminal(&place, &run("", "touch ran")).output();
+    let _holder = env.start(&["--note", "hotfix"], "sleep 60");
+    let output = spawn_in_terminal(&env, &run("", "touch ran")).output();
     let text = stdout(&output);
     assert_eq!(code(output.status), 0, "{text}");
     assert!(text.contains("leasehold: skipped, demo is held by "), "{text}");
@@ -33,9 +36,9 @@ fn a_person_is_told_what_is_held_and_what_to_do() {
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
-    assert!(!place.path("ran").exists());
+    assert!(!env.path("ran").exists());
 
-    let output = on_a_terminal(&place, &run("--wait 1500ms", "touch ran")).output();
+    let output = spawn_in_terminal(&env, &run("--wait 1500ms", "touch ran")).output();
     let text = stdout(&output);
     assert_eq!(code(output.status), 75, "{text}");
     assert!(text.contains("waiting for demo  0:0") && text.contains("hotfix"), "{text}");
@@ -43,83 +46,83 @@ fn a_person_is_told_what_is_held_and_what_to_do() {
 }
 
 #[test]
-fn check_02_the_command_reads_the_terminal() {
+fn check_02_command_reads_the_terminal() {
     if !has("script") {
         return;
     }
-    let place = Place::new();
-    let mut running = on_a_terminal(&place, &run("-q", "echo up > up; read line; echo $line > heard"));
-    until("the command reads", || place.read("up") == "up\n");
+    let env = TestEnv::new();
+    let mut running = spawn_in_terminal(&env, &run("-q", "echo up > up; read line; echo $line > received"));
+    wait_until("the command reads", || env.read("up") == "up\n");
     running.type_in("typed here\n");
     let output = running.output();
     assert_eq!(code(output.status), 0, "{output:?}");
-    assert_eq!(place.read("heard"), "typed here\n");
+    assert_eq!(env.read("received"), "typed here\n");
 }
 
 #[test]
-fn check_02_ctrl_c_reaches_the_command_once_and_its_trap_runs_to_the_end() {
+fn check_02_ctrl_c_reaches_the_command_once() {
     if !has("script") {
         return;
     }
-    let place = Place::new();
-    let trap = "trap \"echo int >> heard; sleep 0.3; echo cleaned >> heard; exit 5\" INT";
+    let env = TestEnv::new();
+    let trap = "trap \"echo int >> received; sleep 0.3; echo cleaned >> received; exit 5\" INT";
     let script = format!("{trap}; echo up > up; while :; do sleep 0.05; done");
-    let mut running = on_a_terminal(&place, &run("-q", &script));
-    until("the command has started", || place.read("up") == "up\n");
+    let mut running = spawn_in_terminal(&env, &run("-q", &script));
+    wait_until("the command has started", || env.read("up") == "up\n");
     running.type_in("\u{3}");
     let output = running.output();
     assert_eq!(code(output.status), 5, "{output:?}");
-    assert_eq!(place.read("heard"), "int\ncleaned\n");
-    assert!(place.is_free("demo"));
+    assert_eq!(env.read("received"), "int\ncleaned\n");
+    assert!(env.is_free("demo"));
 }
 
 // These commands wait without forking. If Ctrl-Z arrives during a vfork, the child stops, its parent shell
 // cannot, and any shell above it would hang.
 
 #[test]
-fn ctrl_z_gives_the_prompt_back_and_fg_goes_on() {
+fn ctrl_z_returns_the_prompt_and_fg_resumes() {
     if !has("script") || !has("bash") {
         return;
     }
-    let place = Place::new();
-    let mut shell = on_a_terminal(&place, "exec bash --norc --noprofile -i");
+    let env = TestEnv::new();
+    let mut shell = spawn_in_terminal(&env, "exec bash --norc --noprofile -i");
     shell.type_in(&format!(
         "{BINARY} run demo -q -- sh -c 'echo up > up; until [ -e done ]; do :; done; echo end > end'\n"
     ));
-    until("the command has started", || place.read("up") == "up\n");
+    wait_until("the command has started", || env.read("up") == "up\n");
     shell.type_in("\u{1a}");
     shell.type_until("echo prompt > prompt\n", "the shell has its prompt", || {
-        place.read("prompt") == "prompt\n"
+        env.read("prompt") == "prompt\n"
     });
-    assert!(!place.is_free("demo"));
-    place.write("done", "");
+    assert!(!env.is_free("demo"));
+    env.write("done", "");
     shell.type_in("fg\n");
-    until("the command goes on", || place.read("end") == "end\n");
+    wait_until("the command keeps running", || env.read("end") == "end\n");
     shell.type_in("echo code $? > code\nexit\n");
     drop(shell.output());
-    assert_eq!(place.read("code"), "code 0\n");
+    assert_eq!(env.read("code"), "code 0\n");
 }
 
 #[cfg(feature = "top")]
 #[test]
-fn top_shows_who_holds_what_and_gives_the_terminal_back() {
+fn top_shows_locks_and_restores_the_terminal() {
     if !has("script") {
         return;
     }
-    let place = Place::new();
-    let output = place.leasehold(["top"]).output().unwrap();
-    assert_eq!((code(output.status), output.stdout.len()), (64, 0), "not without a terminal: {output:?}");
-    let _holder = place.start(&["--note", "hotfix"], "sleep 60");
+    let env = TestEnv::new();
+    let output = env.leasehold(["top"]).output().unwrap();
+    assert_eq!((code(output.status), output.stdout.len()), (64, 0), "top needs a terminal: {output:?}");
+    let _holder = env.start(&["--note", "hotfix"], "sleep 60");
     let line = format!("stty cols 80 rows 24; {BINARY} top; echo $? > code; stty -a > after");
-    let mut top = on_a_terminal(&place, &line);
-    until("it is shown", || {
-        let shown = std::fs::read(place.path("typescript")).unwrap_or_default();
+    let mut top = spawn_in_terminal(&env, &line);
+    wait_until("top shows the lock", || {
+        let shown = std::fs::read(env.path("typescript")).unwrap_or_default();
         let shown = String::from_utf8_lossy(&shown);
         // Match single words, because the display skips existing spaces with cursor movements.
         ["demo", "held", "hotfix", "quit"].iter().all(|part| shown.contains(part))
     });
     top.type_in("q");
     drop(top.output());
-    assert_eq!(place.read("code"), "0\n");
-    assert!(place.read("after").contains(" icanon"), "{}", place.read("after"));
+    assert_eq!(env.read("code"), "0\n");
+    assert!(env.read("after").contains(" icanon"), "{}", env.read("after"));
 }

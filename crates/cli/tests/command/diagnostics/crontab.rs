@@ -2,24 +2,24 @@
 
 use serde_json::Value;
 
-use crate::test_env::{BINARY, Place, code, stderr, stdout};
+use crate::test_env::{BINARY, TestEnv, code, stderr, stdout};
 use crate::tools::unshare;
 
 /// Runs with the test's crontabs in `/etc`. Reports a skip if `/etc` cannot be replaced for one process.
 #[test]
-fn a_line_that_cron_would_not_run_as_meant_is_told_on_sqlite() {
-    let place = Place::sqlite();
+fn broken_crontab_lines_are_reported_on_sqlite() {
+    let env = TestEnv::sqlite();
     let good = format!("0 2 * * * root {BINARY} run report:daily --once daily -- ./report.sh");
     let bad = format!("0 3 * * * root {BINARY} run report:daily --ttl 2m ./report.sh --fast");
-    place.write(
+    env.write(
         "etc/cron.d/app",
         &format!("# nightly\n{good}\n{bad}\n0 4 * * * root leasehold run a -- ./x\n"),
     );
-    let doctor = |more: &str| {
+    let doctor = |flags: &str| {
         let mut command = unshare(&["--mount"])?;
-        let script = format!("mount --bind etc /etc || exit 99; exec \"$LH\" doctor {more}");
+        let script = format!("mount --bind etc /etc || exit 99; exec \"$LH\" doctor {flags}");
         command.args(["sh", "-c", &script]);
-        place.settle(&mut command);
+        env.configure(&mut command);
         Some(command.env("LH", BINARY).output().unwrap())
     };
     let Some(output) = doctor("--json") else { return };
@@ -27,19 +27,19 @@ fn a_line_that_cron_would_not_run_as_meant_is_told_on_sqlite() {
         eprintln!("skipped: nothing may be mounted here ({}); run as root", stderr(&output).trim());
         return;
     }
-    assert_eq!(code(output.status), 0, "a warning is no failure: {output:?}");
-    let told: Value = serde_json::from_str(&stdout(&output)).unwrap();
+    assert_eq!(code(output.status), 0, "a warning is not a failure: {output:?}");
+    let report: Value = serde_json::from_str(&stdout(&output)).unwrap();
     let found: Vec<_> =
-        told["checks"].as_array().unwrap().iter().filter(|check| check["name"] == "cron").collect();
-    let says = |at: usize| found[at]["says"].as_str().unwrap();
-    assert_eq!(found.len(), 2, "{told}");
+        report["checks"].as_array().unwrap().iter().filter(|check| check["name"] == "cron").collect();
+    let message = |index: usize| found[index]["says"].as_str().unwrap();
+    assert_eq!(found.len(), 2, "{report}");
     assert_eq!((&found[0]["verdict"], &found[0]["code"]), (&"warning".into(), &"LH0301".into()));
-    assert_eq!(says(0), "/etc/cron.d/app line 3: missing -- before the command");
+    assert_eq!(message(0), "/etc/cron.d/app line 3: missing -- before the command");
     assert_eq!(found[0]["fix"], "leasehold run report:daily --ttl 2m -- ./report.sh --fast");
-    assert!(says(1).starts_with(
+    assert!(message(1).starts_with(
         "/etc/cron.d/app line 4: `leasehold` has no path; cron searches /usr/bin:/bin, but it is in "
     ));
-    place.write("etc/cron.d/app", &format!("{good}\n"));
+    env.write("etc/cron.d/app", &format!("{good}\n"));
     assert!(
         stdout(&doctor("").unwrap())
             .contains("\nok    cron                 1 crontab line runs leasehold; no problems found\n")

@@ -1,46 +1,46 @@
 //! How locks of third-party clients are displayed.
 
-use super::{say, start, url};
-use crate::test_env::{Place, code, stderr, stdout};
+use super::{redis_command, start, url};
+use crate::test_env::{TestEnv, code, stderr, stdout};
 
 #[test]
-fn a_lock_that_never_ends_is_shown_as_one_on_redis() {
+fn lock_without_a_ttl_shows_no_expiry_on_redis() {
     let Some(server) = start(&[]) else { return };
-    let place = Place::bare_sqlite();
-    say(&server, "SET lock:leak their-secret-value");
-    say(&server, "SET lock:live their-secret-value EX 600");
-    let ask = |words: &[&str]| {
+    let env = TestEnv::uninitialized_sqlite();
+    redis_command(&server, "SET lock:leak their-secret-value");
+    redis_command(&server, "SET lock:live their-secret-value EX 600");
+    let run = |args: &[&str]| {
         let store = url(&server);
-        place.leasehold(words.iter().copied().chain(["--store", &store])).output().unwrap()
+        env.leasehold(args.iter().copied().chain(["--store", &store])).output().unwrap()
     };
-    let output = ask(&["status", "leak"]);
+    let output = run(&["status", "leak"]);
     let text = stdout(&output);
     assert_eq!(code(output.status), 0, "{text}");
     assert!(
         text.contains("no expiry") && !text.contains(" left") && !text.contains("their-secret-value"),
         "{text}"
     );
-    let leak: serde_json::Value = serde_json::from_str(&stdout(&ask(&["status", "leak", "--json"]))).unwrap();
-    let live: serde_json::Value = serde_json::from_str(&stdout(&ask(&["status", "live", "--json"]))).unwrap();
+    let leak: serde_json::Value = serde_json::from_str(&stdout(&run(&["status", "leak", "--json"]))).unwrap();
+    let live: serde_json::Value = serde_json::from_str(&stdout(&run(&["status", "live", "--json"]))).unwrap();
     assert_eq!((&leak["state"], &live["state"]), (&"held".into(), &"held".into()));
     for key in ["expires_at", "left_ms", "ttl_ms", "acquired_at", "renewed_at", "pid"] {
         assert!(leak["holders"][0][key].is_null(), "{key}: {leak}");
     }
     assert!(live["holders"][0]["left_ms"].as_u64().unwrap() <= 600_000, "{live}");
     assert!(live["holders"][0]["expires_at"].is_string(), "{live}");
-    let text = stdout(&ask(&["list"]));
+    let text = stdout(&run(&["list"]));
     let row = |name: &str| text.lines().find(|line| line.starts_with(name)).unwrap().to_owned();
     assert!(row("leak").contains(" never ") && row("leak").contains("another client"), "{text}");
     assert!(row("live").contains(" 9:") || row("live").contains(" 10:00 "), "{text}");
 }
 
 #[test]
-fn what_another_program_keeps_under_one_name_hides_no_other_on_redis() {
+fn unknown_key_type_does_not_hide_other_locks_on_redis() {
     let Some(server) = start(&[]) else { return };
-    let place = Place::bare_sqlite();
-    say(&server, "HSET lock:redisson uuid 1");
-    say(&server, "SET lock:stock x EX 600");
-    let output = place.leasehold(["list", "--store", &url(&server)]).output().unwrap();
+    let env = TestEnv::uninitialized_sqlite();
+    redis_command(&server, "HSET lock:redisson uuid 1");
+    redis_command(&server, "SET lock:stock x EX 600");
+    let output = env.leasehold(["list", "--store", &url(&server)]).output().unwrap();
     assert_eq!(code(output.status), 0, "{output:?}");
     assert!(stdout(&output).contains("\nstock "), "{output:?}");
     assert!(stderr(&output).contains("Redisson"), "{output:?}");

@@ -5,31 +5,31 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{keys, say, start, url};
-use crate::test_env::{Place, Running, code, stderr, stdout, until};
+use super::{keys, redis_command, start, url};
+use crate::test_env::{Running, TestEnv, code, stderr, stdout, wait_until};
 
 #[test]
-fn a_store_that_works_is_found_to_keep_its_promises_on_redis() {
+fn healthy_store_passes_on_redis() {
     let Some(server) = start(&[]) else { return };
-    let place = Place::bare_sqlite();
-    let words = ["torture", "--for", "10s", "--ttl", "1s", "--seed", "7", "--json", "--store", &url(&server)];
-    let output = place.leasehold(words).output().unwrap();
-    let told: Value = serde_json::from_str(&stdout(&output)).unwrap();
-    assert_eq!(code(output.status), 0, "{told}");
-    assert!(told["good"] == true && told["killed"].as_u64() > Some(0), "{told}");
+    let env = TestEnv::uninitialized_sqlite();
+    let args = ["torture", "--for", "10s", "--ttl", "1s", "--seed", "7", "--json", "--store", &url(&server)];
+    let output = env.leasehold(args).output().unwrap();
+    let report: Value = serde_json::from_str(&stdout(&output)).unwrap();
+    assert_eq!(code(output.status), 0, "{report}");
+    assert!(report["good"] == true && report["killed"].as_u64() > Some(0), "{report}");
     assert!(stderr(&output).contains("16 processes contend for the lock leasehold-torture:"), "{output:?}");
     assert_eq!(keys(&server, "lock:*"), [""; 0]);
 }
 
 #[test]
-fn a_lock_that_somebody_deletes_is_seen_to_be_held_by_two_on_redis() {
+fn deleted_lock_is_detected_as_an_overlap_on_redis() {
     let Some(server) = start(&[]) else { return };
-    let place = Place::bare_sqlite();
-    let words = ["torture", "--for", "10s", "--ttl", "1s", "--store", &url(&server)];
-    let mut running = Running::of(place.leasehold(words));
-    until("somebody has it", || !keys(&server, "lock:*").is_empty());
+    let env = TestEnv::uninitialized_sqlite();
+    let args = ["torture", "--for", "10s", "--ttl", "1s", "--store", &url(&server)];
+    let mut running = Running::spawn(env.leasehold(args));
+    wait_until("the lock is held", || !keys(&server, "lock:*").is_empty());
     while running.is_running() {
-        say(&server, "FLUSHALL");
+        redis_command(&server, "FLUSHALL");
         std::thread::sleep(Duration::from_millis(3));
     }
     let output = running.output();
@@ -39,34 +39,34 @@ fn a_lock_that_somebody_deletes_is_seen_to_be_held_by_two_on_redis() {
 }
 
 #[test]
-fn ctrl_c_ends_all_who_fight_on_sqlite() {
-    let place = Place::bare_sqlite();
-    let store = format!("sqlite:{}", place.path("fight.db").display());
-    let words = ["torture", "--for", "1h", "--processes", "4", "--store", &store];
-    let mut running = Running::of(place.leasehold(words));
+fn ctrl_c_stops_all_workers_on_sqlite() {
+    let env = TestEnv::uninitialized_sqlite();
+    let store = format!("sqlite:{}", env.path("torture.db").display());
+    let args = ["torture", "--for", "1h", "--processes", "4", "--store", &store];
+    let mut running = Running::spawn(env.leasehold(args));
     let name = format!("leasehold-torture:{}", running.pid());
-    let fighting = || -> bool {
+    let has_workers = || -> bool {
         let processes = std::fs::read_dir("/proc").unwrap().flatten();
-        let mut words =
+        let mut args =
             processes.filter_map(|process| std::fs::read_to_string(process.path().join("cmdline")).ok());
-        words.any(|words| words.contains(&name))
+        args.any(|args| args.contains(&name))
     };
-    until("they fight", fighting);
+    wait_until("the workers have started", has_workers);
     running.signal("INT");
-    until("it has ended", || !running.is_running());
+    wait_until("the process exits", || !running.is_running());
     assert_eq!(code(running.output().status), 130);
-    until("all who fought have ended", || !fighting());
+    wait_until("the workers exit", || !has_workers());
 }
 
 #[test]
-fn signals_are_handled_from_the_first_message_on_on_sqlite() {
-    let place = Place::sqlite();
+fn signals_are_handled_by_the_first_message_on_sqlite() {
+    let env = TestEnv::sqlite();
     for (command, signal, exit) in [("torture", "INT", 130), ("torture", "TERM", 143), ("bench", "HUP", 129)]
     {
         let (reader, writer) = std::io::pipe().unwrap();
-        let mut leasehold = place.leasehold([command, "--for", "10m"]);
+        let mut leasehold = env.leasehold([command, "--for", "10m"]);
         leasehold.stderr(writer);
-        let running = Running::of(leasehold);
+        let running = Running::spawn(leasehold);
         (&reader).read_exact(&mut [0]).unwrap();
         running.signal(signal);
         assert_eq!(code(running.output().status), exit, "{command}");
@@ -74,12 +74,12 @@ fn signals_are_handled_from_the_first_message_on_on_sqlite() {
 }
 
 #[test]
-fn where_nobody_else_can_fight_it_says_so() {
-    let place = Place::bare_sqlite();
-    let output = place.leasehold(["torture", "--store", "memory:"]).output().unwrap();
+fn memory_store_and_bad_input_are_refused() {
+    let env = TestEnv::uninitialized_sqlite();
+    let output = env.leasehold(["torture", "--store", "memory:"]).output().unwrap();
     assert_eq!(code(output.status), 64, "{output:?}");
     for bad in [["--processes", "1"], ["--for", "1s"], ["--ttl", "0"]] {
-        let output = place.leasehold(["torture"].into_iter().chain(bad)).output().unwrap();
+        let output = env.leasehold(["torture"].into_iter().chain(bad)).output().unwrap();
         assert_eq!((code(output.status), output.stdout.len()), (64, 0), "{bad:?}: {output:?}");
     }
 }

@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
-use crate::test_env::{Place, code, stderr};
+use crate::test_env::{TestEnv, code, stderr};
 
 /// The arguments before `-- touch ran` (or all arguments, if prefixed with `!`), the exit code, and expected
 /// parts of the message.
@@ -78,12 +78,12 @@ const TABLE: &[(&str, i32, &[&str])] = &[
 ];
 
 #[test]
-fn each_is_told_what_to_type_and_nothing_is_run() {
-    let place = Place::bare_sqlite();
+fn usage_errors_suggest_a_fix_and_run_nothing() {
+    let env = TestEnv::uninitialized_sqlite();
     for (line, expected, parts) in TABLE {
-        let words = line.strip_prefix('!').unwrap_or(line).split(' ');
+        let args = line.strip_prefix('!').unwrap_or(line).split(' ');
         let command: &[&str] = if line.starts_with('!') { &[] } else { &["--", "touch", "ran"] };
-        let output = place.leasehold(words.chain(command.iter().copied())).output().unwrap();
+        let output = env.leasehold(args.chain(command.iter().copied())).output().unwrap();
         let text = stderr(&output);
         assert_eq!(code(output.status), *expected, "{line}: {text}");
         for part in *parts {
@@ -91,54 +91,52 @@ fn each_is_told_what_to_type_and_nothing_is_run() {
         }
         assert!(text.starts_with("error[LH"), "{line}: {text}");
         assert!(output.stdout.is_empty(), "{line}: {output:?}");
-        assert!(!place.path("ran").exists(), "{line} ran the command");
+        assert!(!env.path("ran").exists(), "{line} ran the command");
     }
-    assert!(!place.path("locks.db").exists(), "no store is made for a line that is refused");
+    assert!(!env.path("locks.db").exists(), "a usage error must not create a store");
 }
 
 #[test]
-fn blanks_and_bytes_in_a_name_are_refused() {
-    let place = Place::bare_sqlite();
-    let words =
-        ["run".as_ref(), OsStr::from_bytes(b"a\xff"), "--".as_ref(), "touch".as_ref(), "ran".as_ref()];
-    let output = place.leasehold(words).output().unwrap();
+fn invalid_utf8_is_refused_and_raw_name_allows_spaces() {
+    let env = TestEnv::uninitialized_sqlite();
+    let args = ["run".as_ref(), OsStr::from_bytes(b"a\xff"), "--".as_ref(), "touch".as_ref(), "ran".as_ref()];
+    let output = env.leasehold(args).output().unwrap();
     assert!(stderr(&output).starts_with("error[LH0004]: "), "{output:?}");
-    let output =
-        place.leasehold(["run", "daily report", "--raw-name", "--", "touch", "ran"]).output().unwrap();
+    let output = env.leasehold(["run", "daily report", "--raw-name", "--", "touch", "ran"]).output().unwrap();
     assert_eq!(code(output.status), 0, "{output:?}");
-    assert!(place.path("ran").exists());
+    assert!(env.path("ran").exists());
 }
 
 #[test]
 fn variables_are_checked_like_flags() {
-    let place = Place::bare_sqlite();
+    let env = TestEnv::uninitialized_sqlite();
     for (name, value, expected, part) in [
         ("LEASEHOLD_TIMEOUT", "5", 64, "error[LH0003]: LEASEHOLD_TIMEOUT: missing unit: write 5s"),
         ("LEASEHOLD_SCOPE", "world", 64, "error[LH0005]: LEASEHOLD_SCOPE: "),
         ("LEASEHOLD_STORE", "nowhere", 78, "(from environment LEASEHOLD_STORE)"),
         ("LEASEHOLD_CONFIG", "/nonexistent.toml", 78, "/nonexistent.toml"),
     ] {
-        let mut command = place.leasehold(["run", "a", "--", "touch", "ran"]);
+        let mut command = env.leasehold(["run", "a", "--", "touch", "ran"]);
         let output = command.env(name, value).output().unwrap();
         assert_eq!(code(output.status), expected, "{output:?}");
         assert!(stderr(&output).contains(part), "{output:?}");
     }
-    let mut command = place.leasehold(["run", "a", "--ttl", "2", "--", "touch", "ran"]);
+    let mut command = env.leasehold(["run", "a", "--ttl", "2", "--", "touch", "ran"]);
     let output = command.env("LEASEHOLD_JSON", "1").output().unwrap();
     assert!(stderr(&output).starts_with(r#"{"error":"#), "{output:?}");
-    assert!(!place.path("ran").exists());
+    assert!(!env.path("ran").exists());
 }
 
 #[test]
-fn no_password_is_ever_shown() {
-    let place = Place::bare_sqlite();
+fn passwords_are_never_printed() {
+    let env = TestEnv::uninitialized_sqlite();
     for store in
         ["redis://me:hunter2@h", "redis://me:hunter2@h?x=1", "nope://me:hunter2@h", "redis:me:hunter2@h"]
     {
-        for words in [&["run", "a", "--", "true"][..], &["config", "show", "--origin"], &[]] {
-            let mut command = place.leasehold(words);
+        for args in [&["run", "a", "--", "true"][..], &["config", "show", "--origin"], &[]] {
+            let mut command = env.leasehold(args);
             let output = command.args([] as [&str; 0]).env("LEASEHOLD_STORE", store).output().unwrap();
-            assert!(!format!("{output:?}").contains("hunter2"), "{words:?} {store}: {output:?}");
+            assert!(!format!("{output:?}").contains("hunter2"), "{args:?} {store}: {output:?}");
         }
     }
 }

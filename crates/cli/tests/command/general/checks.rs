@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::test_env::stdout;
 
 #[test]
-fn each_check_has_a_test_for_the_file_and_for_servers() {
+fn every_check_has_tests_for_files_and_servers() {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/checks.md")).unwrap();
     let documented: BTreeSet<u8> =
         page.lines().filter_map(|row| row.split('|').nth(1)?.trim().parse().ok()).collect();

@@ -14,7 +14,7 @@ use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use tonic::{Request, Response, Status};
 
-use crate::test_env::{PROMPTLY, Place, code, stderr, stdout, timed};
+use crate::test_env::{MAX_DELAY, TestEnv, code, stderr, stdout, timed};
 use crate::tools::has;
 
 /// A trace collector on its own port, which runs until the test process exits.
@@ -53,14 +53,14 @@ impl Collector {
     }
 }
 
-fn attributes(of: &[KeyValue]) -> BTreeMap<String, String> {
+fn attributes(pairs: &[KeyValue]) -> BTreeMap<String, String> {
     let text = |value: &Value| match value {
         Value::StringValue(text) => text.clone(),
         Value::IntValue(number) => number.to_string(),
         other => format!("{other:?}"),
     };
     let value = |pair: &KeyValue| pair.value.as_ref()?.value.as_ref().map(text);
-    of.iter().map(|pair| (pair.key.clone(), value(pair).unwrap_or_default())).collect()
+    pairs.iter().map(|pair| (pair.key.clone(), value(pair).unwrap_or_default())).collect()
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -68,12 +68,11 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn a_run_is_a_span_between_its_caller_and_its_command() {
-    let place = Place::sqlite();
+fn run_span_links_the_caller_and_the_command() {
+    let env = TestEnv::sqlite();
     let (collector, address) = Collector::start();
     let (trace, caller) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
-    let mut run =
-        place.leasehold(["run", "demo", "--", "sh", "-c", "echo $TRACEPARENT $LEASE_TOKEN; exit 3"]);
+    let mut run = env.leasehold(["run", "demo", "--", "sh", "-c", "echo $TRACEPARENT $LEASE_TOKEN; exit 3"]);
     run.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{address}"));
     run.env("OTEL_RESOURCE_ATTRIBUTES", "deployment.environment=test");
     let output = run.env("TRACEPARENT", format!("00-{trace}-{caller}-01")).output().unwrap();
@@ -85,50 +84,50 @@ fn a_run_is_a_span_between_its_caller_and_its_command() {
     assert_eq!(resource["deployment.environment"], "test");
     let spans = resources.iter().flat_map(|resource| &resource.scope_spans).flat_map(|scope| &scope.spans);
     let spans: BTreeMap<_, _> = spans.map(|span| (span.name.as_str(), span)).collect();
-    let ours = spans["run under a lock"];
-    assert_eq!((hex(&ours.trace_id).as_str(), hex(&ours.parent_span_id).as_str()), (trace, caller));
-    let told = stdout(&output);
-    let (parent, token) = told.trim().split_once(' ').unwrap();
-    assert_eq!(parent, format!("00-{trace}-{}-01", hex(&ours.span_id)));
-    let said = attributes(&ours.attributes);
+    let run_span = spans["run under a lock"];
+    assert_eq!((hex(&run_span.trace_id).as_str(), hex(&run_span.parent_span_id).as_str()), (trace, caller));
+    let text = stdout(&output);
+    let (parent, token) = text.trim().split_once(' ').unwrap();
+    assert_eq!(parent, format!("00-{trace}-{}-01", hex(&run_span.span_id)));
+    let span_attributes = attributes(&run_span.attributes);
     for (key, value) in
         [("lease.name", "demo"), ("lease.token", token), ("outcome", "failed"), ("process.exit.code", "3")]
     {
-        assert_eq!(said.get(key).map(String::as_str), Some(value), "{key}: {said:?}");
+        assert_eq!(span_attributes.get(key).map(String::as_str), Some(value), "{key}: {span_attributes:?}");
     }
-    assert_eq!(ours.status.as_ref().map(|status| status.code), Some(2), "an error");
+    assert_eq!(run_span.status.as_ref().map(|status| status.code), Some(2), "expected the error status");
     for name in ["leasehold.acquire", "leasehold.lease"] {
-        assert_eq!(spans[name].parent_span_id, ours.span_id, "{name}");
+        assert_eq!(spans[name].parent_span_id, run_span.span_id, "{name}");
     }
 }
 
 #[test]
-fn a_collector_that_is_away_or_hangs_does_no_harm() {
-    let place = Place::sqlite();
+fn unreachable_or_silent_collector_is_harmless() {
+    let env = TestEnv::sqlite();
     // A collector that accepts connections and never responds.
-    let deaf = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    let gone = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
-    for address in [deaf.local_addr().unwrap(), gone] {
-        for (flag, told) in [("-q", false), ("-v", true)] {
-            let mut run = place.leasehold([flag, "run", "demo", "--", "true"]);
+    let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let closed = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
+    for address in [silent.local_addr().unwrap(), closed] {
+        for (flag, warns) in [("-q", false), ("-v", true)] {
+            let mut run = env.leasehold([flag, "run", "demo", "--", "true"]);
             run.env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", format!("http://{address}"));
             let (output, took) = timed(|| run.output().unwrap());
             assert_eq!(code(output.status), 0, "{output:?}");
-            assert_eq!(stderr(&output).contains("leasehold: traces were lost: "), told, "{output:?}");
-            assert!(took < PROMPTLY, "{address}: {took:?}");
+            assert_eq!(stderr(&output).contains("leasehold: traces were lost: "), warns, "{output:?}");
+            assert!(took < MAX_DELAY, "{address}: {took:?}");
         }
     }
 }
 
 #[test]
-fn without_a_collector_nothing_is_started() {
+fn exporter_starts_only_with_an_endpoint() {
     if !has("ps") {
         return;
     }
-    let place = Place::sqlite();
+    let env = TestEnv::sqlite();
     let threads = |variable: &str| {
         let script = "ps -L -o comm= -p $(ps -o ppid= -p $PPID) || exit 99";
-        let mut run = place.leasehold(["run", "demo", "--", "sh", "-c", script]);
+        let mut run = env.leasehold(["run", "demo", "--", "sh", "-c", script]);
         run.env(variable, "http://127.0.0.1:1").env("TRACEPARENT", "theirs");
         stdout(&run.output().unwrap())
     };

@@ -39,7 +39,7 @@ fn a_marker_or_pause_in_a_newer_format_stops_the_job() {
 }
 
 #[test]
-fn a_good_run_under_one_prefix_does_not_silence_the_alarm_of_another() {
+fn overdue_is_tracked_per_prefix() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
     let run = |prefix: &str, command: &str| {
         let store = format!("{}?prefix={prefix}", fixture.url());

@@ -6,12 +6,12 @@ use std::time::Duration;
 use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::redis::Redis;
 
-use crate::any_store::lease_loss::{DEAF, TTL, right_after_a_renewal, was_dead_in_time};
-use crate::test_env::{PROMPTLY, Place, Running, code, stderr, timed, until};
+use crate::any_store::lease_loss::{IGNORES_SIGTERM, TTL, assert_killed_before, inject_after_renewal};
+use crate::test_env::{MAX_DELAY, Running, TestEnv, code, stderr, timed, wait_until};
 
 /// Starts a proxy in front of the test's Redis server. Returns the proxy and its URL.
-fn network(place: &Place) -> (Proxy, String) {
-    let proxy = Proxy::start(place.redis_store().server().address(), 1).unwrap();
+fn network(env: &TestEnv) -> (Proxy, String) {
+    let proxy = Proxy::start(env.redis_store().server().address(), 1).unwrap();
     let url = format!("redis://{}", proxy.address());
     (proxy, url)
 }
@@ -21,38 +21,38 @@ const UNTIL_DONE: &str = "until [ -e done ]; do sleep 0.02; done; exit 8";
 
 /// The server stays responsive but rejects every renewal.
 #[test]
-fn check_11_a_server_that_refuses_to_renew_is_a_store_that_is_gone() {
-    for (words, why) in [
+fn check_11_rejected_renewals_stop_the_command() {
+    for (args, reason) in [
         (&["REPLICAOF", "127.0.0.1", "1"][..], "replica"),
         (&["ACL", "SETUSER", "default", "-eval", "-evalsha"], "the user lacks a required permission"),
     ] {
-        let Some(place) = Place::redis() else { return };
-        let holder = place.start(&TTL, DEAF);
-        let (answer, expires) = right_after_a_renewal(&place, || place.redis_store().ask(words));
-        assert_eq!(answer, "+OK\r\n", "{words:?}");
+        let Some(env) = TestEnv::redis() else { return };
+        let holder = env.start(&TTL, IGNORES_SIGTERM);
+        let (reply, expires) = inject_after_renewal(&env, || env.redis_store().ask(args));
+        assert_eq!(reply, "+OK\r\n", "{args:?}");
         let output = holder.output();
-        was_dead_in_time(&place, &output, expires);
-        assert!(stderr(&output).contains(why), "{output:?}");
+        assert_killed_before(&env, &output, expires);
+        assert!(stderr(&output).contains(reason), "{output:?}");
     }
 }
 
 #[test]
-fn what_an_administrator_may_do_at_any_time_changes_nothing() {
-    let Some(place) = Place::redis() else { return };
-    let holder = place.start(&["--ttl", "6s"], UNTIL_DONE);
-    let waiter = Running::of(place.leasehold(["run", "demo", "-w60s", "--", "true"]));
-    let waits = || place.status("demo")["waiters"].as_array().unwrap().len() == 1;
-    until("it stands in line", waits);
-    for words in [
+fn script_flush_and_client_kill_are_harmless() {
+    let Some(env) = TestEnv::redis() else { return };
+    let holder = env.start(&["--ttl", "6s"], UNTIL_DONE);
+    let waiter = Running::spawn(env.leasehold(["run", "demo", "-w60s", "--", "true"]));
+    let is_queued = || env.waiters("demo") == 1;
+    wait_until("the waiter is queued", is_queued);
+    for args in [
         &["SCRIPT", "FLUSH"][..],
         &["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"],
         &["CLIENT", "KILL", "TYPE", "pubsub"],
     ] {
-        place.redis_store().ask(words);
-        place.until_renewed("demo");
-        assert!(waits(), "{words:?}");
+        env.redis_store().ask(args);
+        env.wait_for_renewal("demo");
+        assert!(is_queued(), "{args:?}");
     }
-    place.write("done", "");
+    env.write("done", "");
     let output = holder.output();
     assert_eq!(code(output.status), 8, "{output:?}");
     let output = waiter.output();
@@ -61,110 +61,110 @@ fn what_an_administrator_may_do_at_any_time_changes_nothing() {
 
 /// Simulates a firewall that has lost its connection state.
 #[test]
-fn check_12_a_connection_that_is_silent_for_good_is_replaced_in_time() {
-    let Some(place) = Place::redis() else { return };
-    let (network, url) = network(&place);
+fn check_12_silent_connection_is_replaced() {
+    let Some(env) = TestEnv::redis() else { return };
+    let (network, url) = network(&env);
     // The renewal at 2 s times out after 1 s, and the retry soon after 3 s succeeds. SIGTERM is due at 3.8 s,
     // so there is no time to wait for a second response.
     let url = format!("{url}?timeout=1s");
     let flags = ["-s", &url, "--ttl", "6s", "--grace", "2s"];
-    let holder = place.start(&flags, UNTIL_DONE);
-    place.until_renewed("demo");
+    let holder = env.start(&flags, UNTIL_DONE);
+    env.wait_for_renewal("demo");
     network.set(Mode::FreezeOld);
-    place.until_renewed("demo");
-    place.until_renewed("demo");
-    place.write("done", "");
+    env.wait_for_renewal("demo");
+    env.wait_for_renewal("demo");
+    env.write("done", "");
     let output = holder.output();
     assert_eq!(code(output.status), 8, "{output:?}");
-    assert!(place.is_free("demo"), "it was given back over the new connection");
+    assert!(env.is_free("demo"), "the release must use the new connection");
 }
 
 #[test]
-fn a_network_that_comes_back_in_time_changes_nothing() {
-    let Some(place) = Place::redis() else { return };
-    let (network, url) = network(&place);
-    let holder = place.start(&["-s", &url, "--ttl", "6s", "--grace", "500ms"], UNTIL_DONE);
-    let ((), expires) = right_after_a_renewal(&place, || network.set(Mode::Freeze));
-    until("half of the lease is gone", || place.left("demo") < Duration::from_secs(3));
+fn short_network_outage_is_harmless() {
+    let Some(env) = TestEnv::redis() else { return };
+    let (network, url) = network(&env);
+    let holder = env.start(&["-s", &url, "--ttl", "6s", "--grace", "500ms"], UNTIL_DONE);
+    let ((), expires) = inject_after_renewal(&env, || network.set(Mode::Freeze));
+    wait_until("half of the lease is gone", || env.remaining("demo") < Duration::from_secs(3));
     network.set(Mode::Pass);
-    until("it is renewed", || place.is_renewed(Some(expires), place.ends("demo")));
+    wait_until("the lease is renewed", || env.is_renewed(Some(expires), env.expires_at("demo")));
     // The client reconnects after the connection is cut.
     network.cut();
-    place.until_renewed("demo");
-    place.write("done", "");
+    env.wait_for_renewal("demo");
+    env.write("done", "");
     let output = holder.output();
     assert_eq!(code(output.status), 8, "{output:?}");
 }
 
 #[test]
-fn check_13_a_server_that_comes_back_without_its_data_has_no_lease_and_the_command_is_told_at_once() {
-    let Some(mut place) = Place::redis() else { return };
-    let script = "trap 'echo term >> heard' TERM; while :; do sleep 0.02; done";
-    let holder = place.start(&["--ttl", "6s"], script);
-    let token = place.status("demo")["token"].as_u64().unwrap();
-    place.until_renewed("demo");
+fn check_13_restart_without_data_stops_the_command() {
+    let Some(mut env) = TestEnv::redis() else { return };
+    let script = "trap 'echo term >> received' TERM; while :; do sleep 0.02; done";
+    let holder = env.start(&["--ttl", "6s"], script);
+    let token = env.status("demo")["token"].as_u64().unwrap();
+    env.wait_for_renewal("demo");
     let ((), took) = timed(|| {
-        place.restart_redis();
-        until("TERM arrives", || !place.read("heard").is_empty());
+        env.restart_redis();
+        wait_until("TERM arrives", || !env.read("received").is_empty());
     });
-    assert!(took < PROMPTLY, "{took:?}");
+    assert!(took < MAX_DELAY, "{took:?}");
     let output = holder.output();
     assert_eq!(code(output.status), 79, "{output:?}");
     assert!(stderr(&output).contains("error[LH0031]: lost demo (token "), "{output:?}");
-    let output = place.leasehold(["run", "demo", "--", "sh", "-c", "echo $LEASE_TOKEN"]).output().unwrap();
+    let output = env.leasehold(["run", "demo", "--", "sh", "-c", "echo $LEASE_TOKEN"]).output().unwrap();
     let next: u64 = String::from_utf8_lossy(&output.stdout).trim().parse().unwrap();
-    assert!(next > token, "{next} after {token}: the server had forgotten its counter");
+    assert!(next > token, "{next} after {token}: tokens must rise after data loss");
 }
 
 #[test]
-fn a_server_that_comes_back_with_its_data_changes_nothing() {
-    let Some(mut place) =
-        Place::redis_with(Redis::default().line("appendonly yes").line("appendfsync always"))
+fn restart_with_data_is_harmless() {
+    let Some(mut env) =
+        TestEnv::redis_with(Redis::default().line("appendonly yes").line("appendfsync always"))
     else {
         return;
     };
-    let holder = place.start(&["--ttl", "6s"], UNTIL_DONE);
-    let token = place.status("demo")["token"].clone();
-    place.until_renewed("demo");
-    place.restart_redis();
-    place.until_renewed("demo");
-    assert_eq!(place.status("demo")["token"], token);
-    place.write("done", "");
+    let holder = env.start(&["--ttl", "6s"], UNTIL_DONE);
+    let token = env.status("demo")["token"].clone();
+    env.wait_for_renewal("demo");
+    env.restart_redis();
+    env.wait_for_renewal("demo");
+    assert_eq!(env.status("demo")["token"], token);
+    env.write("done", "");
     let output = holder.output();
     assert_eq!(code(output.status), 8, "{output:?}");
 }
 
 #[test]
-fn who_waits_in_line_sees_it_through() {
-    let Some(place) = Place::redis_with(Redis::default().line("appendonly yes").line("appendfsync always"))
+fn waiter_survives_connection_faults() {
+    let Some(env) = TestEnv::redis_with(Redis::default().line("appendonly yes").line("appendfsync always"))
     else {
         return;
     };
-    let (network, url) = network(&place);
-    let holder = place.start(&["--ttl", "10s"], UNTIL_DONE);
-    let waiter = Running::of(place.leasehold(["run", "demo", "-s", &url, "-w60s", "--", "true"]));
-    let waits = || place.status("demo")["waiters"].as_array().unwrap().len() == 1;
-    until("it stands in line", waits);
+    let (network, url) = network(&env);
+    let holder = env.start(&["--ttl", "10s"], UNTIL_DONE);
+    let waiter = Running::spawn(env.leasehold(["run", "demo", "-s", &url, "-w60s", "--", "true"]));
+    let is_queued = || env.waiters("demo") == 1;
+    wait_until("the waiter is queued", is_queued);
     network.cut();
-    until("it stands in line again", waits);
+    wait_until("the waiter is queued again", is_queued);
     // Drops any notification sent to the waiter.
     network.set(Mode::FreezeOld);
-    place.write("done", "");
+    env.write("done", "");
     assert_eq!(code(holder.output().status), 8);
     let output = waiter.output();
     assert_eq!(code(output.status), 0, "{output:?}");
-    assert!(place.is_free("demo"));
+    assert!(env.is_free("demo"));
 }
 
 #[test]
-fn check_06_what_cannot_be_given_back_does_not_keep_run_for_ever() {
-    let Some(place) = Place::redis() else { return };
-    let holder = place.start(&["--ttl", "3s"], "trap 'exit 4' TERM; while :; do sleep 0.02; done");
-    let _blocked = place.store.block();
+fn check_06_failed_release_does_not_hang() {
+    let Some(env) = TestEnv::redis() else { return };
+    let holder = env.start(&["--ttl", "3s"], "trap 'exit 4' TERM; while :; do sleep 0.02; done");
+    let _blocked = env.store.block();
     let (output, took) = timed(|| {
         holder.signal("TERM");
         holder.output()
     });
-    assert_eq!(code(output.status), 4, "the command's own end: {output:?}");
-    assert!(took < PROMPTLY, "{took:?}");
+    assert_eq!(code(output.status), 4, "expected the command's exit code: {output:?}");
+    assert!(took < MAX_DELAY, "{took:?}");
 }

@@ -5,18 +5,18 @@ use std::path::Path;
 use leasehold_harness::servers::redis::Redis;
 
 use crate::any_store::guard::guard_of;
-use crate::any_store::kill_points::{Cleared, inhabitants};
-use crate::test_env::{Place, Running, code, on_a_terminal, stdout, until};
+use crate::any_store::kill_points::{KillOnDrop, test_processes};
+use crate::test_env::{Running, TestEnv, code, spawn_in_terminal, stdout, wait_until};
 use crate::tools::has;
 
 const SECRET: &str = "hunter2-and-no-other-word";
 
-fn place() -> Option<Place> {
-    Place::redis_with(Redis::default().line(format!("user locks on >{SECRET} ~* &* +@all")))
+fn start_server() -> Option<TestEnv> {
+    TestEnv::redis_with(Redis::default().line(format!("user locks on >{SECRET} ~* &* +@all")))
 }
 
-fn url(place: &Place) -> String {
-    format!("redis://locks:{SECRET}@{}", place.redis_store().server().address())
+fn url(env: &TestEnv) -> String {
+    format!("redis://locks:{SECRET}@{}", env.redis_store().server().address())
 }
 
 /// Returns a process's command line, which every user can read.
@@ -25,8 +25,8 @@ fn arguments(pid: u32) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn tell_nothing(place: &Place) {
-    let pids = inhabitants(place);
+fn assert_no_secret_in_arguments(env: &TestEnv) {
+    let pids = test_processes(env);
     assert!(!pids.is_empty());
     for pid in pids {
         let arguments = arguments(pid);
@@ -35,25 +35,25 @@ fn tell_nothing(place: &Place) {
 }
 
 #[test]
-fn a_password_is_never_shown() {
-    let Some(place) = place() else { return };
-    let _cleared = Cleared(&place);
+fn password_is_never_shown() {
+    let Some(env) = start_server() else { return };
+    let _cleanup = KillOnDrop(&env);
     let script = "env | grep ^LEASE_ > facts; echo up > up; until [ -e done ]; do sleep 0.02; done";
-    let words = ["run", "demo", "-vv", "--once", "k", "--report", "report.json", "--", "sh", "-c", script];
-    let mut run = place.leasehold(words);
-    run.env("LEASEHOLD_STORE", url(&place));
-    let running = Running::of(run);
-    until("the command has started", || place.read("up") == "up\n");
+    let args = ["run", "demo", "-vv", "--once", "k", "--report", "report.json", "--", "sh", "-c", script];
+    let mut run = env.leasehold(args);
+    run.env("LEASEHOLD_STORE", url(&env));
+    let running = Running::spawn(run);
+    wait_until("the command has started", || env.read("up") == "up\n");
     assert!(guard_of(&running).is_some());
-    tell_nothing(&place);
-    let ask = |words: &[&str], exit: i32| {
-        let mut command = place.leasehold(words);
-        let output = command.env("LEASEHOLD_STORE", url(&place)).output().unwrap();
-        assert_eq!(code(output.status), exit, "{words:?}: {output:?}");
-        assert!(!format!("{output:?}").contains(SECRET), "{words:?}: {output:?}");
+    assert_no_secret_in_arguments(&env);
+    let run_checked = |args: &[&str], exit: i32| {
+        let mut command = env.leasehold(args);
+        let output = command.env("LEASEHOLD_STORE", url(&env)).output().unwrap();
+        assert_eq!(code(output.status), exit, "{args:?}: {output:?}");
+        assert!(!format!("{output:?}").contains(SECRET), "{args:?}: {output:?}");
         stdout(&output)
     };
-    for words in [
+    for args in [
         &["status", "demo"][..],
         &["status", "demo", "--json", "-vv"],
         &["list", "-v"],
@@ -65,28 +65,28 @@ fn a_password_is_never_shown() {
         &["run", "demo", "-vv", "--", "true"],
         &[],
     ] {
-        assert!(!ask(words, 0).contains("locks:hunter"), "{words:?}");
+        assert!(!run_checked(args, 0).contains("locks:hunter"), "{args:?}");
     }
-    ask(&["run", "demo", "--busy", "fail", "-vv", "--json", "--", "true"], 75);
-    ask(&["try", "demo", "-v"], 75);
-    ask(&["break", "demo", "--token", "1", "--yes"], 75);
-    place.write("done", "");
+    run_checked(&["run", "demo", "--busy", "fail", "-vv", "--json", "--", "true"], 75);
+    run_checked(&["try", "demo", "-v"], 75);
+    run_checked(&["break", "demo", "--token", "1", "--yes"], 75);
+    env.write("done", "");
     let output = running.output();
     assert_eq!(code(output.status), 0, "{output:?}");
     assert!(!format!("{output:?}").contains(SECRET), "{output:?}");
     for file in ["facts", "report.json"] {
-        let text = place.read(file);
+        let text = env.read(file);
         assert!(!text.is_empty() && !text.contains(SECRET), "{file}: {text}");
     }
     // Every user of the store can read the stored data.
-    let kept = place.redis_store().ask(&["EVAL", KEPT, "0"]);
-    assert!(kept.len() > 20 && !kept.contains("hunter2"), "{kept}");
-    let log = place.redis_store().server().log();
+    let stored = env.redis_store().ask(&["EVAL", DUMP_ALL, "0"]);
+    assert!(stored.len() > 20 && !stored.contains("hunter2"), "{stored}");
+    let log = env.redis_store().server().log();
     assert!(!log.contains(SECRET), "{log}");
 }
 
 /// A Lua script that returns all keys and their contents as one string.
-const KEPT: &str = "local all = {} for _, key in ipairs(redis.call('KEYS', '*')) do \
+const DUMP_ALL: &str = "local all = {} for _, key in ipairs(redis.call('KEYS', '*')) do \
     all[#all + 1] = key local kind = redis.call('TYPE', key)['ok'] \
     if kind == 'string' then all[#all + 1] = redis.call('GET', key) end \
     if kind == 'hash' then for _, part in ipairs(redis.call('HGETALL', key)) do all[#all + 1] = part end end \
@@ -95,52 +95,53 @@ const KEPT: &str = "local all = {} for _, key in ipairs(redis.call('KEYS', '*'))
 /// A password passed as an argument is visible in that process, but must not appear in its children's
 /// arguments.
 #[test]
-fn what_was_given_as_an_argument_is_not_passed_on_as_one() {
-    let Some(place) = place() else { return };
-    let _cleared = Cleared(&place);
-    let url = url(&place);
-    let holder = place.start(&["-s", &url], "until [ -e done ]; do sleep 0.02; done");
-    let shows =
-        || inhabitants(&place).into_iter().filter(|pid| arguments(*pid).contains(SECRET)).collect::<Vec<_>>();
-    assert_eq!(shows(), [holder.pid()]);
+fn password_argument_is_not_passed_to_children() {
+    let Some(env) = start_server() else { return };
+    let _cleanup = KillOnDrop(&env);
+    let url = url(&env);
+    let holder = env.start(&["-s", &url], "until [ -e done ]; do sleep 0.02; done");
+    let exposing_pids = || {
+        test_processes(&env).into_iter().filter(|pid| arguments(*pid).contains(SECRET)).collect::<Vec<_>>()
+    };
+    assert_eq!(exposing_pids(), [holder.pid()]);
     let mut sleep = std::process::Command::new("sleep");
     sleep.arg("60");
-    let script = Running::of(sleep);
+    let script = Running::spawn(sleep);
     let pid = script.pid().to_string();
-    let output = place.leasehold(["acquire", "other", "-s", &url, "--while-pid", &pid]).output().unwrap();
+    let output = env.leasehold(["acquire", "other", "-s", &url, "--while-pid", &pid]).output().unwrap();
     assert_eq!(code(output.status), 0, "{output:?}");
-    assert!(inhabitants(&place).iter().any(|pid| arguments(*pid).contains("keeper")));
-    assert_eq!(shows(), [holder.pid()], "the renewer shows it");
+    assert!(test_processes(&env).iter().any(|pid| arguments(*pid).contains("keeper")));
+    assert_eq!(exposing_pids(), [holder.pid()], "the renewer's arguments contain the password");
     if has("script") {
         // At a terminal, a child process waits in the queue on behalf of `run`.
         let line = format!("exec {} run demo -w60s -s \"$URL\" -- true", crate::test_env::BINARY);
-        let mut waiter = on_a_terminal(&place, &format!("URL='{url}'; {line}"));
-        until("it stands in line", || {
-            inhabitants(&place).iter().any(|pid| {
+        let mut waiter = spawn_in_terminal(&env, &format!("URL='{url}'; {line}"));
+        wait_until("the waiter is queued", || {
+            test_processes(&env).iter().any(|pid| {
                 let comm = std::fs::read_to_string(Path::new("/proc").join(pid.to_string()).join("comm"));
                 comm.is_ok_and(|comm| comm == "leasehold-queue\n")
             })
         });
-        for pid in inhabitants(&place) {
+        for pid in test_processes(&env) {
             let comm = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-            let gave_it = arguments(pid).contains("-s\0") || arguments(pid).contains("URL=");
-            assert!(gave_it || !arguments(pid).contains(SECRET), "{comm}: {:?}", arguments(pid));
+            let was_given_url = arguments(pid).contains("-s\0") || arguments(pid).contains("URL=");
+            assert!(was_given_url || !arguments(pid).contains(SECRET), "{comm}: {:?}", arguments(pid));
         }
-        place.write("done", "");
-        until("its turn came", || !waiter.is_running());
-        assert!(!place.read("typescript").lines().skip(1).any(|line| line.contains(SECRET)));
+        env.write("done", "");
+        wait_until("the waiter has run", || !waiter.is_running());
+        assert!(!env.read("typescript").lines().skip(1).any(|line| line.contains(SECRET)));
     }
-    place.write("done", "");
+    env.write("done", "");
     assert_eq!(code(holder.output().status), 0);
 }
 
 #[test]
-fn a_password_in_a_file_is_in_no_environment_either() {
-    let Some(place) = place() else { return };
-    let _cleared = Cleared(&place);
-    let file = place.write("password", &format!("{SECRET}\n"));
-    let address = place.redis_store().server().address();
-    place.write(
+fn password_file_stays_out_of_the_environment() {
+    let Some(env) = start_server() else { return };
+    let _cleanup = KillOnDrop(&env);
+    let file = env.write("password", &format!("{SECRET}\n"));
+    let address = env.redis_store().server().address();
+    env.write(
         ".config/leasehold/config.toml",
         &format!(
             "store = 'main'\n[stores.main]\nurl = 'redis://locks@{address}?password_file={}'\n",
@@ -148,15 +149,15 @@ fn a_password_in_a_file_is_in_no_environment_either() {
         ),
     );
     let script = "echo up > up; until [ -e done ]; do sleep 0.02; done";
-    let mut run = place.leasehold(["run", "demo", "--", "sh", "-c", script]);
+    let mut run = env.leasehold(["run", "demo", "--", "sh", "-c", script]);
     run.env_remove("LEASEHOLD_STORE");
-    let running = Running::of(run);
-    until("the command has started", || place.read("up") == "up\n");
-    tell_nothing(&place);
-    for pid in inhabitants(&place) {
+    let running = Running::spawn(run);
+    wait_until("the command has started", || env.read("up") == "up\n");
+    assert_no_secret_in_arguments(&env);
+    for pid in test_processes(&env) {
         let bytes = std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
         assert!(!String::from_utf8_lossy(&bytes).contains(SECRET), "{}", arguments(pid));
     }
-    place.write("done", "");
+    env.write("done", "");
     assert_eq!(code(running.output().status), 0);
 }

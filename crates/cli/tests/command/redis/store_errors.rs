@@ -9,10 +9,10 @@ use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_harness::servers::redis::Redis;
 
 use crate::any_store::store_errors::run;
-use crate::test_env::{PROMPTLY, Place, code, stderr, timed};
+use crate::test_env::{MAX_DELAY, TestEnv, code, stderr, timed};
 
 /// Asserts the exit code and error message, and that the command did not run.
-fn was_refused(place: &Place, output: &Output, exit: i32, parts: &[&str]) {
+fn assert_refused(env: &TestEnv, output: &Output, exit: i32, parts: &[&str]) {
     let text = stderr(output);
     assert_eq!(code(output.status), exit, "{text}");
     assert!(text.starts_with("error[LH"), "{text}");
@@ -20,73 +20,73 @@ fn was_refused(place: &Place, output: &Output, exit: i32, parts: &[&str]) {
         assert!(text.contains(part), "{part:?} is missing in {text}");
     }
     assert!(!text.contains("hunter"), "{text}");
-    assert!(!place.path("ran").exists(), "it was run: {text}");
+    assert!(!env.path("ran").exists(), "the command ran: {text}");
 }
 
 #[test]
-fn check_14_a_server_that_refuses_is_told_of_by_its_own_words_within_the_timeout() {
-    let Some(place) = Place::redis() else { return };
-    let (output, took) = timed(|| run(&place, &place.store.absent_url(), &["--timeout", "1s"]));
-    was_refused(&place, &output, 69, &["Connection refused", "--store-down skip|run"]);
-    assert!(took < PROMPTLY, "{took:?}");
+fn check_14_refused_connection_is_reported() {
+    let Some(env) = TestEnv::redis() else { return };
+    let (output, took) = timed(|| run(&env, &env.store.absent_url(), &["--timeout", "1s"]));
+    assert_refused(&env, &output, 69, &["Connection refused", "--store-down skip|run"]);
+    assert!(took < MAX_DELAY, "{took:?}");
 }
 
 #[test]
-fn check_14_a_network_that_swallows_all_is_told_within_the_timeout_and_asked_otherwise_goes_on() {
-    let Some(place) = Place::redis() else { return };
-    let network = Proxy::start(place.redis_store().server().address(), 1).unwrap();
+fn check_14_network_faults_follow_the_store_down_policy() {
+    let Some(env) = TestEnv::redis() else { return };
+    let network = Proxy::start(env.redis_store().server().address(), 1).unwrap();
     let url = format!("redis://{}", network.address());
     for mode in [Mode::Freeze, Mode::Refuse, Mode::EatReplies] {
         network.set(mode);
-        let (output, took) = timed(|| run(&place, &url, &["--timeout", "1s"]));
-        was_refused(&place, &output, 69, &["error[LH0101]: "]);
-        assert!(took < PROMPTLY, "{mode:?}: {took:?}");
+        let (output, took) = timed(|| run(&env, &url, &["--timeout", "1s"]));
+        assert_refused(&env, &output, 69, &["error[LH0101]: "]);
+        assert!(took < MAX_DELAY, "{mode:?}: {took:?}");
     }
     network.set(Mode::Freeze);
-    let output = run(&place, &url, &["--timeout", "1s", "--store-down", "skip"]);
+    let output = run(&env, &url, &["--timeout", "1s", "--store-down", "skip"]);
     assert_eq!((code(output.status), output.stderr.len()), (0, 0), "{output:?}");
-    assert!(!place.path("ran").exists());
-    let output = run(&place, &url, &["--timeout", "1s", "--store-down", "run"]);
+    assert!(!env.path("ran").exists());
+    let output = run(&env, &url, &["--timeout", "1s", "--store-down", "run"]);
     assert_eq!(code(output.status), 0, "{output:?}");
     assert!(stderr(&output).contains("WITHOUT A LOCK"), "{output:?}");
-    assert!(place.path("ran").exists());
+    assert!(env.path("ran").exists());
     // The delayed requests arrive now, and must leave no holder or waiter.
     network.set(Mode::Pass);
-    assert!(place.is_free("demo"));
+    assert!(env.is_free("demo"));
 }
 
 /// A client that is denied access must fail under every `--store-down` policy.
-const OTHERWISE: [&[&str]; 3] = [&[], &["--store-down", "run"], &["--store-down", "skip"]];
+const STORE_DOWN_POLICIES: [&[&str]; 3] = [&[], &["--store-down", "run"], &["--store-down", "skip"]];
 
 #[test]
-fn check_14_a_login_that_is_refused_is_not_a_store_that_is_down() {
-    let Some(place) = Place::redis_with(Redis::default().line("requirepass hunter2")) else { return };
-    let address = place.redis_store().server().address();
-    for flags in OTHERWISE {
-        let output = run(&place, &place.url(), flags);
-        was_refused(&place, &output, 77, &["error[LH0103]: ", "requires a password", "password_file="]);
+fn check_14_refused_login_is_not_an_outage() {
+    let Some(env) = TestEnv::redis_with(Redis::default().line("requirepass hunter2")) else { return };
+    let address = env.redis_store().server().address();
+    for flags in STORE_DOWN_POLICIES {
+        let output = run(&env, &env.url(), flags);
+        assert_refused(&env, &output, 77, &["error[LH0103]: ", "requires a password", "password_file="]);
         for login in [":hunter3", "me:hunter2"] {
-            let output = run(&place, &format!("redis://{login}@{address}"), flags);
-            was_refused(&place, &output, 77, &["error[LH0103]: ", "password"]);
+            let output = run(&env, &format!("redis://{login}@{address}"), flags);
+            assert_refused(&env, &output, 77, &["error[LH0103]: ", "password"]);
         }
     }
-    let output = run(&place, &format!("redis://:hunter2@{address}"), &[]);
+    let output = run(&env, &format!("redis://:hunter2@{address}"), &[]);
     assert_eq!((code(output.status), output.stderr.len()), (0, 0), "{output:?}");
-    assert!(place.path("ran").exists());
+    assert!(env.path("ran").exists());
 }
 
 #[test]
-fn check_14_rights_that_are_missing_are_told() {
-    let Some(place) =
-        Place::redis_with(Redis::default().line("user poor on >hunter2 ~lock:* +@all -evalsha -eval"))
+fn check_14_missing_permissions_are_reported() {
+    let Some(env) =
+        TestEnv::redis_with(Redis::default().line("user poor on >hunter2 ~lock:* +@all -evalsha -eval"))
     else {
         return;
     };
-    let url = format!("redis://poor:hunter2@{}", place.redis_store().server().address());
-    for flags in OTHERWISE {
-        was_refused(
-            &place,
-            &run(&place, &url, flags),
+    let url = format!("redis://poor:hunter2@{}", env.redis_store().server().address());
+    for flags in STORE_DOWN_POLICIES {
+        assert_refused(
+            &env,
+            &run(&env, &url, flags),
             77,
             &["lacks a required permission", "minimum permissions"],
         );
@@ -94,15 +94,15 @@ fn check_14_rights_that_are_missing_are_told() {
 }
 
 #[test]
-fn check_14_a_replica_is_told_from_its_master() {
-    let Some(master) = Place::redis() else { return };
+fn check_14_replica_is_refused() {
+    let Some(master) = TestEnv::redis() else { return };
     let port = master.redis_store().server().address().port();
-    let Some(place) = Place::redis_with(Redis::default().line(format!("replicaof 127.0.0.1 {port}"))) else {
+    let Some(env) = TestEnv::redis_with(Redis::default().line(format!("replicaof 127.0.0.1 {port}"))) else {
         return;
     };
-    let output = run(&place, &place.url(), &["--timeout", "1s"]);
-    was_refused(
-        &place,
+    let output = run(&env, &env.url(), &["--timeout", "1s"]);
+    assert_refused(
+        &env,
         &output,
         69,
         &[&format!("a replica of 127.0.0.1:{port}"), "use the master's address in the URL"],
@@ -110,45 +110,45 @@ fn check_14_a_replica_is_told_from_its_master() {
 }
 
 #[test]
-fn check_14_a_name_that_is_something_else_is_left_alone() {
-    let Some(place) = Place::redis() else { return };
-    for (kind, words) in
+fn check_14_key_of_another_type_is_left_alone() {
+    let Some(env) = TestEnv::redis() else { return };
+    for (kind, args) in
         [("a hash", &["HSET", "lock:demo", "a", "b"][..]), ("a list", &["RPUSH", "lock:demo", "a"])]
     {
-        place.redis_store().ask(&["DEL", "lock:demo"]);
-        place.redis_store().ask(words);
-        for flags in OTHERWISE {
-            was_refused(&place, &run(&place, &place.url(), flags), 76, &["the key lock:demo is ", kind]);
+        env.redis_store().ask(&["DEL", "lock:demo"]);
+        env.redis_store().ask(args);
+        for flags in STORE_DOWN_POLICIES {
+            assert_refused(&env, &run(&env, &env.url(), flags), 76, &["the key lock:demo is ", kind]);
         }
-        assert_eq!(place.redis_store().ask(&["EXISTS", "lock:demo"]), ":1\r\n");
+        assert_eq!(env.redis_store().ask(&["EXISTS", "lock:demo"]), ":1\r\n");
     }
     // A third-party client's lock counts as held.
-    place.redis_store().ask(&["DEL", "lock:demo"]);
-    place.redis_store().ask(&["SET", "lock:demo", "somebody", "PX", "60000"]);
-    let output = run(&place, &place.url(), &["--busy", "fail"]);
+    env.redis_store().ask(&["DEL", "lock:demo"]);
+    env.redis_store().ask(&["SET", "lock:demo", "somebody", "PX", "60000"]);
+    let output = run(&env, &env.url(), &["--busy", "fail"]);
     assert_eq!(code(output.status), 75, "{output:?}");
-    assert!(place.redis_store().ask(&["GET", "lock:demo"]).contains("somebody"));
-    assert!(!place.path("ran").exists());
+    assert!(env.redis_store().ask(&["GET", "lock:demo"]).contains("somebody"));
+    assert!(!env.path("ran").exists());
 }
 
 #[test]
-fn check_14_a_server_that_is_full_takes_no_new_lease_and_keeps_those_that_are_held() {
-    let Some(place) = Place::redis() else { return };
-    let holder = place.start(&["--ttl", "6s"], "until [ -e done ]; do sleep 0.02; done; exit 8");
-    place.redis_store().ask(&["CONFIG", "SET", "maxmemory", "1"]);
-    let words = ["run", "other", "--", "touch", "ran"];
-    was_refused(&place, &place.leasehold(words).output().unwrap(), 69, &["maxmemory"]);
+fn check_14_full_server_refuses_new_leases_but_renews() {
+    let Some(env) = TestEnv::redis() else { return };
+    let holder = env.start(&["--ttl", "6s"], "until [ -e done ]; do sleep 0.02; done; exit 8");
+    env.redis_store().ask(&["CONFIG", "SET", "maxmemory", "1"]);
+    let args = ["run", "other", "--", "touch", "ran"];
+    assert_refused(&env, &env.leasehold(args).output().unwrap(), 69, &["maxmemory"]);
     // Wait longer than the TTL.
-    (0..4).for_each(|_| place.until_renewed("demo"));
-    place.write("done", "");
+    (0..4).for_each(|_| env.wait_for_renewal("demo"));
+    env.write("done", "");
     let output = holder.output();
     assert_eq!(code(output.status), 8, "{output:?}");
-    assert!(place.is_free("demo"));
+    assert!(env.is_free("demo"));
 }
 
 #[test]
-fn check_14_what_is_no_redis_is_told_within_the_timeout() {
-    let Some(place) = Place::redis() else { return };
+fn check_14_non_redis_server_is_reported() {
+    let Some(env) = TestEnv::redis() else { return };
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("redis://{}", listener.local_addr().unwrap());
     // The thread is not joined; it ends with the test process.
@@ -159,16 +159,16 @@ fn check_14_what_is_no_redis_is_told_within_the_timeout() {
             let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n");
         }
     });
-    let (output, took) = timed(|| run(&place, &url, &["--timeout", "1s"]));
-    was_refused(&place, &output, 76, &["does not use the Redis protocol", "rediss://"]);
-    assert!(took < PROMPTLY, "{took:?}");
+    let (output, took) = timed(|| run(&env, &url, &["--timeout", "1s"]));
+    assert_refused(&env, &output, 76, &["does not use the Redis protocol", "rediss://"]);
+    assert!(took < MAX_DELAY, "{took:?}");
 }
 
 #[test]
-fn check_14_a_server_without_tls_is_told_to_who_wants_it() {
-    let Some(place) = Place::redis() else { return };
-    let url = format!("rediss://{}", place.redis_store().server().address());
-    let (output, took) = timed(|| run(&place, &url, &["--timeout", "1s"]));
-    was_refused(&place, &output, 69, &[]);
-    assert!(took < PROMPTLY, "{took:?}");
+fn check_14_tls_to_a_plain_server_fails() {
+    let Some(env) = TestEnv::redis() else { return };
+    let url = format!("rediss://{}", env.redis_store().server().address());
+    let (output, took) = timed(|| run(&env, &url, &["--timeout", "1s"]));
+    assert_refused(&env, &output, 69, &[]);
+    assert!(took < MAX_DELAY, "{took:?}");
 }

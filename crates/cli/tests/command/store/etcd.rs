@@ -7,12 +7,12 @@ use leasehold_harness::servers::Server;
 use leasehold_harness::servers::etcd::{Etcd, keys, remove};
 use leasehold_harness::words;
 
-use super::{Driver, Traits};
+use super::{Capabilities, Driver};
 
-pub(super) const TRAITS: Traits = Traits {
+pub(super) const CAPABILITIES: Capabilities = Capabilities {
     name: "etcd",
     start: |_| Ok(Box::new(Store(Etcd::default().start()?))),
-    shown: "etcd://127.0.0.1:",
+    display_prefix: "etcd://127.0.0.1:",
     is_server: true,
     has_ledger: true,
     resolution: Duration::from_secs(1),
@@ -41,37 +41,37 @@ impl Driver for Store {
         format!("{}/lock?timeout=2s", self.url())
     }
 
-    fn take_away(&self) {
-        let line = self.under("lock/").into_iter().filter(|(key, _)| !key.starts_with("lock/~"));
-        let taken = line.map(|(key, _)| remove(&self.0, &key).unwrap()).count();
-        assert!(taken > 0, "nobody holds anything");
+    fn delete_leases(&self) {
+        let entries = self.keys_under("lock/").into_iter().filter(|(key, _)| !key.starts_with("lock/~"));
+        let deleted = entries.map(|(key, _)| remove(&self.0, &key).unwrap()).count();
+        assert!(deleted > 0, "no lease is held");
     }
 
-    fn id(&self) -> String {
-        let (_, value) = self.under("lock/demo/").swap_remove(0);
+    fn claim_id(&self) -> String {
+        let (_, value) = self.keys_under("lock/demo/").swap_remove(0);
         let id = words::read(value.as_bytes()).unwrap().swap_remove(0);
         assert_eq!(id.len(), 32, "{value:?}");
         id
     }
 
     fn records(&self, name: &str) -> Vec<(String, String)> {
-        let all = self.under(&format!("lock/~record/{name}/")).into_iter();
+        let all = self.keys_under(&format!("lock/~record/{name}/")).into_iter();
         // Fields: kind, name, author, text.
-        let words = all.map(|(_, value)| words::read(value.as_bytes()).unwrap());
-        words.map(|words| (words[0].clone(), words[3].clone())).collect()
+        let fields = all.map(|(_, value)| words::read(value.as_bytes()).unwrap());
+        fields.map(|fields| (fields[0].clone(), fields[3].clone())).collect()
     }
 
     fn is_held_by(&self, pid: u32) -> bool {
-        let demo = self.under("lock/demo/").into_iter();
+        let demo = self.keys_under("lock/demo/").into_iter();
         // Fields: id, tenure, lock mode (two fields), TTL, held, renewals, pid.
-        demo.filter_map(|(_, value)| words::read(value.as_bytes())).any(|words| {
-            words.get(1).is_some_and(|tenure| tenure != "0") && words.get(7) == Some(&pid.to_string())
+        demo.filter_map(|(_, value)| words::read(value.as_bytes())).any(|fields| {
+            fields.get(1).is_some_and(|tenure| tenure != "0") && fields.get(7) == Some(&pid.to_string())
         })
     }
 }
 
 impl Store {
-    fn under(&self, prefix: &str) -> Vec<(String, String)> {
+    fn keys_under(&self, prefix: &str) -> Vec<(String, String)> {
         let all = keys(&self.0).unwrap().into_iter();
         all.filter(|(key, _)| key.starts_with(prefix)).collect()
     }

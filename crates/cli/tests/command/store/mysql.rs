@@ -6,12 +6,12 @@ use std::time::Duration;
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::mysql::{Mysqld, ask};
 
-use super::{Driver, Traits};
+use super::{Capabilities, Driver};
 
-pub(super) const MARIADB: Traits = Traits {
+pub(super) const MARIADB: Capabilities = Capabilities {
     name: "mariadb",
     start: |_| Ok(Box::new(Store(Mysqld::mariadb().start()?))),
-    shown: "mysql://127.0.0.1:",
+    display_prefix: "mysql://127.0.0.1:",
     is_server: true,
     has_ledger: true,
     resolution: Duration::from_millis(1),
@@ -21,8 +21,8 @@ pub(super) const MARIADB: Traits = Traits {
     release_calls: ["sendto(", "recvfrom("],
 };
 
-pub(super) const MYSQL: Traits =
-    Traits { name: "mysql", start: |_| Ok(Box::new(Store(Mysqld::mysql().start()?))), ..MARIADB };
+pub(super) const MYSQL: Capabilities =
+    Capabilities { name: "mysql", start: |_| Ok(Box::new(Store(Mysqld::mysql().start()?))), ..MARIADB };
 
 struct Store(Server);
 
@@ -36,8 +36,8 @@ impl Driver for Store {
     }
 
     fn other_url(&self) -> String {
-        let made = "CREATE DATABASE IF NOT EXISTS other; GRANT ALL ON other.* TO 'locks'@'127.0.0.1'";
-        ask(&self.0, made).unwrap();
+        let create = "CREATE DATABASE IF NOT EXISTS other; GRANT ALL ON other.* TO 'locks'@'127.0.0.1'";
+        ask(&self.0, create).unwrap();
         format!("mysql://locks@{}/other", self.0.address())
     }
 
@@ -45,12 +45,12 @@ impl Driver for Store {
         format!("{}?timeout=2s", self.url()).replace("mysql:", "mariadb:")
     }
 
-    fn take_away(&self) {
-        let taken = "DELETE FROM leasehold_claim; SELECT ROW_COUNT()";
-        assert_ne!(ask(&self.0, taken).unwrap(), "0", "nobody holds anything");
+    fn delete_leases(&self) {
+        let delete = "DELETE FROM leasehold_claim; SELECT ROW_COUNT()";
+        assert_ne!(ask(&self.0, delete).unwrap(), "0", "no lease is held");
     }
 
-    fn id(&self) -> String {
+    fn claim_id(&self) -> String {
         let id = "SELECT LOWER(HEX(id)) FROM leasehold_claim WHERE name = 'demo' AND token IS NOT NULL";
         let id = ask(&self.0, id).unwrap();
         assert_eq!(id.len(), 32, "{id:?}");

@@ -6,12 +6,12 @@ use std::time::Duration;
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::postgres::{Postgres, ask};
 
-use super::{Driver, Traits};
+use super::{Capabilities, Driver};
 
-pub(super) const TRAITS: Traits = Traits {
+pub(super) const CAPABILITIES: Capabilities = Capabilities {
     name: "postgres",
     start: |_| Ok(Box::new(Store(Postgres::default().start()?))),
-    shown: "postgres://127.0.0.1:",
+    display_prefix: "postgres://127.0.0.1:",
     is_server: true,
     has_ledger: true,
     resolution: Duration::from_millis(1),
@@ -41,12 +41,12 @@ impl Driver for Store {
         format!("{}?schema=public&timeout=2s", self.url())
     }
 
-    fn take_away(&self) {
-        let taken = "WITH gone AS (DELETE FROM leasehold_claim RETURNING 1) SELECT count(*) FROM gone";
-        assert_ne!(ask(&self.0, taken).unwrap(), "0", "nobody holds anything");
+    fn delete_leases(&self) {
+        let delete = "WITH gone AS (DELETE FROM leasehold_claim RETURNING 1) SELECT count(*) FROM gone";
+        assert_ne!(ask(&self.0, delete).unwrap(), "0", "no lease is held");
     }
 
-    fn id(&self) -> String {
+    fn claim_id(&self) -> String {
         let id = "SELECT encode(id, 'hex') FROM leasehold_claim WHERE name = 'demo' AND token IS NOT NULL";
         let id = ask(&self.0, id).unwrap();
         assert_eq!(id.len(), 32, "{id:?}");

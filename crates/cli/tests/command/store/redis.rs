@@ -6,12 +6,12 @@ use std::time::Duration;
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::redis::{Redis, ask};
 
-use super::{Driver, Traits};
+use super::{Capabilities, Driver};
 
-pub(crate) const TRAITS: Traits = Traits {
+pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     name: "redis",
     start: |_| Ok(Box::new(Store(Redis::default().start()?))),
-    shown: "redis://127.0.0.1:",
+    display_prefix: "redis://127.0.0.1:",
     is_server: true,
     has_ledger: true,
     resolution: Duration::ZERO,
@@ -29,8 +29,8 @@ impl Store {
     }
 
     /// Sends a command and returns the raw reply.
-    pub(crate) fn ask(&self, words: &[&str]) -> String {
-        ask(&self.0, words).unwrap()
+    pub(crate) fn ask(&self, args: &[&str]) -> String {
+        ask(&self.0, args).unwrap()
     }
 }
 
@@ -51,11 +51,11 @@ impl Driver for Store {
         format!("valkey://{}/0?timeout=2s&prefix=lock:", self.0.address())
     }
 
-    fn take_away(&self) {
-        assert!(delete_leases(&self.0), "nobody holds anything");
+    fn delete_leases(&self) {
+        assert!(delete_leases(&self.0), "no lease is held");
     }
 
-    fn id(&self) -> String {
+    fn claim_id(&self) -> String {
         id_in(&self.ask(&["GET", "lock:demo"])).unwrap()
     }
 
@@ -75,9 +75,9 @@ impl Driver for Store {
 
 /// Deletes the key of every lease, and returns whether there was one.
 pub(super) fn delete_leases(server: &Server) -> bool {
-    let answer = ask(server, &["EVAL", TAKE_AWAY, "0"]).unwrap();
-    assert!(answer.starts_with(':'), "{answer}");
-    answer != ":0\r\n"
+    let reply = ask(server, &["EVAL", DELETE_LEASES, "0"]).unwrap();
+    assert!(reply.starts_with(':'), "{reply}");
+    reply != ":0\r\n"
 }
 
 /// The claim id in the reply to a `GET` of a lock.
@@ -88,4 +88,4 @@ pub(super) fn id_in(reply: &str) -> Option<String> {
 
 const RECORDS: &str = "leasehold:{records}:all";
 /// A Lua script that deletes all `lock:*` keys.
-const TAKE_AWAY: &str = "local keys = redis.call('KEYS', 'lock:*') if #keys == 0 then return 0 end return redis.call('DEL', unpack(keys))";
+const DELETE_LEASES: &str = "local keys = redis.call('KEYS', 'lock:*') if #keys == 0 then return 0 end return redis.call('DEL', unpack(keys))";

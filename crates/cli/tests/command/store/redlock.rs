@@ -6,14 +6,14 @@ use leasehold_harness::servers::Server;
 use leasehold_harness::servers::nodes::{self, Nodes};
 use leasehold_harness::servers::redis::{Redis, ask};
 
-use super::{Driver, Traits, redis};
+use super::{Capabilities, Driver, redis};
 
-pub(super) const TRAITS: Traits = Traits {
+pub(super) const CAPABILITIES: Capabilities = Capabilities {
     name: "redlock",
     start: |_| Ok(Box::new(Store(Nodes::start(3, &Redis::default())?))),
-    shown: "redlock+redis://127.0.0.1:",
+    display_prefix: "redlock+redis://127.0.0.1:",
     has_ledger: false,
-    ..redis::TRAITS
+    ..redis::CAPABILITIES
 };
 
 /// The nodes have only just started, and the machine may be busy.
@@ -45,13 +45,13 @@ impl Driver for Store {
         format!("{}&prefix=lock:", self.url())
     }
 
-    fn take_away(&self) {
+    fn delete_leases(&self) {
         // A grant needs only a majority, so a node may have nothing yet.
         let deleted = self.servers().iter().filter(|server| redis::delete_leases(server)).count();
-        assert!(deleted > 1, "nobody holds anything");
+        assert!(deleted > 1, "no lease is held");
     }
 
-    fn id(&self) -> String {
+    fn claim_id(&self) -> String {
         self.values().find_map(|value| redis::id_in(&value)).unwrap()
     }
 

@@ -7,12 +7,12 @@ use std::time::Duration;
 use leasehold_harness::servers::Server;
 use rusqlite::Connection;
 
-use super::{Blocked, Driver, Traits};
+use super::{Blocked, Capabilities, Driver};
 
-pub(crate) const TRAITS: Traits = Traits {
+pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     name: "sqlite",
     start: |directory| Ok(Box::new(Store { file: directory.join("locks.db") })),
-    shown: "~/locks.db",
+    display_prefix: "~/locks.db",
     is_server: false,
     has_ledger: true,
     resolution: Duration::ZERO,
@@ -63,11 +63,11 @@ impl Driver for Store {
         Blocked { stopped: &[], _writer: Some(connection) }
     }
 
-    fn take_away(&self) {
+    fn delete_leases(&self) {
         self.connect().execute_batch("DELETE FROM member").unwrap();
     }
 
-    fn id(&self) -> String {
+    fn claim_id(&self) -> String {
         let id: Vec<u8> = self.connect().query_row("SELECT id FROM member", [], |row| row.get(0)).unwrap();
         id.iter().map(|byte| format!("{byte:02x}")).collect()
     }

@@ -7,13 +7,13 @@ use leasehold_harness::servers::Server;
 use leasehold_harness::servers::zookeeper::{ZooKeeper, nodes, remove};
 use leasehold_harness::words;
 
-use super::{Driver, Traits};
+use super::{Capabilities, Driver};
 
-pub(super) const TRAITS: Traits = Traits {
+pub(super) const CAPABILITIES: Capabilities = Capabilities {
     name: "zookeeper",
     // The default limit of 20 ticks is shorter than the TTLs in these tests.
     start: |_| Ok(Box::new(Store(ZooKeeper::default().line("maxSessionTimeout=600000").start()?))),
-    shown: "zookeeper://127.0.0.1:",
+    display_prefix: "zookeeper://127.0.0.1:",
     is_server: true,
     has_ledger: true,
     resolution: Duration::ZERO,
@@ -42,17 +42,17 @@ impl Driver for Store {
         format!("{}/leasehold?timeout=2s", self.url())
     }
 
-    fn take_away(&self) {
-        let line = self.line();
-        assert!(!line.is_empty(), "nobody holds anything");
-        for (path, _) in line {
+    fn delete_leases(&self) {
+        let entries = self.entries();
+        assert!(!entries.is_empty(), "no lease is held");
+        for (path, _) in entries {
             remove(&self.0, &path).unwrap();
         }
     }
 
-    fn id(&self) -> String {
-        let line = self.line();
-        let (path, _) = line.iter().find(|(path, _)| path.starts_with("/leasehold/demo/_c_")).unwrap();
+    fn claim_id(&self) -> String {
+        let entries = self.entries();
+        let (path, _) = entries.iter().find(|(path, _)| path.starts_with("/leasehold/demo/_c_")).unwrap();
         // Works for any lock mode, and after another process has taken over the lease.
         let guid = &path.split("_c_").nth(1).unwrap()[..36];
         let id = guid.replace('-', "");
@@ -63,22 +63,23 @@ impl Driver for Store {
     fn records(&self, name: &str) -> Vec<(String, String)> {
         let all = nodes(&self.0, &format!("/leasehold/%lh/record/{name}")).unwrap();
         // Fields: kind, name, author, text.
-        let words = all.iter().map(|(_, value)| words::read(value.as_bytes()).unwrap());
-        words.map(|words| (words[0].clone(), words[3].clone())).collect()
+        let fields = all.iter().map(|(_, value)| words::read(value.as_bytes()).unwrap());
+        fields.map(|fields| (fields[0].clone(), fields[3].clone())).collect()
     }
 
     fn is_held_by(&self, pid: u32) -> bool {
-        let line = self.line();
-        let mut demo: Vec<_> = line.iter().filter(|(path, _)| path.starts_with("/leasehold/demo/")).collect();
+        let entries = self.entries();
+        let mut demo: Vec<_> =
+            entries.iter().filter(|(path, _)| path.starts_with("/leasehold/demo/")).collect();
         demo.sort_by_key(|(path, _)| path.rsplit('-').next().map(str::to_owned));
         // Fields: tenure, token, TTL, pid.
-        let words = demo.first().and_then(|(_, value)| words::read(value.as_bytes()));
-        words.is_some_and(|words| words.get(3) == Some(&pid.to_string()))
+        let fields = demo.first().and_then(|(_, value)| words::read(value.as_bytes()));
+        fields.is_some_and(|fields| fields.get(3) == Some(&pid.to_string()))
     }
 }
 
 impl Store {
-    fn line(&self) -> Vec<(String, String)> {
+    fn entries(&self) -> Vec<(String, String)> {
         let all = nodes(&self.0, "/leasehold").unwrap().into_iter();
         all.filter(|(path, _)| path.contains("/_c_") && !path.contains("%lh")).collect()
     }

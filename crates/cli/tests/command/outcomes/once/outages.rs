@@ -14,8 +14,8 @@ fn end_during_outage(store: &Fixture, flags: &[&str], code: u8) -> Process {
     store.proxy().set(Mode::Refuse);
     std::fs::write(store.path("end"), "").unwrap();
     wait_until("a request has failed", || {
-        let said = store.read("stderr");
-        said.contains("retrying the marker") || said.contains("marked as done") || !run.is_running()
+        let log = store.read("stderr");
+        log.contains("retrying the marker") || log.contains("marked as done") || !run.is_running()
     });
     run
 }
@@ -45,9 +45,9 @@ fn the_marker_is_written_after_an_outage_at_the_end_of_the_job_on_postgres() {
 fn an_outage_longer_than_the_ttl_is_a_warning_and_not_a_lost_lease_on_redis() {
     let Some(store) = Fixture::start(Kind::Redis) else { return };
     let finished = end_during_outage(&store, &["--once", "k", "--ttl", "6s", "--timeout", "2s"], 0).wait();
-    let said = store.read("stderr");
-    assert_eq!(finished.code, Some(0), "{said}");
-    assert!(said.contains("retrying the marker") && said.contains("it may run again"), "{said}");
+    let log = store.read("stderr");
+    assert_eq!(finished.code, Some(0), "{log}");
+    assert!(log.contains("retrying the marker") && log.contains("it may run again"), "{log}");
 }
 
 #[test]
@@ -56,8 +56,8 @@ fn a_signal_ends_the_retries_with_a_warning_on_redis() {
     let run = end_during_outage(&store, &["--once", "k", "--ttl", "10m", "--timeout", "2s"], 0);
     run.signal("TERM");
     run.wait();
-    let said = store.read("stderr");
-    assert!(said.contains("it may run again: interrupted by a signal"), "{said}");
+    let log = store.read("stderr");
+    assert!(log.contains("it may run again: interrupted by a signal"), "{log}");
 }
 
 #[test]

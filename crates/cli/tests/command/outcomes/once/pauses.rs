@@ -7,11 +7,11 @@ use super::{job, runs, write_config};
 use crate::fixture::{Fixture, Kind, Process};
 
 #[test]
-fn a_paused_run_warns_if_it_was_meant_to_run_and_fails_on_request_on_sqlite() {
+fn paused_run_warns_or_fails_as_configured_on_sqlite() {
     let store = Fixture::sqlite();
     job(&store, "dep-done", &["--once", "k"]);
     assert_eq!(store.run(&["pause", "dep*", "--for", "10m"]).code, Some(0));
-    for (flags, code, says) in [
+    for (flags, code, warns) in [
         (&[][..], 0, false),
         (&["--busy", "fail"], 0, true),
         (&["--wait", "10m"], 0, true),
@@ -21,7 +21,7 @@ fn a_paused_run_warns_if_it_was_meant_to_run_and_fails_on_request_on_sqlite() {
         let run = job(&store, "dep2", flags);
         assert_eq!(
             (run.code, run.stderr.contains("dep2 is paused")),
-            (Some(code), says),
+            (Some(code), warns),
             "{flags:?}: {run:?}"
         );
     }
@@ -51,7 +51,7 @@ fn pause_and_resume_cover_the_stores_that_rules_select_on_sqlite() {
     let pause = leasehold(&["pause", "dep*", "--for", "10m"]);
     assert_eq!(ran(), [0, 0, 0], "{pause:?}");
     assert!(["main.db", "prod.db", "short.db"].iter().all(|file| pause.stdout.contains(file)), "{pause:?}");
-    assert!(!store.path("mail.db").exists(), "no name there matches");
+    assert!(!store.path("mail.db").exists(), "no lock in that store matches the pattern");
     leasehold(&["resume", "dep*"]);
     assert_eq!(ran(), [1, 1, 1]);
 
@@ -73,7 +73,7 @@ fn a_pause_is_reported_even_if_its_holders_cannot_be_listed_on_redis() {
 }
 
 #[test]
-fn nothing_was_changed_is_only_said_when_it_is_true_on_redis() {
+fn nothing_was_changed_is_reported_only_if_true_on_redis() {
     let Some(store) = Fixture::start(Kind::Redis) else { return };
     let direct = store.direct_url();
     let directly = |args: &[&str]| store.run(&[&["-s", &direct], args].concat()).stdout;

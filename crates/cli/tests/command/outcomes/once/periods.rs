@@ -19,11 +19,11 @@ impl AsyncLedger<Vec<Marker>> for Markers {
 
 /// The keys of a lock's `--once` markers, aliases included, in order.
 pub(super) fn marker_keys(store: &Fixture, name: &str) -> Vec<String> {
-    let marks = tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+    let markers = tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
         let client = Leasehold::connect(&store.direct_url()).await.unwrap();
         client.with_ledger(Markers(LockName::parse(name).unwrap())).await.unwrap()
     });
-    let mut keys: Vec<_> = marks.into_iter().map(|mark| mark.key).collect();
+    let mut keys: Vec<_> = markers.into_iter().map(|marker| marker.key).collect();
     keys.sort();
     keys
 }
@@ -132,8 +132,8 @@ fn a_skip_caused_by_a_change_of_the_utc_offset_warns_and_tz_local_avoids_it_on_r
     let (march, april) = ("2027-03-01T00:00:01+00:00", "2027-04-01T00:00:01+01:00");
     let utc = |time| calendar.job("utc", &["--once", "monthly"], time, "Europe/London");
     assert_eq!([utc(march), utc("2027-03-30T00:00:01+01:00")], [RAN, SKIPPED]);
-    let (ran, said) = utc(april);
-    assert!(!ran && said.contains("from +00:00 to +01:00") && said.contains("--tz local"), "{said}");
+    let (ran, log) = utc(april);
+    assert!(!ran && log.contains("from +00:00 to +01:00") && log.contains("--tz local"), "{log}");
     let local = |time| calendar.job("local", &["--once", "monthly", "--tz", "local"], time, "Europe/London");
     assert_eq!([local(march), local(april), local(april)], [RAN, RAN, SKIPPED]);
 }

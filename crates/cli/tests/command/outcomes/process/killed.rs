@@ -37,10 +37,10 @@ fn released_descendants_outlive_a_clean_exit_on_sqlite() {
     let guard = pid_in(&fixture, "guard");
     wait_until("the guard has exited", || !is_alive(guard));
     std::fs::write(fixture.path("go"), "").unwrap();
-    wait_until("the descendant goes on", || fixture.path("survived").exists());
+    wait_until("the descendant keeps running", || fixture.path("survived").exists());
 }
 
-fn the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead(kind: Kind) {
+fn guard_releases_all_locks_after_killing_the_tree(kind: Kind) {
     let Some(fixture) = Fixture::start(kind) else { return };
     let job = "setsid sh -c 'echo $$ > escaped; exec sleep 100' & wait";
     let wrapper = spawn(&fixture, &["run", "a", "--also", "b", "--ttl", "5m", "-c", job]);
@@ -55,28 +55,28 @@ fn the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead(kind:
 }
 
 #[test]
-fn the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead_on_redis() {
-    the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead(Kind::Redis);
+fn guard_releases_all_locks_after_killing_the_tree_on_redis() {
+    guard_releases_all_locks_after_killing_the_tree(Kind::Redis);
 }
 
 #[test]
-fn the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead_on_etcd() {
-    the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead(Kind::Etcd);
+fn guard_releases_all_locks_after_killing_the_tree_on_etcd() {
+    guard_releases_all_locks_after_killing_the_tree(Kind::Etcd);
 }
 
 #[test]
-fn the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead_on_zookeeper() {
-    the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead(Kind::Zookeeper);
+fn guard_releases_all_locks_after_killing_the_tree_on_zookeeper() {
+    guard_releases_all_locks_after_killing_the_tree(Kind::Zookeeper);
 }
 
 #[test]
-fn the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead_on_postgres() {
-    the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead(Kind::Postgres);
+fn guard_releases_all_locks_after_killing_the_tree_on_postgres() {
+    guard_releases_all_locks_after_killing_the_tree(Kind::Postgres);
 }
 
 #[test]
-fn the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead_on_mariadb() {
-    the_guard_releases_every_lock_of_a_killed_wrapper_once_the_tree_is_dead(Kind::Mysql);
+fn guard_releases_all_locks_after_killing_the_tree_on_mariadb() {
+    guard_releases_all_locks_after_killing_the_tree(Kind::Mysql);
 }
 
 #[test]

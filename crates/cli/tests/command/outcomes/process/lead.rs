@@ -82,7 +82,7 @@ fn one_of_two_leads_again_after_an_outage_on_redis() {
     fixture.proxy().cut();
     wait_until("the command is stopped", || !is_alive(command));
     fixture.proxy().set(Mode::Pass);
-    wait_until("somebody leads again", || fixture.read("terms").lines().count() > 1);
+    wait_until("a candidate leads again", || fixture.read("terms").lines().count() > 1);
     wait_for_waiter(&fixture, "svc");
     assert!(both.iter_mut().all(Process::is_running));
     let terms = fixture.read("terms");

@@ -80,7 +80,7 @@ fn only_errors_needs_no_temporary_directory_on_sqlite() {
 }
 
 #[test]
-fn only_errors_lets_released_descendants_go_on_writing_on_sqlite() {
+fn only_errors_lets_released_descendants_keep_writing_on_sqlite() {
     let fixture = Fixture::sqlite();
     let job = "(until [ -e go ]; do sleep 0.02; done; seq 100000 && touch wrote) &";
     let finished = fixture.run(&["run", "job", "--only-errors", "--descendants", "release", "-c", job]);

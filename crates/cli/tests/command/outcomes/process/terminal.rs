@@ -91,7 +91,7 @@ fn ctrl_c_while_waiting_stops_the_calling_script_on_sqlite() {
 }
 
 #[test]
-fn a_sigint_that_was_not_typed_gives_130_and_the_script_goes_on_on_sqlite() {
+fn untyped_sigint_exits_130_and_the_script_continues_on_sqlite() {
     for redirect in ["", "< /dev/null"] {
         for at_wrapper in [false, true] {
             let fixture = Fixture::sqlite();
@@ -106,7 +106,7 @@ fn a_sigint_that_was_not_typed_gives_130_and_the_script_goes_on_on_sqlite() {
 }
 
 #[test]
-fn the_command_and_its_neighbours_can_prompt_in_any_position_of_a_pipeline_on_sqlite() {
+fn prompts_work_anywhere_in_a_pipeline_on_sqlite() {
     let command = "$LH run a -c 'stty -echo < /dev/tty; read line < /dev/tty; echo $line > first; \
                    until [ -s second ]; do sleep 0.02; done'";
     // It prompts while the command is still running.
@@ -132,7 +132,7 @@ fn the_command_and_its_neighbours_can_prompt_in_any_position_of_a_pipeline_on_sq
 #[test]
 fn ctrl_z_stops_a_pipeline_and_keeps_the_lock_on_sqlite() {
     let fixture = Fixture::sqlite();
-    let line = format!("true | $LH run a -c '{IDLE}; echo $line > heard' | cat");
+    let line = format!("true | $LH run a -c '{IDLE}; echo $line > received' | cat");
     let Some(mut shell) = Terminal::shell(&fixture, &line) else { return };
     let command = pid_in(&fixture, "pid");
     let wrapper = parent(parent(command));
@@ -148,7 +148,7 @@ fn ctrl_z_stops_a_pipeline_and_keeps_the_lock_on_sqlite() {
 #[test]
 fn a_background_job_that_prompts_stops_until_fg_on_sqlite() {
     let fixture = Fixture::sqlite();
-    let line = format!("$LH run a -c '{IDLE}; echo $line > heard' &");
+    let line = format!("$LH run a -c '{IDLE}; echo $line > received' &");
     let Some(shell) = Terminal::shell(&fixture, &line) else { return };
     let command = pid_in(&fixture, "pid");
     wait_until("the wrapper stops too", || state(parent(parent(command))) == Some('T'));
@@ -158,7 +158,7 @@ fn a_background_job_that_prompts_stops_until_fg_on_sqlite() {
 #[test]
 fn an_editor_that_stops_its_whole_group_gives_the_prompt_back_on_sqlite() {
     let fixture = Fixture::sqlite();
-    let line = format!("$LH run a -c '{IDLE}; kill -STOP 0; read line; echo $line > heard'");
+    let line = format!("$LH run a -c '{IDLE}; kill -STOP 0; read line; echo $line > received'");
     let Some(mut shell) = Terminal::shell(&fixture, &line) else { return };
     let command = pid_in(&fixture, "pid");
     shell.type_in("\n");
@@ -167,7 +167,7 @@ fn an_editor_that_stops_its_whole_group_gives_the_prompt_back_on_sqlite() {
 }
 
 #[test]
-fn in_a_shared_group_killing_the_wrapper_and_its_guard_kills_the_command_but_not_the_caller_on_sqlite() {
+fn killing_wrapper_and_guard_spares_the_calling_script_on_sqlite() {
     let fixture = Fixture::sqlite();
     let script = format!("true | $LH run a -c '{IDLE}'; until [ -e done ]; do sleep 0.02; done; touch next");
     let Some(terminal) = Terminal::script(&fixture, &script) else { return };
@@ -188,7 +188,7 @@ fn resume_and_answer(fixture: &Fixture, mut shell: Terminal, command: u32) {
     wait_until("the command is resumed", || fixture.path("ready").exists() && state(command) != Some('T'));
     shell.type_in("answer\n");
     wait_until("the job ends", || fixture.read("code").ends_with('\n'));
-    assert_eq!((fixture.read("code"), fixture.read("heard")), ("0\n".into(), "answer\n".into()));
+    assert_eq!((fixture.read("code"), fixture.read("received")), ("0\n".into(), "answer\n".into()));
 }
 
 fn status_field(pid: u32, name: &str) -> String {

@@ -26,7 +26,7 @@ fn assert_succeed<const N: usize>(runs: [Process; N]) {
     }
 }
 
-fn a_waiter_does_not_start_beside_the_replaced_command(kind: Kind) {
+fn waiter_does_not_overlap_the_replaced_command(kind: Kind) {
     let Some(fixture) = Fixture::start(kind) else { return };
     let old = start_old(&fixture, &[]);
     let waiter = start_new(&fixture, &["job", "--wait", "50s"]);
@@ -39,28 +39,28 @@ fn a_waiter_does_not_start_beside_the_replaced_command(kind: Kind) {
 }
 
 #[test]
-fn a_waiter_does_not_start_beside_the_replaced_command_on_sqlite() {
-    a_waiter_does_not_start_beside_the_replaced_command(Kind::Sqlite);
+fn waiter_does_not_overlap_the_replaced_command_on_sqlite() {
+    waiter_does_not_overlap_the_replaced_command(Kind::Sqlite);
 }
 
 #[test]
-fn a_waiter_does_not_start_beside_the_replaced_command_on_redis() {
-    a_waiter_does_not_start_beside_the_replaced_command(Kind::Redis);
+fn waiter_does_not_overlap_the_replaced_command_on_redis() {
+    waiter_does_not_overlap_the_replaced_command(Kind::Redis);
 }
 
 #[test]
-fn a_waiter_does_not_start_beside_the_replaced_command_on_etcd() {
-    a_waiter_does_not_start_beside_the_replaced_command(Kind::Etcd);
+fn waiter_does_not_overlap_the_replaced_command_on_etcd() {
+    waiter_does_not_overlap_the_replaced_command(Kind::Etcd);
 }
 
 #[test]
-fn a_waiter_does_not_start_beside_the_replaced_command_on_zookeeper() {
-    a_waiter_does_not_start_beside_the_replaced_command(Kind::Zookeeper);
+fn waiter_does_not_overlap_the_replaced_command_on_zookeeper() {
+    waiter_does_not_overlap_the_replaced_command(Kind::Zookeeper);
 }
 
 #[test]
-fn a_waiter_does_not_start_beside_the_replaced_command_on_postgres() {
-    a_waiter_does_not_start_beside_the_replaced_command(Kind::Postgres);
+fn waiter_does_not_overlap_the_replaced_command_on_postgres() {
+    waiter_does_not_overlap_the_replaced_command(Kind::Postgres);
 }
 
 #[test]
@@ -101,20 +101,20 @@ fn a_holder_of_several_locks_is_replaced_through_any_of_them_on_sqlite() {
 }
 
 #[test]
-fn a_replaced_slot_stays_taken_and_a_short_wait_does_not_give_up_on_it_on_sqlite() {
+fn replaced_slot_stays_taken_and_outlasts_a_short_wait_on_sqlite() {
     let fixture = Fixture::sqlite();
     let _old = start_old(&fixture, &["--slots", "2"]);
-    let mut young = super::hold(&fixture, "job", &["--slots", "2"]);
+    let mut newer = super::hold(&fixture, "job", &["--slots", "2"]);
     let waiter = start_new(&fixture, &["job", "--slots", "2", "--wait", "50s"]);
     wait_for_waiters(&fixture, "job", 1);
     let replacer = start_new(&fixture, &["job", "--slots", "2", "--busy", "replace", "--wait", "0"]);
     assert_succeed([replacer, waiter]);
     assert_eq!(fixture.read("order"), "old\nstopped\nnew\nnew\n");
-    assert!(young.is_running());
+    assert!(newer.is_running());
 }
 
 #[test]
-fn a_holder_that_cannot_hear_of_the_break_is_waited_out_on_redis() {
+fn unreachable_holder_is_waited_out_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
     let _old = fixture.spawn(&["run", "job", "--ttl", "9s", "--grace", "1s", "-c", OLD]);
     wait_until("the old command runs", || fixture.read("order") == "old\n");

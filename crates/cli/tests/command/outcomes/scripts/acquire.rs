@@ -8,7 +8,7 @@ use leasehold_harness::servers::zookeeper::ZooKeeper;
 use super::{expect, hold, run, shell, spawn, spawn_to_files, status, write_config};
 use crate::fixture::{Fixture, Kind, Process, wait_until};
 
-fn run_uses_the_lease_of_an_earlier_acquire_and_leaves_it_held(kind: Kind) {
+fn run_reuses_an_acquired_lease_and_leaves_it_held(kind: Kind) {
     let Some(fixture) = Fixture::start(kind) else { return };
     expect(&shell(&fixture, "$LH acquire dep --ttl 5m --print sh > vars"), 0, "");
     let token = status(&fixture, "dep")["token"].to_string();
@@ -31,13 +31,13 @@ fn run_uses_the_lease_of_an_earlier_acquire_and_leaves_it_held(kind: Kind) {
 }
 
 #[test]
-fn run_uses_the_lease_of_an_earlier_acquire_and_leaves_it_held_on_sqlite() {
-    run_uses_the_lease_of_an_earlier_acquire_and_leaves_it_held(Kind::Sqlite);
+fn run_reuses_an_acquired_lease_and_leaves_it_held_on_sqlite() {
+    run_reuses_an_acquired_lease_and_leaves_it_held(Kind::Sqlite);
 }
 
 #[test]
-fn run_uses_the_lease_of_an_earlier_acquire_and_leaves_it_held_on_redis() {
-    run_uses_the_lease_of_an_earlier_acquire_and_leaves_it_held(Kind::Redis);
+fn run_reuses_an_acquired_lease_and_leaves_it_held_on_redis() {
+    run_reuses_an_acquired_lease_and_leaves_it_held(Kind::Redis);
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn try_refuses_a_paused_lock_and_acquire_waits_for_the_pause_to_end_on_sqlite() 
         assert_eq!(status(&fixture, "dep1")["state"], "paused", "{line}");
     }
     let waiter = spawn_to_files(&fixture, "acquire dep1 --wait 50s");
-    wait_until("it waits", || fixture.read("err").contains("paused until"));
+    wait_until("the progress line is shown", || fixture.read("err").contains("paused until"));
     expect(&run(&fixture, "resume dep*"), 0, "");
     expect(&waiter.wait(), 0, "");
     assert_eq!(status(&fixture, "dep1")["token"].to_string(), fixture.read("out").trim());
@@ -127,11 +127,11 @@ fn acquire_respects_a_pause_that_begins_while_it_waits_on_sqlite() {
     let fixture = Fixture::sqlite();
     let holder = hold(&fixture, "dep");
     let waiter = spawn_to_files(&fixture, "acquire dep");
-    wait_until("it queues", || status(&fixture, "dep")["waiters"][0].is_object());
+    wait_until("the waiter is queued", || status(&fixture, "dep")["waiters"][0].is_object());
     expect(&run(&fixture, "pause dep --for 10m"), 0, "");
     std::fs::write(fixture.path("done"), "").unwrap();
     expect(&holder.wait(), 0, "");
-    wait_until("it sees the pause", || fixture.read("err").contains("paused until"));
+    wait_until("the waiter sees the pause", || fixture.read("err").contains("paused until"));
     waiter.signal("TERM");
     expect(&waiter.wait(), 143, "");
     assert_eq!((fixture.read("out").as_str(), &status(&fixture, "dep")["state"]), ("", &"paused".into()));
@@ -143,7 +143,7 @@ fn acquire_keeps_waiting_through_an_outage_on_redis() {
     let direct = fixture.direct_url();
     let token = run(&fixture, &format!("-s {direct} acquire a --ttl 5m")).stdout;
     let mut waiter = spawn(&fixture, "acquire a --wait 50s");
-    wait_until("it queues", || status(&fixture, "a")["waiters"][0].is_object());
+    wait_until("the waiter is queued", || status(&fixture, "a")["waiters"][0].is_object());
     fixture.proxy().set(Mode::Refuse);
     // Longer than the default timeout.
     std::thread::sleep(std::time::Duration::from_secs(7));
@@ -154,7 +154,7 @@ fn acquire_keeps_waiting_through_an_outage_on_redis() {
 }
 
 #[test]
-fn a_ttl_that_zookeeper_caps_is_reported_as_it_is() {
+fn ttl_capped_by_zookeeper_is_reported() {
     let Some(server) = there(ZooKeeper::default().line("maxSessionTimeout=40000").start()) else { return };
     let fixture = Fixture::with_server(Kind::Zookeeper, server);
     let refused = run(&fixture, "acquire import --ttl 5m");

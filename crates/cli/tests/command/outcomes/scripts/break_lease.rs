@@ -6,7 +6,7 @@ use super::{expect, hold, run, shell, status};
 use crate::fixture::{Fixture, Kind};
 
 #[test]
-fn break_ends_a_cooldown_and_records_who_did_on_sqlite() {
+fn break_ends_a_cooldown_and_records_the_user_on_sqlite() {
     let fixture = Fixture::sqlite();
     expect(&run(&fixture, "run k --at-least 10h -- true"), 0, "");
     expect(&run(&fixture, "status k"), 0, "leasehold break k");
@@ -39,14 +39,14 @@ fn break_names_a_third_party_holder_on_redis() {
 }
 
 #[test]
-fn a_script_is_told_who_broke_its_lease_and_why_on_sqlite() {
+fn script_learns_who_broke_its_lease_on_sqlite() {
     let fixture = Fixture::sqlite();
     let exports = run(&fixture, "acquire x --ttl 5m --print sh").stdout;
     expect(&shell(&fixture, &format!("{exports} $LH break x --token $LEASE_TOKEN --yes --note hung")), 0, "");
     for command in ["check", "renew", "release"] {
-        let told = shell(&fixture, &format!("{exports} $LH {command}"));
-        expect(&told, 79, ": broken by ");
-        expect(&told, 79, "(\"hung\")");
+        let finished = shell(&fixture, &format!("{exports} $LH {command}"));
+        expect(&finished, 79, ": broken by ");
+        expect(&finished, 79, "(\"hung\")");
     }
 }
 

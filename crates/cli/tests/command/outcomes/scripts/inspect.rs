@@ -5,7 +5,7 @@ use leasehold_harness::faults::proxy::Mode;
 use super::{expect, hold, run, shell, spawn, spawn_to_files, status, write_config};
 use crate::fixture::{Fixture, Kind, Process, wait_until};
 
-fn a_lock_that_a_waiting_run_has_reserved_is_shown_as_reserved(kind: Kind) {
+fn reserved_lock_is_shown_as_reserved(kind: Kind) {
     let Some(fixture) = Fixture::start(kind) else { return };
     let _holder = hold(&fixture, "b");
     let command = "touch started; until [ -e end ]; do sleep 0.05; done";
@@ -19,7 +19,7 @@ fn a_lock_that_a_waiting_run_has_reserved_is_shown_as_reserved(kind: Kind) {
     expect(&run(&fixture, "history a"), 0, "reserved (waiting for b)");
     expect(&run(&fixture, "history a --json"), 0, "\"reserved\":true");
     let _watch = spawn_to_files(&fixture, "watch a");
-    wait_until("watch shows it", || fixture.read("out").contains("reserved"));
+    wait_until("watch shows the reservation", || fixture.read("out").contains("reserved"));
 
     std::fs::write(fixture.path("done"), "").unwrap();
     wait_until("the command starts", || fixture.path("started").exists());
@@ -30,13 +30,13 @@ fn a_lock_that_a_waiting_run_has_reserved_is_shown_as_reserved(kind: Kind) {
 }
 
 #[test]
-fn a_lock_that_a_waiting_run_has_reserved_is_shown_as_reserved_on_sqlite() {
-    a_lock_that_a_waiting_run_has_reserved_is_shown_as_reserved(Kind::Sqlite);
+fn reserved_lock_is_shown_as_reserved_on_sqlite() {
+    reserved_lock_is_shown_as_reserved(Kind::Sqlite);
 }
 
 #[test]
-fn a_lock_that_a_waiting_run_has_reserved_is_shown_as_reserved_on_redis() {
-    a_lock_that_a_waiting_run_has_reserved_is_shown_as_reserved(Kind::Redis);
+fn reserved_lock_is_shown_as_reserved_on_redis() {
+    reserved_lock_is_shown_as_reserved(Kind::Redis);
 }
 
 #[test]
@@ -54,23 +54,23 @@ fn list_and_watch_use_or_name_the_store_that_a_rule_selects_on_sqlite() {
 }
 
 #[test]
-fn watch_goes_on_after_an_outage_on_redis() {
+fn watch_continues_after_an_outage_on_redis() {
     let Some(fixture) = Fixture::start(Kind::Redis) else { return };
     expect(&run(&fixture, "acquire a --ttl 5m"), 0, "");
     let file = |name| std::fs::File::create(fixture.path(name)).unwrap();
     let mut watch = fixture.leasehold(&["watch", "*"]);
     let _watch = Process::spawn(watch.env("LEASEHOLD_TIMEOUT", "2s").stdout(file("out")).stderr(file("err")));
-    wait_until("it shows the holder", || fixture.read("out").contains("held"));
+    wait_until("watch shows the holder", || fixture.read("out").contains("held"));
     fixture.proxy().set(Mode::Refuse);
-    wait_until("it notices", || !fixture.read("err").is_empty());
+    wait_until("watch reports the outage", || !fixture.read("err").is_empty());
     assert!(fixture.read("err").contains("still trying"), "{}", fixture.read("err"));
     fixture.proxy().set(Mode::Pass);
     expect(&spawn(&fixture, "acquire b --ttl 5m").wait(), 0, "");
-    wait_until("it shows the next holder", || fixture.read("out").contains("acquired"));
+    wait_until("watch shows the next holder", || fixture.read("out").contains("acquired"));
 }
 
 #[test]
-fn blanks_around_a_store_do_not_select_another_on_sqlite() {
+fn whitespace_around_a_store_is_ignored_on_sqlite() {
     let fixture = Fixture::sqlite();
     let url = fixture.url();
     expect(&run(&fixture, "acquire a --ttl 5m"), 0, "");

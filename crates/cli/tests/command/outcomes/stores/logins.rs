@@ -17,9 +17,9 @@ fn assert_refused(url: &str, hint: &str) {
 
 #[test]
 fn postgres_refuses_a_missing_password_and_missing_tls() {
-    let mut recipe = Postgres::default();
-    recipe.password = true;
-    let Some(server) = there(recipe.start()) else { return };
+    let mut settings = Postgres::default();
+    settings.password = true;
+    let Some(server) = there(settings.start()) else { return };
     assert_refused(&postgres::url(&server), "password_file=");
     assert_refused(&format!("{}?sslmode=require", postgres::password_url(&server)), "sslmode=");
     // A later host that is down does not turn the refusal into an outage.
@@ -31,9 +31,9 @@ fn postgres_refuses_a_missing_password_and_missing_tls() {
 
 #[test]
 fn postgres_refuses_an_untrusted_certificate() {
-    let mut recipe = Postgres::default();
-    recipe.tls = true;
-    let Some(server) = there(recipe.start()) else { return };
+    let mut settings = Postgres::default();
+    settings.tls = true;
+    let Some(server) = there(settings.start()) else { return };
     let url = format!("postgres://locks@{HOST}:{}/locks?sslmode=verify-full", server.address().port());
     assert_refused(&url, "sslrootcert=");
 }

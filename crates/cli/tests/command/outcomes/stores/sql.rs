@@ -53,7 +53,7 @@ fn a_postgres_user_with_the_printed_grants_keeps_history() {
 }
 
 #[test]
-fn a_postgres_user_without_rights_on_the_sequence_keeps_history() {
+fn a_postgres_user_without_sequence_privileges_keeps_history() {
     let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
     let url = format!("postgres://least@{}/locks", fixture.server().address());
     let schema = printed(&fixture, &url, "schema.sql");
@@ -65,7 +65,7 @@ fn a_postgres_user_without_rights_on_the_sequence_keeps_history() {
 }
 
 #[test]
-fn a_grant_that_was_blocked_in_mariadb_is_not_committed_after_its_client_has_gone() {
+fn blocked_mariadb_grant_is_not_committed_after_a_disconnect() {
     let Some(fixture) = Fixture::start(Kind::Mysql) else { return };
     let ask = |sql: &str| mysql::ask(fixture.server(), sql).unwrap();
     let sessions =
