@@ -2,6 +2,7 @@
 
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use crate::test_env::{Running, TestEnv, code, wait_until};
@@ -16,14 +17,25 @@ fn lead(env: &TestEnv, socket: &str) -> Running {
     })
 }
 
+/// Reads a socket in the background. Otherwise watchdog pings fill its queue, and `lead` drops later messages.
+fn listen(socket: UnixDatagram) -> Receiver<String> {
+    let (sender, receiver) = channel();
+    std::thread::spawn(move || {
+        let mut bytes = [0; 1024];
+        while let Ok(count) = socket.recv(&mut bytes)
+            && sender.send(String::from_utf8_lossy(&bytes[..count]).into_owned()).is_ok()
+        {}
+    });
+    receiver
+}
+
 /// Waits for a message that contains `part`, and returns all lines received so far.
-fn receive_until(socket: &UnixDatagram, part: &str) -> Vec<String> {
-    socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+fn receive_until(messages: &Receiver<String>, part: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     while !lines.iter().any(|line| line.contains(part)) {
-        let mut bytes = [0; 1024];
-        let count = socket.recv(&mut bytes).unwrap_or_else(|error| panic!("{part}: {error} after {lines:?}"));
-        lines.extend(String::from_utf8_lossy(&bytes[..count]).lines().map(str::to_owned));
+        let message = messages.recv_timeout(Duration::from_secs(30));
+        let message = message.unwrap_or_else(|error| panic!("{part}: {error} after {lines:?}"));
+        lines.extend(message.lines().map(str::to_owned));
     }
     lines
 }
@@ -31,7 +43,7 @@ fn receive_until(socket: &UnixDatagram, part: &str) -> Vec<String> {
 #[test]
 fn reports_readiness_status_and_watchdog() {
     let env = TestEnv::new();
-    let first = UnixDatagram::bind(env.path("notify")).unwrap();
+    let first = listen(UnixDatagram::bind(env.path("notify")).unwrap());
     let leader = lead(&env, env.path("notify").to_str().unwrap());
     let lines = receive_until(&first, "STATUS=leading, token ");
     assert_eq!(lines[0], "READY=1", "{lines:?}");
@@ -42,7 +54,7 @@ fn reports_readiness_status_and_watchdog() {
 
     // A socket in the abstract namespace.
     let name = format!("leasehold-test-{}", leader.pid());
-    let second = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+    let second = listen(UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap());
     let other = lead(&env, &format!("@{name}"));
     let host = env.status("demo")["holders"][0]["host"].as_str().unwrap().to_owned();
     receive_until(&second, &format!("STATUS=standby, leader is {host}"));
