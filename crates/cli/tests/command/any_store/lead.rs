@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::guard::alive;
 use super::job_control::sleep_for;
+use super::kill_points::test_processes;
 use super::schema::check;
 use crate::test_env::{Running, TestEnv, code, signal, stderr, stdout, wait_until};
 
@@ -27,6 +28,17 @@ fn terms(env: &TestEnv) -> Vec<(String, u32, u64)> {
         (next(), next().parse().unwrap(), next().parse().unwrap())
     };
     whole.lines().map(term).collect()
+}
+
+/// Waits until an `--on-elected` hook that has started has also exited, so that a signal cannot kill it.
+fn wait_for_hook_exit(env: &TestEnv) {
+    let is_idle_wrapper = |pid: u32| {
+        let read = |file: &str| std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/{file}"));
+        // The kernel truncates `leasehold-switch` to 15 bytes.
+        read("comm").is_ok_and(|name| name == "leasehold-switc\n")
+            && read("children").is_ok_and(|pids| pids.is_empty())
+    };
+    wait_until("the hook exits", || test_processes(env).into_iter().any(is_idle_wrapper));
 }
 
 #[test]
@@ -154,6 +166,7 @@ fn on_demoted_runs_before_the_next_on_elected() {
     second.signal("TERM");
     assert_eq!(code(second.output().status), 143);
     wait_until("the first candidate leads again", || env.read("switch").ends_with("b off\na on\n"));
+    wait_for_hook_exit(&env);
     first.signal("TERM");
     assert_eq!((code(first.output().status), env.is_free("demo")), (0, true));
     assert!(env.read("switch").ends_with("a on\na off\n"));
@@ -168,6 +181,7 @@ fn killed_on_demoted_hook_is_rerun() {
         ["lead", "demo", "--ttl", "6s", "--grace", "2s", "--on-elected", "touch on", "--on-demoted", off];
     let leader = Running::spawn(env.leasehold(args));
     wait_until("--on-elected has run", || env.path("on").exists());
+    wait_for_hook_exit(&env);
     leader.signal("TERM");
     let output = leader.output();
     assert_eq!((code(output.status), env.read("off").as_str()), (137, "off\n"), "{output:?}");
