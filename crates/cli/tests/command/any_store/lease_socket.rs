@@ -103,12 +103,19 @@ fn check_left_renews_through_the_socket() {
     let left = || body(&send(&path, b"GET /lease HTTP/1.1\r\n\r\n"))["left_ms"].as_u64().unwrap();
     wait_until("part of the TTL has passed", || left() < min_left);
     let (before, left_before) = (env.expires_at("demo"), left());
+    let clock = leasehold::Clock::system();
+    let start = clock.now();
     env.write("go", "");
     wait_until("check has run", || env.read("code2").ends_with('\n'));
     assert_eq!((env.read("code").as_str(), env.read("code2").as_str()), ("0\n", "78\n"));
     assert!(env.read("stderr").contains("cannot ensure "), "{}", env.read("stderr"));
+    // Without a renewal, the remaining time falls by at least the elapsed time, less rounding.
+    let elapsed = u64::try_from(clock.now().since(start).as_millis()).unwrap();
     let left = left();
-    assert!(left > left_before, "not renewed: {left_before} ms left before, {left} ms after");
+    assert!(
+        left + elapsed > left_before + 10,
+        "not renewed: {left_before} ms left, and {left} ms after {elapsed} ms"
+    );
     assert!(
         !env.capabilities.reports_remaining || env.is_renewed(before, env.expires_at("demo")),
         "the renewal must reach the store"

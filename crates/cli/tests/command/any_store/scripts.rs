@@ -109,8 +109,13 @@ fn only_the_current_token_is_accepted() {
         wait_until("part of the TTL has passed", || {
             env.remaining("demo") + 2 * env.capabilities.resolution < TTL - Duration::from_millis(300)
         });
+        let remaining = env.remaining("demo");
         assert_eq!(run_with_token(&env, &[subcommand], &first), 0, "{subcommand}");
-        assert_eq!(env.is_renewed(before, env.expires_at("demo")), renews, "{subcommand}");
+        if renews {
+            assert!(env.is_renewed(before, env.expires_at("demo")), "{subcommand}");
+        } else {
+            assert!(env.remaining("demo") <= remaining, "{subcommand} must not renew");
+        }
     }
     assert_eq!(run_with_token(&env, &["release"], &first), 0);
     assert!(env.is_free("demo"));
@@ -156,8 +161,9 @@ fn check_left_renews_when_needed() {
     wait_until("part of the TTL has passed", || {
         env.remaining("demo") + 2 * env.capabilities.resolution < Duration::from_millis(59_300)
     });
+    let remaining = env.remaining("demo");
     assert_eq!(run_with_token(&env, &["check", "--left", "30s"], &token), 0);
-    assert!(!env.is_renewed(before, env.expires_at("demo")), "no renewal was needed");
+    assert!(env.remaining("demo") <= remaining, "no renewal was needed");
     assert_eq!(run_with_token(&env, &["check", "--left", "59300ms"], &token), 0);
     assert!(env.is_renewed(before, env.expires_at("demo")));
     assert_eq!(run_with_token(&env, &["check", "--left", "2m"], &token), 78, "--left exceeds the TTL");
