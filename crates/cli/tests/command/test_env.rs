@@ -338,6 +338,12 @@ pub(crate) fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
     (result, clock.now().since(start))
 }
 
+/// Asserts that `prefix` is followed by a duration in seconds, such as `0.4s`, of at most `max`.
+pub(crate) fn assert_prints_duration(text: &str, prefix: &str, max: Duration) {
+    let seconds = text.split_once(prefix).and_then(|(_, rest)| rest.split_once('s')?.0.parse::<f64>().ok());
+    assert!(seconds.is_some_and(|seconds| seconds <= max.as_secs_f64()), "{prefix}(at most {max:?}): {text}");
+}
+
 pub(crate) fn code(status: ExitStatus) -> i32 {
     status.code().unwrap_or_else(|| panic!("killed by a signal: {status:?}"))
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::test_env::{TestEnv, code, stderr, wait_until};
+use crate::test_env::{TestEnv, assert_prints_duration, code, stderr, timed, wait_until};
 
 #[test]
 fn check_22_warns_once_per_host_and_hour_after_the_limit() {
@@ -12,7 +12,8 @@ fn check_22_warns_once_per_host_and_hour_after_the_limit() {
         let output = env.leasehold(args).output().unwrap();
         (code(output.status), stderr(&output))
     };
-    assert_eq!(run("demo", "1h", "exit 0"), (0, String::new()));
+    let (first, took) = timed(|| run("demo", "1h", "exit 0"));
+    assert_eq!(first, (0, String::new()));
     let _holder = env.start(&["--ttl", "60s"], "sleep 60");
     assert_eq!(run("demo", "1h", "true"), (0, String::new()), "long before the limit");
     std::thread::sleep(Duration::from_millis(20) + env.capabilities.resolution);
@@ -27,7 +28,6 @@ fn check_22_warns_once_per_host_and_hour_after_the_limit() {
         "leasehold: demo is overdue: last successful run ended ",
         " ago (limit 10ms)",
         "  holder   ",
-        "usual 0.",
         "  skipped  2 times since then on 1 host",
         "hangs: its lease is still being renewed",
         "leasehold break demo --token ",
@@ -35,6 +35,7 @@ fn check_22_warns_once_per_host_and_hour_after_the_limit() {
     ] {
         assert!(warnings[0].contains(part), "{part}: {}", warnings[0]);
     }
+    assert_prints_duration(&warnings[0], ", usual ", took);
 
     // A job that has never succeeded.
     assert_eq!(run("other", "1h", "exit 3"), (3, String::new()));

@@ -1,6 +1,8 @@
 //! The second part of check 2, and messages at a terminal. Reports a skip if `script` is not installed.
 
-use crate::test_env::{BINARY, TestEnv, code, spawn_in_terminal, stdout, wait_until};
+use crate::test_env::{
+    BINARY, TestEnv, assert_prints_duration, code, spawn_in_terminal, stdout, timed, wait_until,
+};
 use crate::tools::has;
 
 /// Builds a `run` line. `exec` makes leasehold the session leader, and so a process group leader like a
@@ -15,14 +17,15 @@ fn shows_progress_and_hints() {
         return;
     }
     let env = TestEnv::new();
-    let output = spawn_in_terminal(&env, &run("", "test -t 0 && test -t 1 && test -t 2; exit $?")).output();
+    let (output, took) =
+        timed(|| spawn_in_terminal(&env, &run("", "test -t 0 && test -t 1 && test -t 2; exit $?")).output());
     let text = stdout(&output);
     assert_eq!(code(output.status), 0, "{text}");
     assert!(
         text.contains("leasehold: demo held (token ") && text.contains(env.capabilities.display_prefix),
         "{text}"
     );
-    assert!(text.contains("leasehold: demo released after 0."), "{text}");
+    assert_prints_duration(&text, "leasehold: demo released after ", took);
 
     let _holder = env.start(&["--note", "hotfix"], "sleep 60");
     let output = spawn_in_terminal(&env, &run("", "touch ran")).output();
