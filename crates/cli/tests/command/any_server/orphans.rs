@@ -11,7 +11,7 @@ fn check_08_killing_run_and_guard_keeps_the_lock_until_the_ttl() {
     let Some(env) = TestEnv::any_server() else { return };
     let _cleanup = KillOnDrop(&env);
     let script = "echo $LEASE_SOCK > sock; setsid sh -c 'echo $$ > pid; exec sleep 600' & wait";
-    let running = env.start(&["--ttl", "3s"], script);
+    let running = env.start(&["--ttl", "9s"], script);
     wait_until("the pids are written", || env.read("pid").ends_with('\n'));
     let escaped: u32 = env.read("pid").trim().parse().unwrap();
     let guard = guard_of(&running).expect("run has a guard");

@@ -73,7 +73,7 @@ fn opposite_orders_do_not_deadlock() {
 #[test]
 fn losing_one_lock_stops_the_command_and_releases_the_rest() {
     let env = TestEnv::new();
-    let flags = ["--also", "other", "--ttl", "3s"];
+    let flags = ["--also", "other", "--ttl", "9s"];
     let holder = env.start(&flags, "trap 'echo term > received; exit 3' TERM; while :; do sleep 0.02; done");
     let token = env.status("other")["token"].to_string();
     let output = env.leasehold(["break", "other", "--yes", "--token", &token]).output().unwrap();

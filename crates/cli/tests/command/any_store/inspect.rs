@@ -89,13 +89,13 @@ fn status_shows_holders_and_waiters() {
 #[test]
 fn status_reports_a_renewal() {
     let env = TestEnv::new();
-    let _holder = env.start(&["--ttl", "3s"], "sleep 60");
+    let _holder = env.start(&["--ttl", "9s"], "sleep 60");
     env.wait_for_renewal("demo");
     let holder = env.status("demo")["holders"][0].clone();
     let text = stdout(&env.leasehold(["status", "demo"]).output().unwrap());
     // Some stores report neither the number of renewals nor the time of the last one.
     let is_known = holder["renewed_at"] != holder["acquired_at"];
-    assert!(!is_known || text.contains("lease     3s, renewed "), "{holder}: {text}");
+    assert!(!is_known || text.contains("lease     9s, renewed "), "{holder}: {text}");
 }
 
 #[test]

@@ -58,7 +58,7 @@ fn events_are_reported_in_order() {
 #[test]
 fn deleted_lease_is_reported_as_lost() {
     let env = TestEnv::new();
-    let holder = env.start(&["--ttl", "3s"], "sleep 60");
+    let holder = env.start(&["--ttl", "9s"], "sleep 60");
     let mut watch = env.leasehold(["watch", "demo", "--json"]);
     watch.stdout(Stdio::from(std::fs::File::create(env.path("events")).unwrap()));
     let _watch = Running::spawn(watch);

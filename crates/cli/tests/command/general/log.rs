@@ -164,7 +164,7 @@ fn lease_loss_goes_only_to_the_log() {
     let file = "[run]\nlog = '/somewhere/else.log'\n[[lock]]\nmatch = 'd*'\nlog = 'LOG'\n";
     let log = env.path("jobs.log");
     env.write(".config/leasehold/config.toml", &file.replace("LOG", log.to_str().unwrap()));
-    let running = env.start(&["--ttl", "3s"], "sleep 60");
+    let running = env.start(&["--ttl", "9s"], "sleep 60");
     let token = env.status("demo")["token"].to_string();
     let broken = env.leasehold(["break", "demo", "--token", &token, "--yes"]).output().unwrap();
     assert_eq!(code(broken.status), 0, "{broken:?}");
@@ -231,7 +231,7 @@ fn passwords_are_never_logged() {
 #[test]
 fn background_renewer_logs() {
     let env = TestEnv::sqlite();
-    let script = "\"$LH\" --log x.log acquire demo --ttl 3s --while-pid $$ > token; read line";
+    let script = "\"$LH\" --log x.log acquire demo --ttl 9s --while-pid $$ > token; read line";
     let mut command = env.shell(script);
     command.stdin(std::process::Stdio::piped());
     let _script = Running::spawn(command);

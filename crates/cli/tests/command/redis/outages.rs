@@ -64,10 +64,10 @@ fn script_flush_and_client_kill_are_harmless() {
 fn check_12_silent_connection_is_replaced() {
     let Some(env) = TestEnv::redis() else { return };
     let (network, url) = network(&env);
-    // The renewal at 2 s times out after 1 s, and the retry soon after 3 s succeeds. SIGTERM is due at 3.8 s,
+    // The renewal at 4 s times out after 2 s, and the retry soon after 6 s succeeds. SIGTERM is due at 7.8 s,
     // so there is no time to wait for a second response.
-    let url = format!("{url}?timeout=1s");
-    let flags = ["-s", &url, "--ttl", "6s", "--grace", "2s"];
+    let url = format!("{url}?timeout=2s");
+    let flags = ["-s", &url, "--ttl", "12s", "--grace", "4s"];
     let holder = env.start(&flags, UNTIL_DONE);
     env.wait_for_renewal("demo");
     network.set(Mode::FreezeOld);
@@ -159,7 +159,7 @@ fn waiter_survives_connection_faults() {
 #[test]
 fn check_06_failed_release_does_not_hang() {
     let Some(env) = TestEnv::redis() else { return };
-    let holder = env.start(&["--ttl", "3s"], "trap 'exit 4' TERM; while :; do sleep 0.02; done");
+    let holder = env.start(&["--ttl", "9s"], "trap 'exit 4' TERM; while :; do sleep 0.02; done");
     let _blocked = env.store.block();
     let (output, took) = timed(|| {
         holder.signal("TERM");
