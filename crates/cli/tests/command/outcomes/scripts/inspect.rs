@@ -62,7 +62,7 @@ fn watch_continues_after_an_outage_on_redis() {
     let _watch = Process::spawn(watch.env("LEASEHOLD_TIMEOUT", "2s").stdout(file("out")).stderr(file("err")));
     wait_until("watch shows the holder", || fixture.read("out").contains("held"));
     fixture.proxy().set(Mode::Refuse);
-    wait_until("watch reports the outage", || !fixture.read("err").is_empty());
+    wait_until("watch reports the outage", || fixture.read("err").ends_with('\n'));
     assert!(fixture.read("err").contains("still trying"), "{}", fixture.read("err"));
     fixture.proxy().set(Mode::Pass);
     expect(&spawn(&fixture, "acquire b --ttl 5m").wait(), 0, "");
