@@ -5,14 +5,14 @@ use std::time::Duration;
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// The default key prefix.
-const PREFIX: &str = "lock/";
-const PORT: u16 = 2379;
+const DEFAULT_PREFIX: &str = "lock/";
+const DEFAULT_PORT: u16 = 2379;
 
 /// The members' addresses and the connection options.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     /// The `host:port` of each member.
-    pub(crate) places: Vec<String>,
+    pub(crate) addresses: Vec<String>,
     pub(crate) tls: Option<Tls>,
     /// The user and password, if the cluster requires authentication.
     pub(crate) login: Option<(String, Secret)>,
@@ -76,19 +76,19 @@ impl Settings {
             }
         };
         let timeout = url.timeout()?;
-        let places = url.each_once(PORT, "member", "list each member once")?;
-        let places: Vec<String> = places.iter().map(Endpoint::to_string).collect();
+        let addresses = url.each_once(DEFAULT_PORT, "member", "list each member once")?;
+        let addresses: Vec<String> = addresses.iter().map(Endpoint::to_string).collect();
         let prefix = prefix(path)?;
-        let shown = if prefix == PREFIX { String::new() } else { format!("/{path}") };
-        let label = format!("{}://{}{shown}", scheme.as_str(), places.join(","));
+        let suffix = if prefix == DEFAULT_PREFIX { String::new() } else { format!("/{path}") };
+        let label = format!("{}://{}{suffix}", scheme.as_str(), addresses.join(","));
         let tls = encrypted.then_some(Tls { ca, identity });
-        Ok(Self { places, tls, login, prefix, timeout, label })
+        Ok(Self { addresses, tls, login, prefix, timeout, label })
     }
 }
 
 fn prefix(path: &str) -> Result<String, UrlError> {
     if path.is_empty() {
-        return Ok(PREFIX.to_owned());
+        return Ok(DEFAULT_PREFIX.to_owned());
     }
     if path.chars().any(char::is_control) {
         let help = "use a URL such as etcd://host/app for keys under app/";
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn members_prefix_and_label() {
         let settings = parse("etcd://e1,e2:2380,[::1]/app?timeout=2s").unwrap();
-        assert_eq!(settings.places, ["e1:2379", "e2:2380", "[::1]:2379"]);
+        assert_eq!(settings.addresses, ["e1:2379", "e2:2380", "[::1]:2379"]);
         assert_eq!(settings.prefix, "app/");
         assert_eq!(settings.timeout, Duration::from_secs(2));
         assert_eq!(settings.label, "etcd://e1:2379,e2:2380,[::1]:2379/app");
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_says_what_to_write() {
+    fn invalid_urls_are_rejected_with_help() {
         for bad in [
             "etcd://e1,E1",
             "etcd://me@e1",
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn no_label_and_no_print_shows_a_login() {
+    fn label_and_debug_hide_the_password() {
         let settings = parse("etcd://me:hunter2@e1").unwrap();
         assert_eq!(settings.label, "etcd://e1:2379");
         assert!(!format!("{settings:?}").contains("hunter2"));

@@ -1,5 +1,11 @@
 //! Manages the connection to the cluster: one member at a time, with a timeout on every request.
 
+pub(crate) mod client;
+pub(crate) mod proto;
+mod tls_probe;
+pub(crate) mod txn;
+pub(crate) mod version;
+
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
@@ -14,36 +20,36 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 use tonic::{Request, Response, Status};
 
 use crate::config::{Settings, Tls};
-use crate::fail::{Fail, Result, What};
-use crate::proto::auth_client::AuthClient;
-use crate::proto::{AuthenticateRequest, ResponseHeader};
-use crate::tls_probe;
+use crate::conn::proto::auth_client::AuthClient;
+use crate::conn::proto::{AuthenticateRequest, ResponseHeader};
+use crate::conn::tls_probe::diagnose_tls;
+use crate::error::{Category, Failure, Result};
 
 /// The HTTP/2 ping interval while requests are in flight. etcd disconnects clients that ping more often than
 /// every 5 s (`--grpc-keepalive-min-time`), so request timeouts usually detect a dead connection first.
-const PING: Duration = Duration::from_secs(6);
+const PING_INTERVAL: Duration = Duration::from_secs(6);
 /// Idle time before a TCP keepalive, well below the 60 s after which common load balancers drop a connection.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
 /// The maximum response size, larger than any practical queue. etcd itself limits requests to 1.5 MB.
-const MOST_BYTES: usize = 64 << 20;
+pub(crate) const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-type Answering<T> = Pin<Box<dyn Future<Output = Result<Response<T>, Status>> + Send>>;
+type ResponseFuture<T> = Pin<Box<dyn Future<Output = Result<Response<T>, Status>> + Send>>;
 
 /// The cluster's members, one of which is in use at a time.
-pub(crate) struct Link {
+pub(crate) struct Connection {
     hosts: Vec<Host>,
-    at: AtomicUsize,
+    current: AtomicUsize,
     /// Whether any call has succeeded.
     answered: AtomicBool,
     settings: Settings,
     token: Mutex<Option<MetadataValue<Ascii>>>,
     seen: Mutex<Seen>,
-    doubt: Mutex<Option<SuspectedLoss>>,
-    doubts: Notify,
+    loss: Mutex<Option<SuspectedLoss>>,
+    loss_notify: Notify,
 }
 
 struct Host {
-    place: String,
+    address: String,
     endpoint: Endpoint,
     channel: Mutex<Option<Channel>>,
 }
@@ -57,27 +63,25 @@ struct Seen {
     highest: i64,
 }
 
-impl Link {
+impl Connection {
     pub(crate) fn new(settings: &Settings) -> StoreResult<Self> {
-        let hosts = settings.places.iter().map(|place| {
-            let endpoint = endpoint(place, settings).map_err(|fail| {
-                let fail: Fail = fail;
-                fail.into_error(Op::Open, None, &settings.label)
-            })?;
-            Ok(Host { place: place.clone(), endpoint, channel: Mutex::new(None) })
+        let hosts = settings.addresses.iter().map(|address| {
+            let endpoint = endpoint(address, settings)
+                .map_err(|failure| failure.into_error(Op::Open, None, &settings.label))?;
+            Ok(Host { address: address.clone(), endpoint, channel: Mutex::new(None) })
         });
         let hosts = hosts.collect::<StoreResult<Vec<_>>>()?;
         // Start at a random member to spread the load.
-        let at = AtomicUsize::new(fastrand::usize(..hosts.len().max(1)));
+        let current = AtomicUsize::new(fastrand::usize(..hosts.len().max(1)));
         Ok(Self {
             hosts,
-            at,
+            current,
             answered: AtomicBool::new(false),
             settings: settings.clone(),
             token: Mutex::default(),
             seen: Mutex::default(),
-            doubt: Mutex::default(),
-            doubts: Notify::new(),
+            loss: Mutex::default(),
+            loss_notify: Notify::new(),
         })
     }
 
@@ -85,8 +89,8 @@ impl Link {
         self.settings.timeout
     }
 
-    pub(crate) fn places(&self) -> impl Iterator<Item = &str> {
-        self.hosts.iter().map(|host| host.place.as_str())
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &str> {
+        self.hosts.iter().map(|host| host.address.as_str())
     }
 
     /// Sends a request to the current member, and fails over to the next if it is unavailable. The request
@@ -94,49 +98,49 @@ impl Link {
     pub(crate) async fn call<M: Clone, T>(
         &self,
         message: M,
-        ask: impl Fn(Channel, Request<M>) -> Answering<T>,
+        send: impl Fn(Channel, Request<M>) -> ResponseFuture<T>,
     ) -> Result<T> {
-        Ok(self.call_noting_repeats(message, ask).await?.0)
+        Ok(self.call_reporting_retry(message, send).await?.0)
     }
 
     /// Like [`call`](Self::call), but also returns whether an earlier attempt may have been executed.
-    pub(crate) async fn call_noting_repeats<M: Clone, T>(
+    pub(crate) async fn call_reporting_retry<M: Clone, T>(
         &self,
         message: M,
-        ask: impl Fn(Channel, Request<M>) -> Answering<T>,
+        send: impl Fn(Channel, Request<M>) -> ResponseFuture<T>,
     ) -> Result<(T, bool)> {
         let mut unknown = false;
         let mut attempts = self.hosts.len().max(2);
         let mut logged_in = false;
         loop {
-            let index = self.at.load(Ordering::Relaxed) % self.hosts.len().max(1);
-            let fail = match self.ask(index, message.clone(), &ask).await {
-                Ok(answer) => {
+            let index = self.current.load(Ordering::Relaxed) % self.hosts.len().max(1);
+            let failure = match self.call_member(index, message.clone(), &send).await {
+                Ok(response) => {
                     self.answered.store(true, Ordering::Relaxed);
-                    return Ok((answer, unknown));
+                    return Ok((response, unknown));
                 }
-                Err(fail) => fail,
+                Err(failure) => failure,
             };
-            unknown |= fail.is_unknown();
+            unknown |= failure.is_unknown();
             attempts -= 1;
-            match fail.what() {
-                What::Login if !logged_in && self.settings.login.is_some() => {
+            match failure.category() {
+                Category::Unauthenticated if !logged_in && self.settings.login.is_some() => {
                     logged_in = true;
                     *lock(&self.token) = None;
                     attempts += 1;
                 }
-                What::Away | What::Unreached => {
-                    self.leave(index);
+                Category::Unavailable | Category::NotConnected => {
+                    self.fail_over(index);
                     if attempts == 0 {
-                        let fail = match self.misconfiguration(&fail).await {
+                        let failure = match self.misconfiguration(&failure).await {
                             // A client that never got through has not changed anything.
                             Some(denied) if !self.has_answered() => return Err(denied),
-                            denied => denied.unwrap_or(fail),
+                            denied => denied.unwrap_or(failure),
                         };
-                        return Err(if unknown { fail.unknown() } else { fail });
+                        return Err(if unknown { failure.unknown() } else { failure });
                     }
                 }
-                _ => return Err(if unknown { fail.unknown() } else { fail }),
+                _ => return Err(if unknown { failure.unknown() } else { failure }),
             }
         }
     }
@@ -145,79 +149,85 @@ impl Link {
         self.answered.load(Ordering::Relaxed)
     }
 
-    /// Checks whether connections fail because of the URL's TLS settings. Certificates can expire at any time, but a
-    /// cluster that has answered in plain text does not need TLS.
-    async fn misconfiguration(&self, fail: &Fail) -> Option<Fail> {
-        if !fail.is_transport() || (self.settings.tls.is_none() && self.has_answered()) {
+    /// Checks whether connections fail because of the URL's TLS settings. Certificates can expire at any
+    /// time, but a cluster that has answered in plain text does not need TLS.
+    async fn misconfiguration(&self, failure: &Failure) -> Option<Failure> {
+        if !failure.is_transport() || (self.settings.tls.is_none() && self.has_answered()) {
             return None;
         }
-        Box::pin(tls_probe::misconfiguration(&self.settings)).await
+        Box::pin(diagnose_tls(&self.settings)).await
     }
 
     /// Sends a request to one member, without retrying.
-    pub(crate) async fn ask<M, T>(
+    pub(crate) async fn call_member<M, T>(
         &self,
         index: usize,
         message: M,
-        ask: impl Fn(Channel, Request<M>) -> Answering<T>,
+        send: impl Fn(Channel, Request<M>) -> ResponseFuture<T>,
     ) -> Result<T> {
-        let Some(host) = self.hosts.get(index) else { return Err(Fail::garbled("the URL has no member")) };
-        let answer = async {
-            let channel = host.channel();
-            let request = self.request(&channel, &host.place, message).await?;
-            ask(channel, request).await.map_err(|status| Fail::from_status(&status, &host.place))
+        let Some(host) = self.hosts.get(index) else {
+            return Err(Failure::malformed("the URL has no member"));
         };
-        match tokio::time::timeout(self.settings.timeout, answer).await {
-            Ok(answer) => answer.map(Response::into_inner),
+        let response = async {
+            let channel = host.channel();
+            let request = self.authenticated(&channel, &host.address, message).await?;
+            send(channel, request).await.map_err(|status| Failure::from_status(&status, &host.address))
+        };
+        match tokio::time::timeout(self.settings.timeout, response).await {
+            Ok(response) => response.map(Response::into_inner),
             Err(_) => {
                 // A silent connection would time out again, so close it.
-                host.hang_up();
-                Err(Fail::silent(&host.place))
+                host.disconnect();
+                Err(Failure::timed_out(&host.address))
             }
         }
     }
 
     /// Prepares a streaming call. Returns the current member's channel, the authenticated request and the
     /// member's index.
-    pub(crate) async fn open<M>(&self, message: M) -> Result<(Channel, Request<M>, usize)> {
-        let index = self.at.load(Ordering::Relaxed) % self.hosts.len().max(1);
-        let Some(host) = self.hosts.get(index) else { return Err(Fail::garbled("the URL has no member")) };
+    pub(crate) async fn prepare_stream<M>(&self, message: M) -> Result<(Channel, Request<M>, usize)> {
+        let index = self.current.load(Ordering::Relaxed) % self.hosts.len().max(1);
+        let Some(host) = self.hosts.get(index) else {
+            return Err(Failure::malformed("the URL has no member"));
+        };
         let channel = host.channel();
-        let asked = tokio::time::timeout(self.settings.timeout, self.request(&channel, &host.place, message));
-        match asked.await {
+        let prepared =
+            tokio::time::timeout(self.settings.timeout, self.authenticated(&channel, &host.address, message));
+        match prepared.await {
             Ok(request) => Ok((channel, request?, index)),
             Err(_) => {
-                self.leave(index);
-                Err(Fail::silent(&host.place))
+                self.fail_over(index);
+                Err(Failure::timed_out(&host.address))
             }
         }
     }
 
     /// Converts the status that ended a stream to an error. `None` means that the member went silent.
-    pub(crate) fn failed(&self, index: usize, status: Option<&Status>) -> Fail {
-        let place = self.hosts.get(index).map_or("", |host| &host.place);
-        let fail = status.map_or_else(|| Fail::silent(place), |status| Fail::from_status(status, place));
-        if fail.what() == What::Login {
+    pub(crate) fn stream_error(&self, index: usize, status: Option<&Status>) -> Failure {
+        let address = self.hosts.get(index).map_or("", |host| &host.address);
+        let failure = status
+            .map_or_else(|| Failure::timed_out(address), |status| Failure::from_status(status, address));
+        if failure.category() == Category::Unauthenticated {
             *lock(&self.token) = None;
         }
-        fail
+        failure
     }
 
     /// Fails over to the next member, unless another task already has.
-    pub(crate) fn leave(&self, index: usize) {
+    pub(crate) fn fail_over(&self, index: usize) {
         if let Some(host) = self.hosts.get(index) {
-            host.hang_up();
+            host.disconnect();
         }
         let next = (index + 1) % self.hosts.len().max(1);
-        let _ = self.at.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
-        self.doubt(SuspectedLoss::Cut);
+        let _ = self.current.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
+        self.suspect_loss(SuspectedLoss::Cut);
     }
 
     pub(crate) fn close(&self) {
-        self.hosts.iter().for_each(Host::hang_up);
+        self.hosts.iter().for_each(Host::disconnect);
     }
 
-    async fn request<M>(&self, channel: &Channel, place: &str, message: M) -> Result<Request<M>> {
+    async fn authenticated<M>(&self, channel: &Channel, address: &str, message: M) -> Result<Request<M>> {
         let mut request = Request::new(message);
         if let Some((user, password)) = &self.settings.login {
             let known = lock(&self.token).clone();
@@ -226,13 +236,13 @@ impl Link {
                 None => {
                     let login =
                         AuthenticateRequest { name: user.clone(), password: password.expose().to_owned() };
-                    let told = AuthClient::new(channel.clone()).authenticate(login).await;
-                    let told = told.map_err(|status| Fail::from_status(&status, place))?;
-                    let mut token: MetadataValue<Ascii> = told
+                    let response = AuthClient::new(channel.clone()).authenticate(login).await;
+                    let response = response.map_err(|status| Failure::from_status(&status, address))?;
+                    let mut token: MetadataValue<Ascii> = response
                         .into_inner()
                         .token
                         .parse()
-                        .map_err(|_| Fail::garbled("the authentication token is not valid text"))?;
+                        .map_err(|_| Failure::malformed("the authentication token is not valid text"))?;
                     token.set_sensitive(true);
                     *lock(&self.token) = Some(token.clone());
                     token
@@ -255,41 +265,41 @@ impl Link {
 
     /// Records the revision of a response. `before` is the highest revision seen when the request was sent. A
     /// lower one means that the cluster was restored from a snapshot or replaced.
-    pub(crate) fn saw(&self, header: Option<&ResponseHeader>, before: i64) -> Result<i64> {
+    pub(crate) fn observe(&self, header: Option<&ResponseHeader>, before: i64) -> Result<i64> {
         let Some(ResponseHeader { cluster_id, revision, .. }) = header else {
-            return Err(Fail::garbled("missing revision"));
+            return Err(Failure::malformed("missing revision"));
         };
         let mut seen = lock(&self.seen);
-        let other = seen.cluster != 0 && *cluster_id != 0 && seen.cluster != *cluster_id;
+        let replaced = seen.cluster != 0 && *cluster_id != 0 && seen.cluster != *cluster_id;
         if *cluster_id != 0 {
             seen.cluster = *cluster_id;
         }
         // Do not report a rollback again for requests that were sent before it was detected.
-        let back = *revision < before && *revision < seen.revision;
-        seen.revision = if other || back { *revision } else { seen.revision.max(*revision) };
+        let rolled_back = *revision < before && *revision < seen.revision;
+        seen.revision = if replaced || rolled_back { *revision } else { seen.revision.max(*revision) };
         seen.highest = seen.highest.max(*revision);
         drop(seen);
-        if other || back {
-            self.doubt(SuspectedLoss::Replaced);
+        if replaced || rolled_back {
+            self.suspect_loss(SuspectedLoss::Replaced);
         }
         Ok(*revision)
     }
 
-    pub(crate) fn doubt(&self, doubt: SuspectedLoss) {
-        let mut standing = lock(&self.doubt);
-        if *standing != Some(SuspectedLoss::Replaced) {
-            *standing = Some(doubt);
+    pub(crate) fn suspect_loss(&self, loss: SuspectedLoss) {
+        let mut pending = lock(&self.loss);
+        if *pending != Some(SuspectedLoss::Replaced) {
+            *pending = Some(loss);
         }
-        drop(standing);
-        self.doubts.notify_one();
+        drop(pending);
+        self.loss_notify.notify_one();
     }
 
-    pub(crate) async fn doubted(&self) -> SuspectedLoss {
+    pub(crate) async fn suspected_loss(&self) -> SuspectedLoss {
         loop {
-            if let Some(doubt) = lock(&self.doubt).take() {
-                return doubt;
+            if let Some(loss) = lock(&self.loss).take() {
+                return loss;
             }
-            self.doubts.notified().await;
+            self.loss_notify.notified().await;
         }
     }
 }
@@ -300,33 +310,28 @@ impl Host {
         lock(&self.channel).get_or_insert_with(|| self.endpoint.connect_lazy()).clone()
     }
 
-    fn hang_up(&self) {
+    fn disconnect(&self) {
         *lock(&self.channel) = None;
     }
 }
 
-impl fmt::Debug for Link {
+impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Link").field("store", &self.settings.label).finish_non_exhaustive()
+        f.debug_struct("Connection").field("store", &self.settings.label).finish_non_exhaustive()
     }
 }
 
-/// Returns the maximum response size for the gRPC clients.
-pub(crate) const fn most_bytes() -> usize {
-    MOST_BYTES
-}
-
-fn endpoint(place: &str, settings: &Settings) -> Result<Endpoint> {
+fn endpoint(address: &str, settings: &Settings) -> Result<Endpoint> {
     let scheme = if settings.tls.is_some() { "https" } else { "http" };
-    let wrong = |error: &dyn std::error::Error| {
+    let invalid = |error: &dyn std::error::Error| {
         let why = error.source().map_or_else(|| error.to_string(), ToString::to_string);
-        Fail::new(leasehold_core::StoreErrorKind::Denied, format!("cannot connect to {place}: {why}"))
+        Failure::new(leasehold_core::StoreErrorKind::Denied, format!("cannot connect to {address}: {why}"))
             .help("check hosts and ports, and ca=, cert= and key=")
     };
-    let endpoint = Endpoint::from_shared(format!("{scheme}://{place}")).map_err(|error| wrong(&error))?;
+    let endpoint = Endpoint::from_shared(format!("{scheme}://{address}")).map_err(|error| invalid(&error))?;
     let endpoint = endpoint
         .connect_timeout(settings.timeout)
-        .http2_keep_alive_interval(PING)
+        .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(settings.timeout)
         .tcp_keepalive(Some(TCP_KEEPALIVE))
         .tcp_nodelay(true);
@@ -338,7 +343,7 @@ fn endpoint(place: &str, settings: &Settings) -> Result<Endpoint> {
     if let Some((cert, key)) = identity {
         tls = tls.identity(Identity::from_pem(cert, key.expose()));
     }
-    endpoint.tls_config(tls).map_err(|error| wrong(&error))
+    endpoint.tls_config(tls).map_err(|error| invalid(&error))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -8,42 +8,42 @@ use tonic::Status;
 
 /// A store error without the operation, lock name and store label, which the caller adds.
 #[derive(Debug, Clone)]
-pub(crate) struct Fail {
+pub(crate) struct Failure {
     kind: StoreErrorKind,
     code: Option<Code>,
     message: String,
     help: Option<&'static str>,
     effect: Effect,
-    what: What,
+    category: Category,
     source: Option<Arc<Status>>,
 }
 
-pub(crate) type Result<T, E = Fail> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// The category of an error, which determines how the caller handles it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum What {
+pub(crate) enum Category {
     /// The error can only be reported.
-    Final,
+    Other,
     /// The member is unavailable, but another may respond.
-    Away,
+    Unavailable,
     /// No connection was made, so nothing was sent.
-    Unreached,
+    NotConnected,
     /// The authentication token is missing or has expired.
-    Login,
+    Unauthenticated,
     /// The lease does not exist.
-    NoLease,
+    LeaseNotFound,
     /// The lease already exists.
     LeaseExists,
     /// The requested revision has been compacted.
     Compacted,
 }
 
-/// The classification of server errors whose message contains `words`.
-struct Said {
-    words: &'static str,
+/// The classification of server errors whose message contains `pattern`.
+struct KnownError {
+    pattern: &'static str,
     kind: StoreErrorKind,
-    what: What,
+    category: Category,
     effect: Effect,
     message: &'static str,
     help: &'static str,
@@ -52,165 +52,165 @@ struct Said {
 const NONE: Effect = Effect::None;
 const UNKNOWN: Effect = Effect::Unknown;
 
-const SAID: &[Said] = &[
-    Said {
-        words: "database space exceeded",
+const KNOWN_ERRORS: &[KnownError] = &[
+    KnownError {
+        pattern: "database space exceeded",
         kind: StoreErrorKind::Full,
-        what: What::Final,
+        category: Category::Other,
         effect: NONE,
         message: "the cluster has no space left (NOSPACE alarm)",
         help: "compact and defragment it, then run `etcdctl alarm disarm`; held locks can still be released",
     },
-    Said {
-        words: "too many requests",
+    KnownError {
+        pattern: "too many requests",
         kind: StoreErrorKind::Unavailable,
-        what: What::Final,
+        category: Category::Other,
         effect: NONE,
         message: "the cluster is overloaded (too many requests)",
         help: "retry once it has caught up, and check its disk latency",
     },
-    Said {
-        words: "no leader",
+    KnownError {
+        pattern: "no leader",
         kind: StoreErrorKind::Unavailable,
-        what: What::Away,
+        category: Category::Unavailable,
         effect: UNKNOWN,
         message: "this member has no leader",
         help: "a majority of members must be up and connected: `etcdctl endpoint status --cluster`",
     },
-    Said {
-        words: "leader changed",
+    KnownError {
+        pattern: "leader changed",
         kind: StoreErrorKind::Unavailable,
-        what: What::Away,
+        category: Category::Unavailable,
         effect: UNKNOWN,
         message: "the leader changed",
         help: "retry once a new leader is elected",
     },
-    Said {
-        words: "request timed out",
+    KnownError {
+        pattern: "request timed out",
         kind: StoreErrorKind::Unavailable,
-        what: What::Away,
+        category: Category::Unavailable,
         effect: UNKNOWN,
         message: "the request timed out waiting for a quorum",
         help: "a majority of members must be up and connected: `etcdctl endpoint status --cluster`",
     },
-    Said {
-        words: "stopped",
+    KnownError {
+        pattern: "stopped",
         kind: StoreErrorKind::Unavailable,
-        what: What::Away,
+        category: Category::Unavailable,
         effect: UNKNOWN,
         message: "this member is shutting down",
         help: "list the other members in the URL as well",
     },
-    Said {
-        words: "rpc not supported for learner",
+    KnownError {
+        pattern: "rpc not supported for learner",
         kind: StoreErrorKind::Unavailable,
-        what: What::Away,
+        category: Category::Unavailable,
         effect: NONE,
         message: "this member is a non-voting learner",
         help: "list voting members in the URL",
     },
-    Said {
-        words: "requested lease not found",
+    KnownError {
+        pattern: "requested lease not found",
         kind: StoreErrorKind::Unavailable,
-        what: What::NoLease,
+        category: Category::LeaseNotFound,
         effect: NONE,
         message: "the etcd lease expired during the request",
         help: "try again",
     },
-    Said {
-        words: "lease already exists",
+    KnownError {
+        pattern: "lease already exists",
         kind: StoreErrorKind::Protocol,
-        what: What::LeaseExists,
+        category: Category::LeaseExists,
         effect: NONE,
         message: "an etcd lease with this id already exists",
         help: "try again",
     },
-    Said {
-        words: "required revision has been compacted",
+    KnownError {
+        pattern: "required revision has been compacted",
         kind: StoreErrorKind::Unavailable,
-        what: What::Compacted,
+        category: Category::Compacted,
         effect: NONE,
         message: "the requested revision was compacted",
         help: "try again",
     },
-    Said {
-        words: "invalid auth token",
+    KnownError {
+        pattern: "invalid auth token",
         kind: StoreErrorKind::Denied,
-        what: What::Login,
+        category: Category::Unauthenticated,
         effect: NONE,
         message: "the authentication token has expired",
         help: "check user and password: etcd://user@host?password_file=/path",
     },
-    Said {
-        words: "revision of auth store is old",
+    KnownError {
+        pattern: "revision of auth store is old",
         kind: StoreErrorKind::Denied,
-        what: What::Login,
+        category: Category::Unauthenticated,
         effect: NONE,
         message: "users or roles have changed since login",
         help: "check user and password: etcd://user@host?password_file=/path",
     },
-    Said {
-        words: "authentication is not enabled",
+    KnownError {
+        pattern: "authentication is not enabled",
         kind: StoreErrorKind::Denied,
-        what: What::Final,
+        category: Category::Other,
         effect: NONE,
         message: "the URL has a user, but authentication is disabled on this cluster",
         help: "remove the user and password from the URL, or run `etcdctl auth enable`",
     },
-    Said {
-        words: "user name is empty",
+    KnownError {
+        pattern: "user name is empty",
         kind: StoreErrorKind::Denied,
-        what: What::Login,
+        category: Category::Unauthenticated,
         effect: NONE,
         message: "the cluster requires a user and a password",
         help: "add them to the URL: etcd://user@host?password_file=/path",
     },
-    Said {
-        words: "authentication failed",
+    KnownError {
+        pattern: "authentication failed",
         kind: StoreErrorKind::Denied,
-        what: What::Final,
+        category: Category::Other,
         effect: NONE,
         message: "the cluster rejected the user or password",
         help: "check user and password: etcd://user@host?password_file=/path",
     },
-    Said {
-        words: "permission denied",
+    KnownError {
+        pattern: "permission denied",
         kind: StoreErrorKind::Denied,
-        what: What::Final,
+        category: Category::Other,
         effect: NONE,
         message: "permission denied for this user",
         help: "docs/stores/etcd.md lists the required permissions",
     },
-    Said {
-        words: "too many operations",
+    KnownError {
+        pattern: "too many operations",
         kind: StoreErrorKind::Protocol,
-        what: What::Final,
+        category: Category::Other,
         effect: NONE,
         message: "the transaction has too many operations for this cluster",
         help: "raise its --max-txn-ops",
     },
 ];
 
-impl Fail {
+impl Failure {
     pub(crate) fn new(kind: StoreErrorKind, message: impl Into<String>) -> Self {
         let message = message.into();
-        Self { kind, code: None, message, help: None, effect: NONE, what: What::Final, source: None }
+        Self { kind, code: None, message, help: None, effect: NONE, category: Category::Other, source: None }
     }
 
     /// Creates the error for a malformed response.
-    pub(crate) fn garbled(what: &str) -> Self {
-        Self::new(StoreErrorKind::Unexpected, format!("unexpected response from the cluster: {what}"))
+    pub(crate) fn malformed(detail: &str) -> Self {
+        Self::new(StoreErrorKind::Unexpected, format!("unexpected response from the cluster: {detail}"))
             .unknown()
     }
 
     /// Creates the error for an unreadable marker. Ignoring the marker would run a job that is done or
     /// paused.
     pub(crate) fn unreadable_marker() -> Self {
-        let fail = Self::new(
+        let failure = Self::new(
             StoreErrorKind::Protocol,
             "a marker or pause is in a format that this version cannot read",
         );
-        Self { code: Some(Code::NEWER_SCHEMA), ..fail }
+        Self { code: Some(Code::NEWER_SCHEMA), ..failure }
             .help("a newer Leasehold uses this store: update this program too")
     }
 
@@ -221,42 +221,46 @@ impl Fail {
     }
 
     /// Creates the error for a timeout.
-    pub(crate) fn silent(place: &str) -> Self {
-        let message = format!("no response from {place} in time");
-        Self { what: What::Away, ..Self::new(StoreErrorKind::Unavailable, message) }
+    pub(crate) fn timed_out(address: &str) -> Self {
+        let message = format!("no response from {address} in time");
+        Self { category: Category::Unavailable, ..Self::new(StoreErrorKind::Unavailable, message) }
             .help("check that a majority of members are up and reachable")
             .unknown()
     }
 
     /// Classifies a gRPC status from a member or from the transport.
-    pub(crate) fn from_status(status: &Status, place: &str) -> Self {
-        let told = status.message();
-        let said = SAID.iter().find(|said| told.contains(said.words));
+    pub(crate) fn from_status(status: &Status, address: &str) -> Self {
+        let text = status.message();
+        let known = KNOWN_ERRORS.iter().find(|known| text.contains(known.pattern));
         let source = Some(Arc::new(status.clone()));
         // Server errors start with `etcdserver:`. Any other unrecognised error comes from the transport.
-        if let Some(said) = said {
+        if let Some(known) = known {
             return Self {
-                kind: said.kind,
+                kind: known.kind,
                 code: None,
-                message: said.message.to_owned(),
-                help: Some(said.help),
-                effect: said.effect,
-                what: said.what,
+                message: known.message.to_owned(),
+                help: Some(known.help),
+                effect: known.effect,
+                category: known.category,
                 source,
             };
         }
-        if told.starts_with("etcdserver:") {
-            return Self { source, ..Self::new(StoreErrorKind::Unexpected, told) }.unknown();
+        if text.starts_with("etcdserver:") {
+            return Self { source, ..Self::new(StoreErrorKind::Unexpected, text) }.unknown();
         }
-        let away = Self {
+        let unavailable = Self {
             source,
-            what: What::Away,
-            ..Self::new(StoreErrorKind::Unavailable, format!("{place}: {}", innermost(status)))
+            category: Category::Unavailable,
+            ..Self::new(StoreErrorKind::Unavailable, format!("{address}: {}", innermost(status)))
         };
-        let away = away
+        let unavailable = unavailable
             .help("check hosts and ports, and that a majority of members are up; use etcds:// if they require TLS")
             .unknown();
-        if never_reached(status) { Self { what: What::Unreached, effect: NONE, ..away } } else { away }
+        if is_connect_error(status) {
+            Self { category: Category::NotConnected, effect: NONE, ..unavailable }
+        } else {
+            unavailable
+        }
     }
 
     pub(crate) fn help(mut self, help: &'static str) -> Self {
@@ -270,8 +274,8 @@ impl Fail {
         self
     }
 
-    pub(crate) fn what(&self) -> What {
-        self.what
+    pub(crate) fn category(&self) -> Category {
+        self.category
     }
 
     /// Whether the connection failed, as opposed to a timeout or an answer from the server.
@@ -289,7 +293,7 @@ impl Fail {
     }
 
     pub(crate) fn into_error(self, op: Op, name: Option<&LockName>, store: &str) -> Error {
-        let Self { kind, code, message, help, effect, what: _, source } = self;
+        let Self { kind, code, message, help, effect, category: _, source } = self;
         let mut error = StoreError::new(kind, op, store).saying(message);
         error.code = code.unwrap_or(error.code);
         error.name = name.cloned();
@@ -301,7 +305,7 @@ impl Fail {
 }
 
 /// Returns whether connecting failed, so that nothing can have been sent.
-fn never_reached(status: &Status) -> bool {
+fn is_connect_error(status: &Status) -> bool {
     let mut next = StdError::source(status);
     while let Some(error) = next {
         if error.is::<tonic::ConnectError>() {
@@ -328,20 +332,23 @@ mod tests {
     use tonic::Code;
 
     #[test]
-    fn each_refusal_has_its_kind_and_says_what_to_do() {
-        for said in SAID {
-            let status = Status::new(Code::Unknown, format!("etcdserver: {}", said.words));
-            let fail = Fail::from_status(&status, "e1:2379");
-            assert_eq!((fail.kind, fail.what, fail.effect), (said.kind, said.what, said.effect));
-            assert!(fail.help.is_some());
+    fn known_errors_have_a_kind_and_help() {
+        for known in KNOWN_ERRORS {
+            let status = Status::new(Code::Unknown, format!("etcdserver: {}", known.pattern));
+            let failure = Failure::from_status(&status, "e1:2379");
+            assert_eq!(
+                (failure.kind, failure.category, failure.effect),
+                (known.kind, known.category, known.effect)
+            );
+            assert!(failure.help.is_some());
         }
     }
 
     #[test]
-    fn what_the_way_says_leaves_the_outcome_unknown() {
+    fn transport_errors_have_an_unknown_outcome() {
         for code in [Code::Unknown, Code::Unavailable, Code::Cancelled, Code::DeadlineExceeded] {
-            let fail = Fail::from_status(&Status::new(code, "transport error"), "e1:2379");
-            assert_eq!((fail.what, fail.effect), (What::Away, Effect::Unknown));
+            let failure = Failure::from_status(&Status::new(code, "transport error"), "e1:2379");
+            assert_eq!((failure.category, failure.effect), (Category::Unavailable, Effect::Unknown));
         }
     }
 }

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 
 use leasehold_core::{ClaimId, LockName, MarkerKind};
 
-use crate::keys::{Keys, all_lines, lines_from, mark, name_of, records};
-use crate::value::Value;
-use crate::version::{Version, faults};
+use crate::conn::version::{Version, known_bugs};
+use crate::schema::keys::{LockKeys, all_queues, lock_name, marker_key, queues_with_prefix, records_prefix};
+use crate::schema::value::ClaimValue;
 
 const PREFIX: &str = "lock/";
 
@@ -16,23 +16,33 @@ const PREFIX: &str = "lock/";
 pub fn names(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let names = text.split('\n').filter_map(|text| LockName::parse(text).ok());
-    let lines: HashMap<LockName, Keys> = names.map(|name| (name.clone(), Keys::of(PREFIX, &name))).collect();
-    let (first, end) = all_lines(PREFIX);
-    for (name, keys) in &lines {
-        let own = keys.own(ClaimId::from_bytes([7; 16]));
-        assert!(keys.is_member(&own.key) && !keys.is_member(&keys.shut));
-        for key in [&own.key, &keys.shut] {
-            assert_eq!(name_of(PREFIX, key).as_ref(), Some(name));
-            assert!(first <= *key && *key < end, "{name:?} is not seen");
-            let (first, end) = lines_from(PREFIX, name.as_str());
-            assert!(first <= *key && *key < end, "{name:?} is not found by its start");
+    let queues: HashMap<LockName, LockKeys> =
+        names.map(|name| (name.clone(), LockKeys::new(PREFIX, &name))).collect();
+    let (first, end) = all_queues(PREFIX);
+    for (name, keys) in &queues {
+        let own = keys.for_claim(ClaimId::from_bytes([7; 16]));
+        assert!(keys.is_claim_key(&own.key) && !keys.is_claim_key(&keys.cooldown_key));
+        for key in [&own.key, &keys.cooldown_key] {
+            assert_eq!(lock_name(PREFIX, key).as_ref(), Some(name));
+            assert!(first <= *key && *key < end, "{name:?} is outside the watched range");
+            let (first, end) = queues_with_prefix(PREFIX, name.as_str());
+            assert!(first <= *key && *key < end, "{name:?} is outside the range of its prefix");
         }
-        let beside =
-            [own.spent, mark(PREFIX, MarkerKind::Once, name, Some("a")), records(PREFIX, Some(name))];
-        assert!(beside.iter().all(|key| *key >= end), "{name:?} keeps something among the lines");
-        for other in lines.iter().filter(|(other, _)| *other != name).map(|(_, other)| other) {
-            assert!(!(&other.line..&other.end).contains(&&own.key), "{name:?} nests in another");
-            assert!(!other.is_member(&own.key));
+        let other_keys = [
+            own.tombstone,
+            marker_key(PREFIX, MarkerKind::Once, name, Some("a")),
+            records_prefix(PREFIX, Some(name)),
+        ];
+        assert!(
+            other_keys.iter().all(|key| *key >= end),
+            "{name:?} has a non-queue key in the watched range"
+        );
+        for other in queues.iter().filter(|(other, _)| *other != name).map(|(_, other)| other) {
+            assert!(
+                !(&other.queue..&other.end).contains(&&own.key),
+                "{name:?} is inside another lock's queue"
+            );
+            assert!(!other.is_claim_key(&own.key));
         }
     }
 }
@@ -40,15 +50,15 @@ pub fn names(input: &[u8]) {
 /// Checks that any input can be parsed as a key, claim value or version without panicking, and that values
 /// and versions round-trip.
 pub fn values(input: &[u8]) {
-    if let Some(name) = name_of(PREFIX, input) {
-        assert!(input.starts_with(&Keys::of(PREFIX, &name).line[..PREFIX.len()]));
+    if let Some(name) = lock_name(PREFIX, input) {
+        assert!(input.starts_with(&LockKeys::new(PREFIX, &name).queue[..PREFIX.len()]));
     }
-    if let Some(value) = Value::parse(input) {
-        assert_eq!(Value::parse(&value.to_bytes()), Some(value));
+    if let Some(value) = ClaimValue::parse(input) {
+        assert_eq!(ClaimValue::parse(&value.to_bytes()), Some(value));
     }
     if let Some(version) = std::str::from_utf8(input).ok().and_then(Version::parse) {
         assert_eq!(Version::parse(&version.to_string()), Some(version));
-        assert!(faults(version).len() <= 3);
+        assert!(known_bugs(version).len() <= 3);
     }
 }
 
@@ -57,12 +67,12 @@ mod tests {
     use leasehold_conformance::corpus::hold;
 
     #[test]
-    fn names_have_lines_of_their_own() {
+    fn names_map_to_separate_queues() {
         hold("names", super::names);
     }
 
     #[test]
-    fn a_value_is_a_claims_or_somebody_elses() {
+    fn any_value_parses_or_is_rejected() {
         hold("values", super::values);
     }
 }

@@ -34,38 +34,18 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 
-mod after;
-mod ages;
-mod claims;
-mod client;
 mod config;
+mod conn;
 mod doctor;
-mod ends;
-mod fail;
+mod error;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzz;
-mod holds;
-mod keys;
 mod ledger;
-mod line;
-mod link;
-mod listen;
-mod names;
-mod renewals;
-mod shortcuts;
-mod spent;
+mod ops;
+mod schema;
+mod state;
 mod store;
-mod tls_probe;
-mod together;
-mod value;
-mod version;
-mod wake;
-
-/// The etcd API, generated from `proto/etcd.proto`.
-mod proto {
-    #![expect(unreachable_pub, clippy::enum_variant_names, reason = "generated")]
-    tonic::include_proto!("etcdserverpb");
-}
+mod watch;
 
 pub use store::EtcdStore;

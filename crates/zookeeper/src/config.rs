@@ -6,25 +6,25 @@ use std::time::Duration;
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// ZooKeeper's default `tickTime`.
-const TICK: Duration = Duration::from_secs(2);
-const TICKS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
+const DEFAULT_TICK: Duration = Duration::from_secs(2);
+const TICK_RANGE: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
 /// The default root node.
-const ROOT: &str = "leasehold";
-const PORT: u16 = 2181;
+const DEFAULT_ROOT: &str = "leasehold";
+const DEFAULT_PORT: u16 = 2181;
 /// Describes the contents of `auth_file` in error messages.
-const LOGIN: &str = "the user, a colon and the password";
+const LOGIN_FORMAT: &str = "the user, a colon and the password";
 
 /// The servers' addresses and the connection options.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     /// The `host:port` of each server.
-    pub(crate) places: Vec<String>,
+    pub(crate) addresses: Vec<String>,
     /// The path under which all nodes are stored.
     pub(crate) root: String,
     /// The `user:password` for `digest` authentication.
     pub(crate) login: Option<Secret>,
     /// Whether each claim has its own session.
-    pub(crate) own: bool,
+    pub(crate) dedicated: bool,
     /// The timeout for one request.
     pub(crate) timeout: Duration,
     /// The servers' `tickTime`, which clients cannot query.
@@ -59,16 +59,16 @@ impl Settings {
                 "put user:password in a file and add auth_file=/path",
             ));
         }
-        let login = url.secret("auth_file", LOGIN)?;
+        let login = url.secret("auth_file", LOGIN_FORMAT)?;
         if let Some((login, path)) = login.as_ref().zip(options.get("auth_file"))
             && login.expose().split_once(':').is_none_or(|(user, _)| user.is_empty())
         {
             return Err(UrlError::new(
                 format!("invalid auth_file={path}: expected one line with user:password"),
-                format!("put {LOGIN} in it, and nothing else"),
+                format!("put {LOGIN_FORMAT} in it, and nothing else"),
             ));
         }
-        let own = match options.get("session").map(String::as_str) {
+        let dedicated = match options.get("session").map(String::as_str) {
             None | Some("shared") => false,
             Some("own") => true,
             Some(other) => {
@@ -79,19 +79,19 @@ impl Settings {
             }
         };
         let timeout = url.timeout()?;
-        let tick = url.span("tick", TICK, TICKS, "10ms to 60s, such as tick=2s")?;
-        let places = url.each_once(PORT, "server", "list each server once")?;
-        let places: Vec<String> = places.iter().map(Endpoint::to_string).collect();
+        let tick = url.span("tick", DEFAULT_TICK, TICK_RANGE, "10ms to 60s, such as tick=2s")?;
+        let addresses = url.each_once(DEFAULT_PORT, "server", "list each server once")?;
+        let addresses: Vec<String> = addresses.iter().map(Endpoint::to_string).collect();
         let root = root(path)?;
-        let shown = if root == format!("/{ROOT}") { String::new() } else { root.clone() };
-        let label = format!("{}://{}{shown}", scheme.as_str(), places.join(","));
-        Ok(Self { places, root, login, own, timeout, tick, label })
+        let suffix = if root == format!("/{DEFAULT_ROOT}") { String::new() } else { root.clone() };
+        let label = format!("{}://{}{suffix}", scheme.as_str(), addresses.join(","));
+        Ok(Self { addresses, root, login, dedicated, timeout, tick, label })
     }
 }
 
 fn root(path: &str) -> Result<String, UrlError> {
     let path = path.trim_end_matches('/');
-    let path = if path.is_empty() { ROOT } else { path };
+    let path = if path.is_empty() { DEFAULT_ROOT } else { path };
     let usable =
         |part: &str| !part.is_empty() && part != "." && part != ".." && !part.chars().any(char::is_control);
     if !path.split('/').all(usable) || path.split('/').next() == Some("zookeeper") {
@@ -112,16 +112,16 @@ mod tests {
     #[test]
     fn servers_root_and_label() {
         let settings = parse("zookeeper://z1,z2:2182,[::1]/app/locks?timeout=2s&tick=500ms").unwrap();
-        assert_eq!(settings.places, ["z1:2181", "z2:2182", "[::1]:2181"]);
+        assert_eq!(settings.addresses, ["z1:2181", "z2:2182", "[::1]:2181"]);
         assert_eq!(settings.root, "/app/locks");
         assert_eq!((settings.timeout, settings.tick), (Duration::from_secs(2), Duration::from_millis(500)));
         assert_eq!(settings.label, "zookeeper://z1:2181,z2:2182,[::1]:2181/app/locks");
-        let usual = parse("zookeeper://z1?session=own").unwrap();
-        assert!(usual.root == "/leasehold" && usual.own && usual.label == "zookeeper://z1:2181");
+        let default = parse("zookeeper://z1?session=own").unwrap();
+        assert!(default.root == "/leasehold" && default.dedicated && default.label == "zookeeper://z1:2181");
     }
 
     #[test]
-    fn what_cannot_be_used_says_what_to_write() {
+    fn invalid_urls_are_rejected_with_help() {
         for bad in [
             "zookeeper://z1,Z1",
             "zookeeper://me:hunter2@z1",

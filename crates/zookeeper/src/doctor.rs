@@ -1,178 +1,181 @@
-//! The `Doctor` implementation: checks the servers' roles, versions, session timeout limits and encryption.
+//! Health checks: the servers' roles, versions, session timeout limits and encryption.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use leasehold_core::{
-    Check, ClaimId, Code, Doctor, LockMode, LockName, Op, Result, ServerTime, StoreErrorKind,
-};
+use leasehold_core::{Check, ClaimId, Code, LockMode, LockName, Op, Result, ServerTime, StoreErrorKind};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use zookeeper_client::CreateMode;
 
-use crate::fail::{self, Fail};
-use crate::node::stem;
-use crate::store::ZooKeeperStore;
+use crate::error::Failure;
+use crate::schema::node::node_prefix;
+use crate::state::Context;
+use crate::state::queue::read_queue;
 
 /// `LONG` and `SHORT` are the session timeouts requested to discover the servers' limits.
 const LONG: Duration = Duration::from_secs(24 * 60 * 60);
 const SHORT: Duration = Duration::from_millis(100);
 /// The maximum size of the response to a four-letter command.
-const MOST_BYTES: u64 = 64 * 1024;
+const MAX_RESPONSE_BYTES: u64 = 64 * 1024;
 
 /// Fields from the response to `srvr`, a command that servers allow by default.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Told {
+struct ServerInfo {
     mode: String,
     version: String,
 }
 
-impl Told {
-    fn parse(said: &str) -> Option<Self> {
-        let fields: BTreeMap<&str, &str> = said.lines().filter_map(|line| line.split_once(": ")).collect();
+impl ServerInfo {
+    fn parse(response: &str) -> Option<Self> {
+        let fields: BTreeMap<&str, &str> =
+            response.lines().filter_map(|line| line.split_once(": ")).collect();
         let mode = (*fields.get("Mode")?).to_owned();
         let version = fields.get("Zookeeper version")?.split(['-', ',']).next()?.to_owned();
         Some(Self { mode, version })
     }
 }
 
-#[async_trait]
-impl Doctor for ZooKeeperStore {
-    async fn greet(&self) -> Result<String> {
-        // Locks need only a session, so a missing `srvr` response is not an error.
-        self.0.sessions.any().await.map_err(self.failed(Op::Check, None))?;
-        let told = self.all_said().await;
-        let version = told
-            .iter()
-            .find_map(|(_, told)| told.as_ref())
-            .map_or_else(|| "of unknown version".to_owned(), |told| told.version.clone());
-        let user = if self.0.sessions.has_login() { "with a login" } else { "no login" };
-        let named = match told.len() {
-            1 => "one server in the URL".to_owned(),
-            named => format!("{named} servers in the URL"),
-        };
-        Ok(format!("ZooKeeper {version}, {named}, TLS off, {user}"))
-    }
-
-    async fn ping(&self) -> Result<Option<ServerTime>> {
-        let fails = self.failed(Op::Check, None);
-        let session = self.0.sessions.any().await.map_err(&fails)?;
-        // `sync` goes through the leader, as the writes of a lock do.
-        session.ask(session.client().sync("/")).await.map_err(&fails)?;
-        Ok(None)
-    }
-
-    async fn checkup(&self) -> Vec<Check> {
-        let told = self.all_said().await;
-        vec![check_servers(&told), check_versions(&told), self.check_sessions().await, self.check_cleartext()]
-    }
-
-    async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {
-        let fails = self.failed(Op::Check, Some(name));
-        let session = self.0.sessions.any().await.map_err(&fails)?;
-        let line = self.0.paths.line(name);
-        let id = ClaimId::random()?;
-        let taken = async {
-            let container = CreateMode::Container.with_acls(session.acls());
-            session.ask(session.client().mkdir(&line, &container)).await?;
-            let mode = CreateMode::EphemeralSequential.with_acls(session.acls());
-            let path = format!("{line}/{}", stem(id, LockMode::EXCLUSIVE));
-            let (_, number) = session.ask(session.client().create(&path, b"", &mode)).await?;
-            let alone = self.look(&session, name).await?.place_of(id) == Some(0);
-            self.take_away(&session, &format!("{path}{number}")).await?;
-            Ok::<_, Fail>(alone)
-        };
-        if taken.await.map_err(&fails)? {
-            return Ok(Some("create, list children and delete"));
-        }
-        let fail = Fail::new(StoreErrorKind::Unavailable, "the lock is in use")
-            .help("choose an unused lock name, or wait");
-        Err(fails(fail))
-    }
+/// Describes the servers in one line.
+pub(crate) async fn greet(cx: &Context) -> Result<String> {
+    // Locks need only a session, so a missing `srvr` response is not an error.
+    cx.sessions.any().await.map_err(cx.error_for(Op::Check, None))?;
+    let servers = query_servers(cx).await;
+    let version = servers
+        .iter()
+        .find_map(|(_, info)| info.as_ref())
+        .map_or_else(|| "of unknown version".to_owned(), |info| info.version.clone());
+    let user = if cx.sessions.has_login() { "with a login" } else { "no login" };
+    let in_url = match servers.len() {
+        1 => "one server in the URL".to_owned(),
+        in_url => format!("{in_url} servers in the URL"),
+    };
+    Ok(format!("ZooKeeper {version}, {in_url}, TLS off, {user}"))
 }
 
-impl ZooKeeperStore {
-    /// Sends `srvr` to each server in the URL and returns the responses.
-    async fn all_said(&self) -> Vec<(String, Option<Told>)> {
-        let asked = self.0.sessions.places().map(|place| async move {
-            let said = self.0.clock.within(self.0.sessions.timeout(), said(place)).await;
-            (place.to_owned(), said.and_then(std::result::Result::ok).and_then(|said| Told::parse(&said)))
-        });
-        futures_util::future::join_all(asked).await
-    }
+/// Makes one round trip.
+pub(crate) async fn ping(cx: &Context) -> Result<Option<ServerTime>> {
+    let to_error = cx.error_for(Op::Check, None);
+    let session = cx.sessions.any().await.map_err(&to_error)?;
+    // `sync` goes through the leader, as the writes of a lock do.
+    session.call(session.client().sync("/")).await.map_err(&to_error)?;
+    Ok(None)
+}
 
-    /// Reports the minimum and maximum session timeout.
-    async fn check_sessions(&self) -> Check {
-        const NAME: &str = "sessions";
-        let limits = async {
-            let long = self.0.sessions.granted(LONG).await?;
-            // The client gives the handshake only as long as the session it asks for, which a busy server can miss.
-            let end = self.0.clock.now().after(self.0.sessions.timeout());
-            let short = loop {
-                match self.0.sessions.granted(SHORT).await {
-                    Err(_) if self.0.clock.now() < end => tokio::time::sleep(SHORT).await,
-                    granted => break granted?,
-                }
-            };
-            Ok::<_, fail::Fail>((short, long))
+/// Runs all health checks.
+pub(crate) async fn checkup(cx: &Context) -> Vec<Check> {
+    let servers = query_servers(cx).await;
+    vec![check_servers(&servers), check_versions(&servers), check_sessions(cx).await, check_cleartext(cx)]
+}
+
+/// Acquires and releases a lock with the fewest possible requests, as a benchmark baseline.
+pub(crate) async fn baseline(cx: &Context, name: &LockName) -> Result<Option<&'static str>> {
+    let to_error = cx.error_for(Op::Check, Some(name));
+    let session = cx.sessions.any().await.map_err(&to_error)?;
+    let queue = cx.paths.queue(name);
+    let id = ClaimId::random()?;
+    let acquired = async {
+        let container = CreateMode::Container.with_acls(session.acls());
+        session.call(session.client().mkdir(&queue, &container)).await?;
+        let mode = CreateMode::EphemeralSequential.with_acls(session.acls());
+        let path = format!("{queue}/{}", node_prefix(id, LockMode::EXCLUSIVE));
+        let (_, number) = session.call(session.client().create(&path, b"", &mode)).await?;
+        let alone = read_queue(cx, &session, name).await?.position_of(id) == Some(0);
+        session.delete(&format!("{path}{number}")).await?;
+        Ok::<_, Failure>(alone)
+    };
+    if acquired.await.map_err(&to_error)? {
+        return Ok(Some("create, list children and delete"));
+    }
+    let failure = Failure::new(StoreErrorKind::Unavailable, "the lock is in use")
+        .help("choose an unused lock name, or wait");
+    Err(to_error(failure))
+}
+
+/// Sends `srvr` to each server in the URL and returns the responses.
+async fn query_servers(cx: &Context) -> Vec<(String, Option<ServerInfo>)> {
+    let queries = cx.sessions.addresses().map(|address| async move {
+        let response = cx.clock.within(cx.sessions.timeout(), send_srvr(address)).await;
+        (
+            address.to_owned(),
+            response.and_then(std::result::Result::ok).and_then(|response| ServerInfo::parse(&response)),
+        )
+    });
+    futures_util::future::join_all(queries).await
+}
+
+/// Reports the minimum and maximum session timeout.
+async fn check_sessions(cx: &Context) -> Check {
+    const NAME: &str = "sessions";
+    let limits = async {
+        let long = cx.sessions.probe_timeout(LONG).await?;
+        // The client gives the handshake only as long as the session it asks for, which a busy server can
+        // miss.
+        let end = cx.clock.now().after(cx.sessions.timeout());
+        let short = loop {
+            match cx.sessions.probe_timeout(SHORT).await {
+                Err(_) if cx.clock.now() < end => tokio::time::sleep(SHORT).await,
+                granted => break granted?,
+            }
         };
-        match limits.await {
-            Ok((short, long)) => Check::ok(
-                NAME,
-                format!(
-                    "a lease lasts {short:.1?} to {long:.1?} regardless of the requested TTL (the server's \
-                     minSessionTimeout and maxSessionTimeout, probed with {SHORT:.1?} and {LONG:.0?})"
-                ),
+        Ok::<_, Failure>((short, long))
+    };
+    match limits.await {
+        Ok((short, long)) => Check::ok(
+            NAME,
+            format!(
+                "a lease lasts {short:.1?} to {long:.1?} regardless of the requested TTL (the server's \
+                 minSessionTimeout and maxSessionTimeout, probed with {SHORT:.1?} and {LONG:.0?})"
             ),
-            Err(fail) => Check::untold(NAME, &self.failed(Op::Check, None)(fail)),
-        }
-    }
-
-    fn check_cleartext(&self) -> Check {
-        const NAME: &str = "cleartext";
-        if self.0.sessions.has_login() {
-            return Check::warning(
-                NAME,
-                Code::CLEARTEXT,
-                "the credentials in auth_file= are sent unencrypted",
-                "connect through a local TLS tunnel, such as stunnel",
-            );
-        }
-        Check::ok(NAME, "no TLS, but no password is sent")
+        ),
+        Err(failure) => Check::untold(NAME, &cx.error_for(Op::Check, None)(failure)),
     }
 }
 
-fn check_servers(told: &[(String, Option<Told>)]) -> Check {
+fn check_cleartext(cx: &Context) -> Check {
+    const NAME: &str = "cleartext";
+    if cx.sessions.has_login() {
+        return Check::warning(
+            NAME,
+            Code::CLEARTEXT,
+            "the credentials in auth_file= are sent unencrypted",
+            "connect through a local TLS tunnel, such as stunnel",
+        );
+    }
+    Check::ok(NAME, "no TLS, but no password is sent")
+}
+
+fn check_servers(servers: &[(String, Option<ServerInfo>)]) -> Check {
     const NAME: &str = "servers";
-    let warn = |says: String, fix: &str| Check::warning(NAME, Code::FAILOVER, says, fix);
-    let silent: Vec<&str> =
-        told.iter().filter(|(_, told)| told.is_none()).map(|(place, _)| place.as_str()).collect();
-    if silent.len() == told.len() {
+    let warn = |message: String, fix: &str| Check::warning(NAME, Code::FAILOVER, message, fix);
+    let unresponsive: Vec<&str> =
+        servers.iter().filter(|(_, info)| info.is_none()).map(|(address, _)| address.as_str()).collect();
+    if unresponsive.len() == servers.len() {
         return warn(
             "no server reports its mode".to_owned(),
             "enable the srvr command in the server configuration: 4lw.commands.whitelist=srvr",
         );
     }
-    if !silent.is_empty() {
-        let says = format!(
+    if !unresponsive.is_empty() {
+        let message = format!(
             "{} of {} servers in the URL are not serving requests: {}",
-            silent.len(),
-            told.len(),
-            silent.join(", ")
+            unresponsive.len(),
+            servers.len(),
+            unresponsive.join(", ")
         );
-        return warn(says, "restart them, or list other servers");
+        return warn(message, "restart them, or list other servers");
     }
-    let modes = |mode: &str| told.iter().flat_map(|(_, told)| told).filter(|told| told.mode == mode).count();
-    match (modes("standalone"), modes("leader"), told.len()) {
+    let modes =
+        |mode: &str| servers.iter().flat_map(|(_, info)| info).filter(|info| info.mode == mode).count();
+    match (modes("standalone"), modes("leader"), servers.len()) {
         (1, 0, 1) => Check::ok(NAME, "one server: locks are unavailable if it fails"),
         (0, _, 1) => warn(
             "only one member of the ensemble is in the URL: this client cannot use locks if it fails"
                 .to_owned(),
             "list all members in the URL: zookeeper://host1,host2,host3",
         ),
-        (0, 0, named) => warn(
-            format!("none of the {named} servers in the URL is the leader"),
+        (0, 0, in_url) => warn(
+            format!("none of the {in_url} servers in the URL is the leader"),
             "list all members in the URL, so that this check can find the leader",
         ),
         (0, 1, 2) => warn(
@@ -180,8 +183,8 @@ fn check_servers(told: &[(String, Option<Told>)]) -> Check {
                 .to_owned(),
             "use three servers to tolerate one failure",
         ),
-        (0, 1, named) => {
-            Check::ok(NAME, format!("{named} servers in the URL, one leader; {} may fail", (named - 1) / 2))
+        (0, 1, in_url) => {
+            Check::ok(NAME, format!("{in_url} servers in the URL, one leader; {} may fail", (in_url - 1) / 2))
         }
         _ => Check::failed(
             NAME,
@@ -192,10 +195,10 @@ fn check_servers(told: &[(String, Option<Told>)]) -> Check {
     }
 }
 
-fn check_versions(told: &[(String, Option<Told>)]) -> Check {
+fn check_versions(servers: &[(String, Option<ServerInfo>)]) -> Check {
     const NAME: &str = "version";
     let mut versions: Vec<&str> =
-        told.iter().flat_map(|(_, told)| told).map(|told| told.version.as_str()).collect();
+        servers.iter().flat_map(|(_, info)| info).map(|info| info.version.as_str()).collect();
     versions.sort_unstable();
     versions.dedup();
     let old = |version: &&&str| {
@@ -203,8 +206,8 @@ fn check_versions(told: &[(String, Option<Told>)]) -> Check {
         (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) < (3, 5)
     };
     if let Some(old) = versions.iter().find(old) {
-        let says = format!("{old} does not support container nodes, which locks require");
-        return Check::failed(NAME, Code::UNSUPPORTED, says, "update to 3.5 or later");
+        let message = format!("{old} does not support container nodes, which locks require");
+        return Check::failed(NAME, Code::UNSUPPORTED, message, "update to 3.5 or later");
     }
     match versions[..] {
         [] => Check::unknown(
@@ -217,12 +220,12 @@ fn check_versions(told: &[(String, Option<Told>)]) -> Check {
 }
 
 /// Sends `srvr` to one server and returns the response.
-async fn said(place: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(place).await?;
+async fn send_srvr(address: &str) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect(address).await?;
     stream.write_all(b"srvr").await?;
-    let mut said = Vec::new();
-    stream.take(MOST_BYTES).read_to_end(&mut said).await?;
-    Ok(String::from_utf8_lossy(&said).into_owned())
+    let mut response = Vec::new();
+    stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await?;
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
 #[cfg(test)]
@@ -231,34 +234,36 @@ mod tests {
 
     use super::*;
 
-    fn told(mode: &str, version: &str) -> (String, Option<Told>) {
-        let said = format!(
+    fn server(mode: &str, version: &str) -> (String, Option<ServerInfo>) {
+        let response = format!(
             "Zookeeper version: {version}-1--1, built on 2023\nLatency min/avg/max: 0/1\nMode: {mode}\n"
         );
-        ("z:2181".to_owned(), Told::parse(&said))
+        ("z:2181".to_owned(), ServerInfo::parse(&response))
     }
 
     #[test]
-    fn what_servers_say_is_judged() {
-        let silent =
-            ("z9:2181".to_owned(), Told::parse("This ZooKeeper instance is not currently serving requests"));
-        let servers = |told: &[_]| check_servers(told).health;
-        let (leader, follower) = (told("leader", "3.8.0"), told("follower", "3.8.0"));
-        let alone = told("standalone", "3.8.0");
+    fn server_modes_and_versions_determine_health() {
+        let unresponsive = (
+            "z9:2181".to_owned(),
+            ServerInfo::parse("This ZooKeeper instance is not currently serving requests"),
+        );
+        let servers = |info: &[_]| check_servers(info).health;
+        let (leader, follower) = (server("leader", "3.8.0"), server("follower", "3.8.0"));
+        let alone = server("standalone", "3.8.0");
         assert_eq!(servers(&[leader.clone(), follower.clone(), follower.clone()]), Health::Ok);
         assert_eq!(servers(std::slice::from_ref(&alone)), Health::Ok);
-        for doubtful in [
+        for degraded in [
             vec![follower.clone()],
             vec![follower.clone(), follower.clone(), follower.clone()],
             vec![leader.clone(), follower.clone()],
-            vec![leader.clone(), follower.clone(), silent.clone()],
-            vec![silent],
+            vec![leader.clone(), follower.clone(), unresponsive.clone()],
+            vec![unresponsive],
         ] {
-            assert_eq!(servers(&doubtful), Health::Warning, "{doubtful:?}");
+            assert_eq!(servers(&degraded), Health::Warning, "{degraded:?}");
         }
         assert_eq!(servers(&[alone.clone(), alone.clone()]), Health::Failed);
         assert_eq!(servers(&[leader.clone(), leader, follower]), Health::Failed);
         assert_eq!(check_versions(&[alone]).health, Health::Ok);
-        assert_eq!(check_versions(&[told("standalone", "3.4.14")]).health, Health::Failed);
+        assert_eq!(check_versions(&[server("standalone", "3.4.14")]).health, Health::Failed);
     }
 }

@@ -6,7 +6,7 @@ use leasehold_core::{Code, Effect, Error, LockName, Op, StoreError, StoreErrorKi
 
 /// A store error without the operation, lock name and store label, which the caller adds.
 #[derive(Debug, Clone)]
-pub(crate) struct Fail {
+pub(crate) struct Failure {
     kind: StoreErrorKind,
     code: Option<Code>,
     message: String,
@@ -15,47 +15,49 @@ pub(crate) struct Fail {
     source: Option<zookeeper_client::Error>,
 }
 
-pub(crate) type Result<T, E = Fail> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
-const AWAY: &str = "check hosts and ports, and that a majority of servers are up and connected";
+const UNREACHABLE_HELP: &str = "check hosts and ports, and that a majority of servers are up and connected";
 
-impl Fail {
+impl Failure {
     pub(crate) fn new(kind: StoreErrorKind, message: impl Into<String>) -> Self {
         Self { kind, code: None, message: message.into(), help: None, effect: Effect::None, source: None }
     }
 
     /// Creates the error for a node with unexpected contents.
-    pub(crate) fn garbled(what: &str) -> Self {
-        Self::new(StoreErrorKind::Protocol, format!("unexpected data in ZooKeeper: {what}"))
+    pub(crate) fn malformed(detail: &str) -> Self {
+        Self::new(StoreErrorKind::Protocol, format!("unexpected data in ZooKeeper: {detail}"))
             .help("check whether another program or a newer Leasehold writes below the same node")
     }
 
     /// Creates the error for an unreadable marker. Ignoring the marker would run a job that is done or
     /// paused.
     pub(crate) fn unreadable_marker() -> Self {
-        let fail = Self::new(
+        let failure = Self::new(
             StoreErrorKind::Protocol,
             "a marker or pause is in a format that this version cannot read",
         );
-        Self { code: Some(Code::NEWER_SCHEMA), ..fail }
+        Self { code: Some(Code::NEWER_SCHEMA), ..failure }
             .help("a newer Leasehold uses this store: update this program too")
     }
 
     /// Creates the error for a response that came too late to prove that the session is alive.
-    pub(crate) fn out_of_time() -> Self {
+    pub(crate) fn session_may_have_expired() -> Self {
         Self::new(StoreErrorKind::Unavailable, "the session may have expired during the request")
             .help("use a longer TTL; the server's maxSessionTimeout (40 s by default) is its upper limit")
             .unknown()
     }
 
     /// Creates the error for a timeout.
-    pub(crate) fn silent() -> Self {
-        Self::new(StoreErrorKind::Unavailable, "no response from any server in time").help(AWAY).unknown()
+    pub(crate) fn timed_out() -> Self {
+        Self::new(StoreErrorKind::Unavailable, "no response from any server in time")
+            .help(UNREACHABLE_HELP)
+            .unknown()
     }
 
     /// Creates the error for a queue that has run out of sequence numbers.
-    pub(crate) fn used_up(line: &str) -> Self {
-        Self::new(StoreErrorKind::Full, format!("the sequence numbers of {line} are exhausted"))
+    pub(crate) fn sequence_exhausted(queue: &str) -> Self {
+        Self::new(StoreErrorKind::Full, format!("the sequence numbers of {queue} are exhausted"))
             .help("stop all holders and waiters of this lock, then delete that node")
     }
 
@@ -71,7 +73,7 @@ impl Fail {
     }
 
     /// Marks the request as not executed.
-    pub(crate) fn known(mut self) -> Self {
+    pub(crate) fn not_executed(mut self) -> Self {
         self.effect = Effect::None;
         self
     }
@@ -88,10 +90,10 @@ impl Fail {
     }
 }
 
-impl From<zookeeper_client::Error> for Fail {
+impl From<zookeeper_client::Error> for Failure {
     fn from(error: zookeeper_client::Error) -> Self {
         use zookeeper_client::Error as E;
-        let fail = match &error {
+        let failure = match &error {
             E::NoAuth | E::InvalidAcl => Self::new(
                 StoreErrorKind::Denied,
                 "permission denied for this login",
@@ -103,7 +105,7 @@ impl From<zookeeper_client::Error> for Fail {
                 .help("check the user and password in auth_file="),
             E::NotReadOnly => {
                 Self::new(StoreErrorKind::Unavailable, "this server is read-only: it has no leader")
-                    .help(AWAY)
+                    .help(UNREACHABLE_HELP)
             }
             E::QuotaExceeded => Self::new(StoreErrorKind::Full, "a node's quota is exceeded")
                 .help("raise it: `setquota` in zkCli.sh"),
@@ -111,7 +113,7 @@ impl From<zookeeper_client::Error> for Fail {
                 Self::new(StoreErrorKind::Unavailable, "the server is overloaded (request throttled)")
             }
             E::NoHosts | E::Timeout => {
-                Self::new(StoreErrorKind::Unavailable, "no server could be reached").help(AWAY)
+                Self::new(StoreErrorKind::Unavailable, "no server could be reached").help(UNREACHABLE_HELP)
             }
             E::SessionMoved => Self::new(StoreErrorKind::Unavailable, "the session moved to another server"),
             E::SessionExpired => Self::new(StoreErrorKind::Unavailable, "the session has expired"),
@@ -119,7 +121,7 @@ impl From<zookeeper_client::Error> for Fail {
             E::ConnectionLoss | E::Custom(_) => {
                 // A server also closes the connection when a message exceeds its size limit.
                 Self::new(StoreErrorKind::Unavailable, "the connection to the server was lost")
-                    .help(AWAY)
+                    .help(UNREACHABLE_HELP)
                     .unknown()
             }
             E::MarshallingError => {
@@ -132,7 +134,7 @@ impl From<zookeeper_client::Error> for Fail {
             }
             other => Self::new(StoreErrorKind::Unexpected, other.to_string()).unknown(),
         };
-        Self { source: Some(error), ..fail }
+        Self { source: Some(error), ..failure }
     }
 }
 
@@ -141,10 +143,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_lost_on_the_way_may_have_been_done() {
-        let lost = Fail::from(zookeeper_client::Error::ConnectionLoss);
+    fn connection_loss_has_an_unknown_outcome() {
+        let lost = Failure::from(zookeeper_client::Error::ConnectionLoss);
         assert_eq!((lost.kind, lost.effect), (StoreErrorKind::Unavailable, Effect::Unknown));
-        assert_eq!(Fail::from(zookeeper_client::Error::NoAuth).effect, Effect::None);
-        assert!(Fail::from(zookeeper_client::Error::NoHosts).help.is_some());
+        assert_eq!(Failure::from(zookeeper_client::Error::NoAuth).effect, Effect::None);
+        assert!(Failure::from(zookeeper_client::Error::NoHosts).help.is_some());
     }
 }

@@ -6,9 +6,11 @@ use std::collections::HashSet;
 use leasehold_core::{LockName, MarkerKind};
 use zookeeper_client::Stat;
 
-use crate::line::{Shut, View};
-use crate::node::{Member, Paths, moved, name_of, parent};
-use crate::value::Value;
+use crate::schema::node::{QueueEntry, moved_path};
+use crate::schema::paths::{Paths, lock_name, parent};
+use crate::schema::value::ClaimValue;
+use crate::state::cooldown::CooldownEntry;
+use crate::state::queue::QueueView;
 
 /// Treats each input line as a lock name. Checks that its directories are unique, are not nested and map back
 /// to it.
@@ -18,19 +20,23 @@ pub fn names(input: &[u8]) {
     let paths = Paths::new("/locks");
     let mut seen = HashSet::new();
     for name in &names {
-        let kept =
-            [paths.shut(name), paths.afters(name), paths.records(name), paths.marks(MarkerKind::Once, name)];
-        let line = paths.line(name);
-        assert_eq!(parent(&line), paths.root());
-        for path in kept.into_iter().chain([line]) {
+        let internal = [
+            paths.cooldown(name),
+            paths.deferred_cooldowns(name),
+            paths.records(name),
+            paths.markers(MarkerKind::Once, name),
+        ];
+        let queue = paths.queue(name);
+        assert_eq!(parent(&queue), paths.root());
+        for path in internal.into_iter().chain([queue]) {
             let directory = path.rsplit('/').next().unwrap_or_default();
             // ZooKeeper rejects or reserves these names.
             assert!(
                 !["", ".", "..", "zookeeper"].contains(&directory) && !path.contains(char::is_control),
                 "{path:?}"
             );
-            assert_eq!(name_of(directory).as_ref(), Some(name), "{path}");
-            assert!(seen.insert(path), "{name:?} has a directory of another");
+            assert_eq!(lock_name(directory).as_ref(), Some(name), "{path}");
+            assert!(seen.insert(path), "{name:?} shares a directory with another lock");
         }
     }
 }
@@ -40,26 +46,29 @@ pub fn names(input: &[u8]) {
 pub fn nodes(input: &[u8]) {
     let mut lines: Vec<&[u8]> = input.split(|byte| *byte == b'\n').collect();
     let data = lines.pop().unwrap_or_default();
-    if let Some(value) = Value::parse(data) {
-        assert_eq!(Value::parse(&value.to_bytes()), Some(value));
+    if let Some(value) = ClaimValue::parse(data) {
+        assert_eq!(ClaimValue::parse(&value.to_bytes()), Some(value));
     }
     let nodes = lines.iter().map(|node| String::from_utf8_lossy(node).into_owned()).collect();
-    let Ok(view) = View::parse("/locks/a", Ok(nodes), Ok((data.to_vec(), STAT))) else { return };
-    assert!(view.members.is_sorted_by_key(|member| member.number));
-    if let Some(closure) = view.closure(STAT.mtime) {
-        assert!(!closure.left.is_zero());
+    let Ok(view) = QueueView::parse("/locks/a", Ok(nodes), Ok((data.to_vec(), STAT))) else { return };
+    assert!(view.entries.is_sorted_by_key(|entry| entry.number));
+    if let Some(remaining) = view.longest_cooldown(STAT.mtime) {
+        assert!(!remaining.left.is_zero());
     }
-    if let Some(said) = view.shut.as_ref().and_then(|shut| shut.ended(STAT.mtime)) {
-        assert!(Shut::of(String::new(), &said, &STAT).is_ok_and(|shut| shut.ended(STAT.mtime).is_none()));
+    if let Some(ended) = view.cooldown.as_ref().and_then(|cooldown| cooldown.encode_ended_at(STAT.mtime)) {
+        assert!(
+            CooldownEntry::parse(String::new(), &ended, &STAT)
+                .is_ok_and(|cooldown| cooldown.encode_ended_at(STAT.mtime).is_none())
+        );
     }
-    for member in &view.members {
-        let id = member.id();
-        assert!(id.is_none_or(|id| member.is(id) && view.place_of(id).is_some()), "{}", member.node);
+    for entry in &view.entries {
+        let id = entry.id();
+        assert!(id.is_none_or(|id| entry.belongs_to(id) && view.position_of(id).is_some()), "{}", entry.node);
         // Moving a node to another session keeps its number and id.
-        let ours = id.is_some() && member.node.contains("-lock-");
-        let Some(next) = moved(&member.node).filter(|_| ours) else { continue };
-        let next = Member::parse(&next);
-        let same = |next: &Member| (next.number, next.id()) == (member.number, id);
+        let ours = id.is_some() && entry.node.contains("-lock-");
+        let Some(next) = moved_path(&entry.node).filter(|_| ours) else { continue };
+        let next = QueueEntry::parse(&next);
+        let same = |next: &QueueEntry| (next.number, next.id()) == (entry.number, id);
         assert!(next.as_ref().is_ok_and(|next| next.as_ref().is_some_and(same)), "{next:?}");
     }
 }
@@ -83,12 +92,12 @@ mod tests {
     use leasehold_conformance::corpus::hold;
 
     #[test]
-    fn names_have_directories_of_their_own() {
+    fn names_map_to_separate_queues() {
         hold("names", super::names);
     }
 
     #[test]
-    fn nodes_of_anybody_are_a_line_or_none() {
+    fn any_nodes_parse_or_are_rejected() {
         hold("nodes", super::nodes);
     }
 }

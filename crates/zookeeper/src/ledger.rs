@@ -1,209 +1,177 @@
-//! The `Ledger` implementation. Markers and records are persistent nodes whose age depends only on the
+//! Markers and run history. Markers and records are persistent nodes whose age depends only on the
 //! servers' clock.
 
 use std::time::Duration;
 
-use async_trait::async_trait;
-use leasehold_core::{
-    Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId, Result, StoreErrorKind,
-};
+use leasehold_core::{LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, StoreErrorKind};
 use zookeeper_client::{CreateMode, Error, Stat};
 
-use crate::fail::{self, Fail};
-use crate::node::name_of;
-use crate::session::Session;
-use crate::store::ZooKeeperStore;
+use crate::conn::Session;
+use crate::error::{Failure, Result};
+use crate::schema::paths::lock_name;
+use crate::state::Context;
+use crate::state::cooldown::server_time;
 
-const ROUNDS: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 /// One write in this many removes a lock's excess records.
-const COUNTED: i64 = 100;
+const PRUNE_EVERY: i64 = 100;
 /// The maximum number of concurrent reads.
-const AT_ONCE: usize = 64;
+const MAX_CONCURRENT: usize = 64;
 
 /// A node's name, data and stat.
-type Found = (String, Vec<u8>, Stat);
+type NodeData = (String, Vec<u8>, Stat);
 
-impl ZooKeeperStore {
-    async fn make(&self, mark: &Marker) -> fail::Result<MarkerOutcome> {
-        let Marker { kind, name, key, .. } = mark;
-        let session = self.0.sessions.any().await?;
-        let path = self.0.paths.mark(*kind, name, key);
-        let data = mark.to_words();
-        for _ in 0..ROUNDS {
-            match self.try_create(&session, &path, &data).await? {
-                Ok(_) => return Ok(MarkerOutcome::Made),
-                Err(Error::NodeExists) => {}
-                // The parent directory was removed concurrently.
-                Err(Error::NoNode) => continue,
-                Err(error) => return Err(error.into()),
-            }
-            let Some((data, stat)) = session.read(&path).await? else { continue };
-            let now = self.server_time(&session).await?;
-            if let Some(stands) = mark_of(*kind, name, &data, &stat, now)? {
-                return Ok(MarkerOutcome::Already(Box::new(stands)));
-            }
-            // The marker has expired. Another client may delete it first.
-            drop(session.try_ask(session.client().delete(&path, Some(stat.version))).await?);
+pub(crate) async fn create_marker(cx: &Context, marker: &Marker) -> Result<MarkerOutcome> {
+    let Marker { kind, name, key, .. } = marker;
+    let session = cx.sessions.any().await?;
+    let path = cx.paths.marker(*kind, name, key);
+    let data = marker.to_words();
+    for _ in 0..MAX_ATTEMPTS {
+        match session.try_create(&path, &data).await? {
+            Ok(_) => return Ok(MarkerOutcome::Made),
+            Err(Error::NodeExists) => {}
+            // The parent directory was removed concurrently.
+            Err(Error::NoNode) => continue,
+            Err(error) => return Err(error.into()),
         }
-        Err(Fail::new(StoreErrorKind::Unavailable, "the marker changed on every attempt"))
-    }
-
-    async fn standing(&self, kind: MarkerKind, name: &LockName) -> fail::Result<Vec<Marker>> {
-        let session = self.0.sessions.any().await?;
-        let all = self.0.paths.marks(kind, name);
-        let nodes = self.children(&session, &all).await?;
-        if nodes.is_empty() {
-            return Ok(Vec::new());
+        let Some((data, stat)) = session.read(&path).await? else { continue };
+        let now = server_time(cx, &session).await?;
+        if let Some(existing) = parse_marker(*kind, name, &data, &stat, now)? {
+            return Ok(MarkerOutcome::Already(Box::new(existing)));
         }
-        let now = self.server_time(&session).await?;
-        let mut found = self.read_all(&session, &all, nodes).await?;
-        // Newest first.
-        found.sort_by_key(|(_, _, stat)| std::cmp::Reverse(stat.czxid));
-        let mut marks = Vec::new();
-        for (order, (node, data, stat)) in found.into_iter().enumerate() {
-            match mark_of(kind, name, &data, &stat, now)? {
-                // Server times are whole milliseconds, so break ties to keep newer markers younger.
-                Some(mark) => {
-                    let later = Duration::from_nanos(u64::try_from(order).unwrap_or(0));
-                    marks.push(Marker { age: mark.age + later, ..mark });
-                }
-                None => {
-                    let over = session.client().delete(&format!("{all}/{node}"), Some(stat.version));
-                    drop(session.try_ask(over).await?);
-                }
-            }
-        }
-        Ok(marks)
+        // The marker has expired. Another client may delete it first.
+        drop(session.try_call(session.client().delete(&path, Some(stat.version))).await?);
     }
+    Err(Failure::new(StoreErrorKind::Unavailable, "the marker changed on every attempt"))
+}
 
-    async fn take_mark(&self, kind: MarkerKind, name: &LockName, key: &str) -> fail::Result<bool> {
-        let session = self.0.sessions.any().await?;
-        let path = self.0.paths.mark(kind, name, key);
-        let Some((data, stat)) = session.read(&path).await? else { return Ok(false) };
-        let mark = mark_of(kind, name, &data, &stat, self.server_time(&session).await?);
-        // A marker that cannot be read can still be removed by its key.
-        let stood = !matches!(mark, Ok(None));
-        Ok(self.take_away(&session, &path).await? && stood)
+pub(crate) async fn read_markers(cx: &Context, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+    let session = cx.sessions.any().await?;
+    let all = cx.paths.markers(kind, name);
+    let nodes = session.children(&all).await?;
+    if nodes.is_empty() {
+        return Ok(Vec::new());
     }
-
-    async fn write_down(&self, record: &Record) -> fail::Result<RecordId> {
-        let session = self.0.sessions.any().await?;
-        let of_name = self.0.paths.records(&record.name);
-        let path = format!("{of_name}/r-");
-        let data = record.to_words();
-        let numbered = CreateMode::PersistentSequential.with_acls(session.acls());
-        let create = || session.try_ask(session.client().create(&path, &data, &numbered));
-        let created = match create().await? {
-            Err(Error::NoNode) => {
-                self.create(&session, &of_name, b"").await?;
-                create().await?
+    let now = server_time(cx, &session).await?;
+    let mut found = read_all(&session, &all, nodes).await?;
+    // Newest first.
+    found.sort_by_key(|(_, _, stat)| std::cmp::Reverse(stat.czxid));
+    let mut markers = Vec::new();
+    for (order, (node, data, stat)) in found.into_iter().enumerate() {
+        match parse_marker(kind, name, &data, &stat, now)? {
+            // Server times are whole milliseconds, so break ties to keep newer markers younger.
+            Some(marker) => {
+                let tie_break = Duration::from_nanos(u64::try_from(order).unwrap_or(0));
+                markers.push(Marker { age: marker.age + tie_break, ..marker });
             }
-            created => created,
-        };
-        let (stat, number) = created?;
-        if number.into_i64() % COUNTED == COUNTED - 1 {
-            let mut nodes = self.children(&session, &of_name).await?;
-            nodes.sort_unstable();
-            let many = nodes.len().saturating_sub(Record::MOST.into());
-            for old in &nodes[..many] {
-                self.take_away(&session, &format!("{of_name}/{old}")).await?;
-            }
-        }
-        id_of(&stat)
-    }
-
-    async fn read_back(
-        &self,
-        name: Option<&LockName>,
-        after: RecordId,
-        most: usize,
-    ) -> fail::Result<Vec<(RecordId, Record)>> {
-        let session = self.0.sessions.any().await?;
-        let directories = match name {
-            Some(name) => vec![self.0.paths.records(name)],
             None => {
-                let all = self.0.paths.all_records();
-                let nodes = self.children(&session, &all).await?;
-                nodes
-                    .iter()
-                    .filter(|node| name_of(node).is_some())
-                    .map(|node| format!("{all}/{node}"))
-                    .collect()
-            }
-        };
-        let mut found = Vec::new();
-        for directory in directories {
-            let mut nodes = self.children(&session, &directory).await?;
-            nodes.sort_unstable();
-            let nodes = nodes.split_off(nodes.len().saturating_sub(most));
-            found.extend(self.read_all(&session, &directory, nodes).await?);
-        }
-        found.sort_by_key(|(_, _, stat)| stat.czxid);
-        if found.is_empty() {
-            return Ok(Vec::new());
-        }
-        let now = self.server_time(&session).await?;
-        let mut records = Vec::new();
-        for (_, data, stat) in &found {
-            let id = id_of(stat)?;
-            if let Some(record) = Record::from_words(data, age_of(stat, now))
-                && id > after
-            {
-                records.push((id, record));
+                let delete = session.client().delete(&format!("{all}/{node}"), Some(stat.version));
+                drop(session.try_call(delete).await?);
             }
         }
-        Ok(records.split_off(records.len().saturating_sub(most)))
     }
-
-    /// Reads the given children of a directory, skipping any that have been deleted.
-    async fn read_all(
-        &self,
-        session: &Session,
-        directory: &str,
-        nodes: Vec<String>,
-    ) -> fail::Result<Vec<Found>> {
-        let mut found = Vec::new();
-        for some in nodes.chunks(AT_ONCE) {
-            let paths: Vec<String> = some.iter().map(|node| format!("{directory}/{node}")).collect();
-            let read = futures_util::future::join_all(paths.iter().map(|path| session.read(path))).await;
-            for (node, read) in some.iter().zip(read) {
-                found.extend(read?.map(|(data, stat)| (node.clone(), data, stat)));
-            }
-        }
-        Ok(found)
-    }
+    Ok(markers)
 }
 
-#[async_trait]
-impl Ledger for ZooKeeperStore {
-    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
-        self.make(mark).await.map_err(self.failed(Op::Ledger, Some(&mark.name)))
-    }
-
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        self.standing(kind, name).await.map_err(self.failed(Op::Ledger, Some(name)))
-    }
-
-    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
-        self.take_mark(kind, name, key).await.map_err(self.failed(Op::Ledger, Some(name)))
-    }
-
-    async fn record(&self, record: &Record) -> Result<RecordId> {
-        self.write_down(record).await.map_err(self.failed(Op::Ledger, Some(&record.name)))
-    }
-
-    async fn records(
-        &self,
-        name: Option<&LockName>,
-        after: RecordId,
-        most: usize,
-    ) -> Result<Vec<(RecordId, Record)>> {
-        self.read_back(name, after, most).await.map_err(self.failed(Op::Ledger, name))
-    }
+pub(crate) async fn delete_marker(
+    cx: &Context,
+    kind: MarkerKind,
+    name: &LockName,
+    key: &str,
+) -> Result<bool> {
+    let session = cx.sessions.any().await?;
+    let path = cx.paths.marker(kind, name, key);
+    let Some((data, stat)) = session.read(&path).await? else { return Ok(false) };
+    let marker = parse_marker(kind, name, &data, &stat, server_time(cx, &session).await?);
+    // A marker that cannot be read can still be removed by its key.
+    let was_active = !matches!(marker, Ok(None));
+    Ok(session.delete(&path).await? && was_active)
 }
 
-fn id_of(stat: &Stat) -> fail::Result<RecordId> {
-    u64::try_from(stat.czxid).map(RecordId).map_err(|_| Fail::garbled("invalid zxid"))
+pub(crate) async fn append_record(cx: &Context, record: &Record) -> Result<RecordId> {
+    let session = cx.sessions.any().await?;
+    let directory = cx.paths.records(&record.name);
+    let path = format!("{directory}/r-");
+    let data = record.to_words();
+    let sequential = CreateMode::PersistentSequential.with_acls(session.acls());
+    let create = || session.try_call(session.client().create(&path, &data, &sequential));
+    let created = match create().await? {
+        Err(Error::NoNode) => {
+            session.ensure(&directory, b"").await?;
+            create().await?
+        }
+        created => created,
+    };
+    let (stat, number) = created?;
+    if number.into_i64() % PRUNE_EVERY == PRUNE_EVERY - 1 {
+        let mut nodes = session.children(&directory).await?;
+        nodes.sort_unstable();
+        let excess = nodes.len().saturating_sub(Record::MOST.into());
+        for old in &nodes[..excess] {
+            session.delete(&format!("{directory}/{old}")).await?;
+        }
+    }
+    record_id(&stat)
+}
+
+pub(crate) async fn read_records(
+    cx: &Context,
+    name: Option<&LockName>,
+    after: RecordId,
+    max: usize,
+) -> Result<Vec<(RecordId, Record)>> {
+    let session = cx.sessions.any().await?;
+    let directories = match name {
+        Some(name) => vec![cx.paths.records(name)],
+        None => {
+            let all = cx.paths.all_records();
+            let nodes = session.children(&all).await?;
+            nodes
+                .iter()
+                .filter(|node| lock_name(node).is_some())
+                .map(|node| format!("{all}/{node}"))
+                .collect()
+        }
+    };
+    let mut found = Vec::new();
+    for directory in directories {
+        let mut nodes = session.children(&directory).await?;
+        nodes.sort_unstable();
+        let nodes = nodes.split_off(nodes.len().saturating_sub(max));
+        found.extend(read_all(&session, &directory, nodes).await?);
+    }
+    found.sort_by_key(|(_, _, stat)| stat.czxid);
+    if found.is_empty() {
+        return Ok(Vec::new());
+    }
+    let now = server_time(cx, &session).await?;
+    let mut records = Vec::new();
+    for (_, data, stat) in &found {
+        let id = record_id(stat)?;
+        if let Some(record) = Record::from_words(data, age_of(stat, now))
+            && id > after
+        {
+            records.push((id, record));
+        }
+    }
+    Ok(records.split_off(records.len().saturating_sub(max)))
+}
+
+/// Reads the given children of a directory, skipping any that have been deleted.
+async fn read_all(session: &Session, directory: &str, nodes: Vec<String>) -> Result<Vec<NodeData>> {
+    let mut found = Vec::new();
+    for batch in nodes.chunks(MAX_CONCURRENT) {
+        let paths: Vec<String> = batch.iter().map(|node| format!("{directory}/{node}")).collect();
+        let read = futures_util::future::join_all(paths.iter().map(|path| session.read(path))).await;
+        for (node, read) in batch.iter().zip(read) {
+            found.extend(read?.map(|(data, stat)| (node.clone(), data, stat)));
+        }
+    }
+    Ok(found)
+}
+
+fn record_id(stat: &Stat) -> Result<RecordId> {
+    u64::try_from(stat.czxid).map(RecordId).map_err(|_| Failure::malformed("invalid zxid"))
 }
 
 fn age_of(stat: &Stat, now: i64) -> Duration {
@@ -211,15 +179,15 @@ fn age_of(stat: &Stat, now: i64) -> Duration {
 }
 
 /// Parses a stored marker. Returns `None` if it has expired.
-fn mark_of(
+fn parse_marker(
     kind: MarkerKind,
     name: &LockName,
     data: &[u8],
     stat: &Stat,
     now: i64,
-) -> fail::Result<Option<Marker>> {
-    let mark = Marker::from_words(kind, name, data).ok_or_else(Fail::unreadable_marker)?;
+) -> Result<Option<Marker>> {
+    let marker = Marker::from_words(kind, name, data).ok_or_else(Failure::unreadable_marker)?;
     let age = age_of(stat, now);
-    let left = mark.lasting.checked_sub(age).filter(|left| !left.is_zero());
-    Ok(left.map(|left| Marker { lasting: left, age, ..mark }))
+    let left = marker.lasting.checked_sub(age).filter(|left| !left.is_zero());
+    Ok(left.map(|left| Marker { lasting: left, age, ..marker }))
 }

@@ -33,29 +33,18 @@
 //! - TLS is not supported.
 #![forbid(unsafe_code)]
 
-mod after;
-mod claims;
 mod config;
+mod conn;
 mod doctor;
-mod ends;
-mod fail;
+mod error;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzz;
-mod holds;
-mod lapses;
 mod ledger;
-mod line;
-mod moves;
-mod names;
-mod node;
-mod renewals;
-mod session;
+mod ops;
+mod schema;
+mod state;
 mod store;
-mod touches;
-mod tries;
-mod value;
-mod waits;
-mod whose;
+mod watch;
 
 pub use store::ZooKeeperStore;

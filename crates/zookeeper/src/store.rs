@@ -1,45 +1,34 @@
-//! The `Store` implementation for ZooKeeper.
+//! The public store type. It implements `Store`, `Ledger` and `Doctor` by delegating to the other modules.
 
 use std::fmt;
 use std::os::fd::OwnedFd;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry, Fencing,
-    Ledger, LockModeSupport, LockName, Op, Owner, Queueing, Reach, Release, ReleaseMode, Renew, Renewal,
-    Result, Snapshot, Store, StoreUrl, SuspectedLoss, TokenSource, Unsupported, Wake, Watch,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Expiry, Fencing,
+    Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Op, Owner, Queueing, Reach, Record,
+    RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreUrl,
+    SuspectedLoss, TokenSource, Unsupported, Wake, Watch,
 };
 
-use tokio::task::AbortHandle;
-
 use crate::config::Settings;
-use crate::fail::Fail;
-use crate::holds::Holds;
-use crate::node::Paths;
-use crate::session::Sessions;
+use crate::doctor::{baseline, checkup, greet, ping};
+use crate::ledger::{append_record, create_marker, delete_marker, read_markers, read_records};
+use crate::ops::acquire::submit_claim;
+use crate::ops::inspect::read_snapshot;
+use crate::ops::list::list_names;
+use crate::ops::release::{end_cooldowns, release_claim};
+use crate::ops::renew::renew_lease;
+use crate::state::Context;
+use crate::watch::{wait_for_change, wait_for_end, wait_for_turn};
 
 /// A lock store backed by a ZooKeeper ensemble. Clones share their sessions.
 ///
 /// See the [crate] documentation for guarantees and limitations.
 #[derive(Clone)]
-pub struct ZooKeeperStore(pub(crate) Arc<Shared>);
-
-pub(crate) struct Shared {
-    pub(crate) label: String,
-    pub(crate) paths: Paths,
-    pub(crate) sessions: Sessions,
-    pub(crate) holds: Holds,
-    pub(crate) clock: Clock,
-    /// The number of consecutive claims that had to wait.
-    pub(crate) waited: AtomicUsize,
-    /// Whether the last claim came with an allowance. Waiters then stay in the session of their TTL.
-    pub(crate) slow_link: AtomicBool,
-    /// The background task that removes expired claims.
-    pub(crate) lapses: OnceLock<AbortHandle>,
-}
+pub struct ZooKeeperStore(Arc<Context>);
 
 impl ZooKeeperStore {
     /// Creates a store from a URL. Reads the `auth_file` that the URL names, but does not connect until the
@@ -58,24 +47,7 @@ impl ZooKeeperStore {
     ///
     /// Same as [`open`](Self::open).
     pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<Self> {
-        let settings = Settings::parse(url)?;
-        let paths = Paths::new(&settings.root);
-        let sessions = Sessions::new(&settings, &paths, &clock);
-        let label = settings.label;
-        Ok(Self(Arc::new(Shared {
-            label,
-            paths,
-            sessions,
-            holds: Holds::default(),
-            clock,
-            waited: AtomicUsize::new(0),
-            slow_link: AtomicBool::new(false),
-            lapses: OnceLock::new(),
-        })))
-    }
-
-    pub(crate) fn failed(&self, op: Op, name: Option<&LockName>) -> impl Fn(Fail) -> Error {
-        move |fail| fail.into_error(op, name, &self.0.label)
+        Ok(Self(Arc::new(Context::new(Settings::parse(url)?, clock))))
     }
 }
 
@@ -104,13 +76,10 @@ impl Store for ZooKeeperStore {
     }
 
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        self.0.slow_link.store(!allowance.is_zero(), Ordering::Relaxed);
-        let stood = self.stand(claim).await;
-        // Restart the queue entry's timer, so that a slow request does not use up the caller's time to
-        // resubmit.
-        self.0.holds.refresh(claim.id, self.0.clock.now());
-        let stood = stood.map_err(self.failed(Op::Claim, Some(&claim.name)))?;
-        stood.map_err(|overruled| overruled.into_error(&self.0.label, claim))
+        let outcome = submit_claim(&self.0, claim, allowance)
+            .await
+            .map_err(self.0.error_for(Op::Claim, Some(&claim.name)))?;
+        outcome.map_err(|rejection| rejection.into_error(&self.0.label, claim))
     }
 
     async fn claim_all(&self, _claims: &[Claim]) -> Result<BatchResult> {
@@ -118,38 +87,35 @@ impl Store for ZooKeeperStore {
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
-        let done = match Watch::parse(since) {
-            Some(Watch::Turn(id)) => {
-                let turn = self.await_turn(name, id).await;
-                // Restart the queue entry's timer, as after a claim.
-                self.0.holds.refresh(id, self.0.clock.now());
-                turn
-            }
-            Some(Watch::Hold(id)) => self.await_end(name, id).await,
-            Some(Watch::Any(version)) => self.await_change(name, version).await,
+        let result = match Watch::parse(since) {
+            Some(Watch::Turn(id)) => wait_for_turn(&self.0, name, id).await,
+            Some(Watch::Hold(id)) => wait_for_end(&self.0, name, id).await,
+            Some(Watch::Any(version)) => wait_for_change(&self.0, name, version).await,
             None => Ok(()),
         };
-        done.map_err(self.failed(Op::Wait, Some(name)))
+        result.map_err(self.0.error_for(Op::Wait, Some(name)))
     }
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        futures_util::future::join_all(batch.iter().map(|renew| self.renew_one(renew))).await
+        futures_util::future::join_all(batch.iter().map(|renew| renew_lease(&self.0, renew))).await
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
-        self.end(name, id, &leave).await.map_err(self.failed(Op::Release, Some(name)))
+    async fn release(&self, name: &LockName, id: ClaimId, release_mode: ReleaseMode) -> Result<Release> {
+        release_claim(&self.0, name, id, &release_mode)
+            .await
+            .map_err(self.0.error_for(Op::Release, Some(name)))
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
-        self.end_cooldowns(name, by).await.map_err(self.failed(Op::Release, Some(name)))
+        end_cooldowns(&self.0, name, by).await.map_err(self.0.error_for(Op::Release, Some(name)))
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        self.snapshot(name).await.map_err(self.failed(Op::Inspect, Some(name)))
+        read_snapshot(&self.0, name).await.map_err(self.0.error_for(Op::Inspect, Some(name)))
     }
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        self.names(prefix, after).await.map_err(self.failed(Op::List, None))
+        list_names(&self.0, prefix, after).await.map_err(self.0.error_for(Op::List, None))
     }
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
@@ -165,7 +131,7 @@ impl Store for ZooKeeperStore {
     }
 
     async fn doubt(&self) -> SuspectedLoss {
-        self.0.sessions.doubted().await
+        self.0.sessions.suspected_loss().await
     }
 
     fn doctor(&self) -> Option<&dyn Doctor> {
@@ -178,6 +144,53 @@ impl Store for ZooKeeperStore {
     }
 }
 
+#[async_trait]
+impl Ledger for ZooKeeperStore {
+    async fn mark(&self, marker: &Marker) -> Result<MarkerOutcome> {
+        create_marker(&self.0, marker).await.map_err(self.0.error_for(Op::Ledger, Some(&marker.name)))
+    }
+
+    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+        read_markers(&self.0, kind, name).await.map_err(self.0.error_for(Op::Ledger, Some(name)))
+    }
+
+    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
+        delete_marker(&self.0, kind, name, key).await.map_err(self.0.error_for(Op::Ledger, Some(name)))
+    }
+
+    async fn record(&self, record: &Record) -> Result<RecordId> {
+        append_record(&self.0, record).await.map_err(self.0.error_for(Op::Ledger, Some(&record.name)))
+    }
+
+    async fn records(
+        &self,
+        name: Option<&LockName>,
+        after: RecordId,
+        max: usize,
+    ) -> Result<Vec<(RecordId, Record)>> {
+        read_records(&self.0, name, after, max).await.map_err(self.0.error_for(Op::Ledger, name))
+    }
+}
+
+#[async_trait]
+impl Doctor for ZooKeeperStore {
+    async fn greet(&self) -> Result<String> {
+        greet(&self.0).await
+    }
+
+    async fn ping(&self) -> Result<Option<ServerTime>> {
+        ping(&self.0).await
+    }
+
+    async fn checkup(&self) -> Vec<Check> {
+        checkup(&self.0).await
+    }
+
+    async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {
+        baseline(&self.0, name).await
+    }
+}
+
 impl fmt::Display for ZooKeeperStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0.label)
@@ -187,14 +200,5 @@ impl fmt::Display for ZooKeeperStore {
 impl fmt::Debug for ZooKeeperStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ZooKeeperStore").field("servers", &self.0.label).finish_non_exhaustive()
-    }
-}
-
-impl Drop for Shared {
-    fn drop(&mut self) {
-        if let Some(lapses) = self.lapses.get() {
-            lapses.abort();
-        }
-        self.sessions.close();
     }
 }

@@ -7,156 +7,161 @@ use futures_util::FutureExt as _;
 use leasehold_core::{ClaimId, LockMode, LockName, Verdict, admit, fault};
 use zookeeper_client::{Error, OneshotWatcher};
 
-use crate::fail::Result;
-use crate::holds::Hold;
-use crate::line::View;
-use crate::session::Session;
-use crate::store::ZooKeeperStore;
+use crate::conn::Session;
+use crate::error::Result;
+use crate::state::Context;
+use crate::state::claims::LocalClaim;
+use crate::state::queue::{QueueView, active_cooldown, read_queue, read_queue_synced};
+use crate::state::relocate::move_to_waiter_session;
 
 /// The poll interval, as a fallback for watches.
-const POLL: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-impl ZooKeeperStore {
-    /// Waits until a claim may be admitted.
-    pub(crate) async fn await_turn(&self, name: &LockName, id: ClaimId) -> Result<()> {
-        // Keep the queue entry from expiring during the wait, and during the move, which may have to connect
-        // first.
-        let _stays = self.0.holds.stays(id);
-        if !self.step_back(id).await? {
+/// Waits until a claim may be admitted.
+pub(crate) async fn wait_for_turn(cx: &Context, name: &LockName, id: ClaimId) -> Result<()> {
+    let outcome = watch_blockers(cx, name, id).await;
+    // Restart the queue entry's timer, as after a claim.
+    cx.claims.refresh(id, cx.clock.now());
+    outcome
+}
+
+async fn watch_blockers(cx: &Context, name: &LockName, id: ClaimId) -> Result<()> {
+    // Keep the queue entry from expiring during the wait, and during the move, which may have to connect
+    // first.
+    let _position_guard = cx.claims.keep_position(id);
+    if !move_to_waiter_session(cx, id).await? {
+        return Ok(());
+    }
+    let Some(LocalClaim { session, mode, node, .. }) = cx.claims.get(id) else { return Ok(()) };
+    let queue = cx.paths.queue(name);
+    // Checking for cooldowns takes two more requests, so do it only near the front of the queue.
+    let mut near_front = false;
+    loop {
+        if session.has_ended() {
             return Ok(());
         }
-        let Some(Hold { session, share, node, .. }) = self.0.holds.get(id) else { return Ok(()) };
-        let line = self.0.paths.line(name);
-        // Checking for cooldowns takes two more requests, so do it only near the front of the queue.
-        let mut near = false;
-        loop {
-            if session.has_ended() {
+        let view = if near_front {
+            read_queue(cx, &session, name).await?
+        } else {
+            QueueView::parse(&queue, Ok(session.children(&queue).await?), Err(Error::NoNode))?
+        };
+        let ahead = match view.position_of(id) {
+            Some(ahead) => ahead,
+            // The queue entry is gone.
+            None if node.is_some() => return Ok(()),
+            None => view.entries.len(),
+        };
+        if let Some((cooldown, path)) = active_cooldown(cx, &session, &view).await? {
+            let (stat, watcher) = session.call(session.client().check_and_watch_stat(&path)).await?;
+            if stat.is_some() {
+                wait_for_event(cx, &session, watcher, cooldown.left).await;
+            }
+            continue;
+        }
+        match admit(&view.modes(ahead), mode) {
+            Verdict::Admit if !near_front => near_front = true,
+            Verdict::Admit => {
+                let first = node.filter(|_| ahead == 0 && mode == LockMode::EXCLUSIVE).map(|node| node.token);
+                let _ = cx.claims.update(id, |local| local.first = first);
                 return Ok(());
             }
-            let view = if near {
-                self.look(&session, name).await?
-            } else {
-                View::parse(&line, Ok(self.children(&session, &line).await?), Err(Error::NoNode))?
-            };
-            let ahead = match view.place_of(id) {
-                Some(ahead) => ahead,
-                // The queue entry is gone.
-                None if node.is_some() => return Ok(()),
-                None => view.members.len(),
-            };
-            if let Some((closure, shut)) = self.closed(&session, &view).await? {
-                let (stat, watcher) = session.ask(session.client().check_and_watch_stat(&shut)).await?;
+            Verdict::Behind(at) => {
+                near_front = ahead == 1;
+                let blocker = if fault!("zookeeper_watches_the_first") { 0 } else { at };
+                let path = format!("{queue}/{}", view.entries[blocker].node);
+                let (stat, watcher) = session.call(session.client().check_and_watch_stat(&path)).await?;
                 if stat.is_some() {
-                    self.told(&session, watcher, closure.left).await;
+                    wait_for_event(cx, &session, watcher, POLL_INTERVAL).await;
                 }
-                continue;
             }
-            match admit(&view.shares(ahead), share) {
-                Verdict::Admit if !near => near = true,
-                Verdict::Admit => {
-                    let first =
-                        node.filter(|_| ahead == 0 && share == LockMode::EXCLUSIVE).map(|node| node.token);
-                    let _ = self.0.holds.change(id, |hold| hold.first = first);
-                    return Ok(());
-                }
-                Verdict::Behind(at) => {
-                    near = ahead == 1;
-                    let before = if fault!("zookeeper_watches_the_first") { 0 } else { at };
-                    let path = format!("{line}/{}", view.members[before].node);
-                    let (stat, watcher) = session.ask(session.client().check_and_watch_stat(&path)).await?;
-                    if stat.is_some() {
-                        self.told(&session, watcher, POLL).await;
-                    }
-                }
-                Verdict::Crowded => {
-                    let watched = session.client().list_and_watch_children(&line);
-                    let (mut children, watcher) = match session.try_ask(watched).await? {
-                        Ok(watched) => watched,
-                        Err(Error::NoNode) => continue,
-                        Err(error) => return Err(error.into()),
-                    };
-                    children.sort_unstable();
-                    let seen = |node: &String| children.binary_search(node).is_ok();
-                    if view.members[..ahead].iter().all(|member| seen(&member.node)) {
-                        self.told(&session, watcher, POLL).await;
-                    }
+            Verdict::Crowded => {
+                let watched = session.client().list_and_watch_children(&queue);
+                let (mut children, watcher) = match session.try_call(watched).await? {
+                    Ok(watched) => watched,
+                    Err(Error::NoNode) => continue,
+                    Err(error) => return Err(error.into()),
+                };
+                children.sort_unstable();
+                let seen = |node: &String| children.binary_search(node).is_ok();
+                if view.entries[..ahead].iter().all(|entry| seen(&entry.node)) {
+                    wait_for_event(cx, &session, watcher, POLL_INTERVAL).await;
                 }
             }
         }
     }
+}
 
-    /// Waits until a claim no longer holds the lock.
-    pub(crate) async fn await_end(&self, name: &LockName, id: ClaimId) -> Result<()> {
-        let (session, node) = match self.0.holds.get(id) {
-            Some(Hold { session, node: Some(node), .. }) => (session, node.path),
-            _ => {
-                let session = self.0.sessions.any().await?;
-                let view = self.look_anew(&session, name).await?;
-                let Some(place) = view.place_of(id) else { return Ok(()) };
-                let node = format!("{}/{}", self.0.paths.line(name), view.members[place].node);
-                (session, node)
+/// Waits until a claim no longer holds the lock.
+pub(crate) async fn wait_for_end(cx: &Context, name: &LockName, id: ClaimId) -> Result<()> {
+    let (session, node) = match cx.claims.get(id) {
+        Some(LocalClaim { session, node: Some(node), .. }) => (session, node.path),
+        _ => {
+            let session = cx.sessions.any().await?;
+            let view = read_queue_synced(cx, &session, name).await?;
+            let Some(position) = view.position_of(id) else { return Ok(()) };
+            let node = format!("{}/{}", cx.paths.queue(name), view.entries[position].node);
+            (session, node)
+        }
+    };
+    while !session.has_ended() {
+        let (stat, watcher) = session.call(session.client().check_and_watch_stat(&node)).await?;
+        if stat.is_none() {
+            break;
+        }
+        wait_for_event(cx, &session, watcher, POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Waits until the lock's state differs from `version`.
+pub(crate) async fn wait_for_change(cx: &Context, name: &LockName, version: u64) -> Result<()> {
+    let session = cx.sessions.any().await?;
+    let (queue, cooldown) = (cx.paths.queue(name), cx.paths.cooldown(name));
+    while !session.has_ended() {
+        // Set the watches before reading, so that no change is missed.
+        let children = session.client().list_and_watch_children(&queue);
+        let stat = session.client().check_and_watch_stat(&queue);
+        let cooldown = session.client().check_and_watch_stat(&cooldown);
+        let all = async { Ok::<_, Error>(futures_util::future::join3(children, stat, cooldown).await) };
+        let (children, stat, cooldown) = session.call(all).await?;
+        let view = read_queue(cx, &session, name).await?;
+        if view.version() != version {
+            break;
+        }
+        let left = match active_cooldown(cx, &session, &view).await? {
+            Some((remaining, _)) => remaining.left,
+            None if view.has_cooldown_node() => break,
+            None => POLL_INTERVAL,
+        };
+        let ((_, queue), (_, cooldown)) = (stat?, cooldown?);
+        let children = async {
+            match children {
+                Ok((_, watcher)) => drop(watcher.changed().await),
+                // The directory does not exist. The stat watch reports its creation.
+                Err(_) => std::future::pending().await,
             }
         };
-        while !session.has_ended() {
-            let (stat, watcher) = session.ask(session.client().check_and_watch_stat(&node)).await?;
-            if stat.is_none() {
-                break;
-            }
-            self.told(&session, watcher, POLL).await;
-        }
-        Ok(())
-    }
-
-    /// Waits until the lock's state differs from `version`.
-    pub(crate) async fn await_change(&self, name: &LockName, version: u64) -> Result<()> {
-        let session = self.0.sessions.any().await?;
-        let (line, shut) = (self.0.paths.line(name), self.0.paths.shut(name));
-        while !session.has_ended() {
-            // Set the watches before reading, so that no change is missed.
-            let children = session.client().list_and_watch_children(&line);
-            let stat = session.client().check_and_watch_stat(&line);
-            let shut = session.client().check_and_watch_stat(&shut);
-            let all = async { Ok::<_, Error>(futures_util::future::join3(children, stat, shut).await) };
-            let (children, stat, shut) = session.ask(all).await?;
-            let view = self.look(&session, name).await?;
-            if view.version() != version {
-                break;
-            }
-            let left = match self.closed(&session, &view).await? {
-                Some((closure, _)) => closure.left,
-                None if view.is_shut() => break,
-                None => POLL,
-            };
-            let ((_, line), (_, shut)) = (stat?, shut?);
-            let children = async {
-                match children {
-                    Ok((_, watcher)) => drop(watcher.changed().await),
-                    // The directory does not exist. The stat watch reports its creation.
-                    Err(_) => std::future::pending().await,
-                }
-            };
-            let any = async {
-                tokio::select! {
-                    () = children => {}
-                    _ = line.changed() => {}
-                    _ = shut.changed() => {}
-                    () = session.ends() => {}
-                }
-            };
-            let _ = self.0.clock.within(left.min(POLL), any).await;
-        }
-        Ok(())
-    }
-
-    /// Waits until the watch fires, the session ends, or it is time to poll.
-    async fn told(&self, session: &Session, watcher: OneshotWatcher, most: Duration) {
         let any = async {
             tokio::select! {
-                () = watcher.changed().map(drop) => {}
-                () = session.ends() => {}
+                () = children => {}
+                _ = queue.changed() => {}
+                _ = cooldown.changed() => {}
+                () = session.closed() => {}
             }
         };
-        let most = if fault!("zookeeper_trusts_watches") { Duration::MAX } else { most.min(POLL) };
-        let _ = self.0.clock.within(most, any).await;
+        let _ = cx.clock.within(left.min(POLL_INTERVAL), any).await;
     }
+    Ok(())
+}
+
+/// Waits until the watch fires, the session ends, or it is time to poll.
+async fn wait_for_event(cx: &Context, session: &Session, watcher: OneshotWatcher, timeout: Duration) {
+    let any = async {
+        tokio::select! {
+            () = watcher.changed().map(drop) => {}
+            () = session.closed() => {}
+        }
+    };
+    let timeout = if fault!("zookeeper_trusts_watches") { Duration::MAX } else { timeout.min(POLL_INTERVAL) };
+    let _ = cx.clock.within(timeout, any).await;
 }

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::config::{Settings, Tls};
-use crate::fail::Fail;
+use crate::error::Failure;
 
 /// A server that accepts the handshake sends nothing, so the probe ends with this timeout.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,36 +26,38 @@ const PLAIN: &str = "check the port, or write etcd:// for plain text";
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// Probes every member, and returns the failure to report if one of them proves the URL's TLS settings wrong.
-pub(crate) async fn misconfiguration(settings: &Settings) -> Option<Fail> {
+pub(crate) async fn diagnose_tls(settings: &Settings) -> Option<Failure> {
     let connector = connector(settings.tls.as_ref())?;
-    let probes = settings.places.iter().map(|place| async {
-        tokio::time::timeout(TIMEOUT.min(settings.timeout), probe(settings, &connector, place)).await.ok()?
+    let probes = settings.addresses.iter().map(|address| async {
+        tokio::time::timeout(TIMEOUT.min(settings.timeout), probe(settings, &connector, address))
+            .await
+            .ok()?
     });
     futures_util::future::join_all(probes).await.into_iter().flatten().next()
 }
 
-async fn probe(settings: &Settings, connector: &TlsConnector, place: &str) -> Option<Fail> {
-    let denied = |message: String| Fail::new(StoreErrorKind::Denied, message);
-    let Some(error) = tls_error(connector, place).await else {
+async fn probe(settings: &Settings, connector: &TlsConnector, address: &str) -> Option<Failure> {
+    let denied = |message: String| Failure::new(StoreErrorKind::Denied, message);
+    let Some(error) = tls_error(connector, address).await else {
         // A plaintext etcd just closes the connection on a handshake, as does a proxy whose backend is down.
-        let plain = settings.tls.is_some() && speaks_plain_http2(place).await.unwrap_or(false);
-        return plain.then(|| denied(format!("{place} does not use TLS")).help(PLAIN));
+        let plain = settings.tls.is_some() && speaks_plain_http2(address).await.unwrap_or(false);
+        return plain.then(|| denied(format!("{address} does not use TLS")).help(PLAIN));
     };
     match (&settings.tls, &error) {
         (Some(_), rustls::Error::InvalidMessage(_)) => {
-            Some(denied(format!("{place} does not use TLS")).help(PLAIN))
+            Some(denied(format!("{address} does not use TLS")).help(PLAIN))
         }
         (Some(_), rustls::Error::AlertReceived(_)) => Some(
-            denied(format!("{place} refused the TLS handshake: {error}"))
+            denied(format!("{address} refused the TLS handshake: {error}"))
                 .help("set cert= and key= to a client certificate that the cluster trusts"),
         ),
         (Some(_), _) => Some(
-            denied(format!("{place}: {error}"))
+            denied(format!("{address}: {error}"))
                 .help("check ca= and the host name in the URL, and the server's certificate"),
         ),
         // No CA is trusted here, so a TLS server makes the probe fail with a certificate error.
         (None, rustls::Error::InvalidCertificate(_)) => {
-            Some(denied(format!("{place} expects TLS")).help("use etcds://, with ca= for a private CA"))
+            Some(denied(format!("{address} expects TLS")).help("use etcds://, with ca= for a private CA"))
         }
         (None, _) => None,
     }
@@ -63,11 +65,11 @@ async fn probe(settings: &Settings, connector: &TlsConnector, place: &str) -> Op
 
 /// Performs a handshake and reads one byte. Returns `None` on success, or on any failure other than a TLS
 /// error.
-async fn tls_error(connector: &TlsConnector, place: &str) -> Option<rustls::Error> {
-    let host = place.rsplit_once(':')?.0.trim_matches(['[', ']']);
+async fn tls_error(connector: &TlsConnector, address: &str) -> Option<rustls::Error> {
+    let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']);
     let name = ServerName::try_from(host.to_owned()).ok()?;
     let read = async {
-        let mut stream = connector.connect(name, TcpStream::connect(place).await?).await?;
+        let mut stream = connector.connect(name, TcpStream::connect(address).await?).await?;
         stream.read_u8().await
     };
     let error: io::Error = read.await.err()?;
@@ -75,8 +77,8 @@ async fn tls_error(connector: &TlsConnector, place: &str) -> Option<rustls::Erro
 }
 
 /// Whether the server answers an unencrypted preface with a SETTINGS frame.
-async fn speaks_plain_http2(place: &str) -> io::Result<bool> {
-    let mut stream = TcpStream::connect(place).await?;
+async fn speaks_plain_http2(address: &str) -> io::Result<bool> {
+    let mut stream = TcpStream::connect(address).await?;
     stream.write_all(PREFACE).await?;
     let mut header = [0; 9];
     stream.read_exact(&mut header).await?;

@@ -13,14 +13,15 @@ impl Version {
         Some(Self(parts.next()??, parts.next()??, parts.next().flatten().unwrap_or(0)))
     }
 
-    /// Returns whether this version lacks a fix. `mended` lists the first fixed version of each release
+    /// Returns whether this version lacks a fix. `fixed` lists the first fixed version of each release
     /// series, in ascending order.
-    fn before(self, mended: &[Self]) -> bool {
-        let line = mended.iter().find(|mended| (mended.0, mended.1) == (self.0, self.1));
+    fn lacks_fix(self, fixed: &[Self]) -> bool {
+        let series = fixed.iter().find(|fixed| (fixed.0, fixed.1) == (self.0, self.1));
         // Older series never got the fix, and newer ones have always had it.
-        let (last, first) = (mended.last(), mended.first());
-        line.or(if last.is_some_and(|last| self > *last) { last } else { first })
-            .is_some_and(|mended| self < *mended)
+        let (last, first) = (fixed.last(), fixed.first());
+        series
+            .or(if last.is_some_and(|last| self > *last) { last } else { first })
+            .is_some_and(|fixed| self < *fixed)
     }
 }
 
@@ -31,7 +32,7 @@ impl fmt::Display for Version {
 }
 
 /// Returns the known bugs of this version that affect leases.
-pub(crate) fn faults(version: Version) -> Vec<&'static str> {
+pub(crate) fn known_bugs(version: Version) -> Vec<&'static str> {
     const KNOWN: [(&[Version], &str); 3] = [
         (
             &[Version(3, 4, 31), Version(3, 5, 13)],
@@ -46,7 +47,7 @@ pub(crate) fn faults(version: Version) -> Vec<&'static str> {
             "a member that was paused may serve stale reads",
         ),
     ];
-    KNOWN.iter().filter(|(mended, _)| version.before(mended)).map(|(_, fault)| *fault).collect()
+    KNOWN.iter().filter(|(fixed, _)| version.lacks_fix(fixed)).map(|(_, bug)| *bug).collect()
 }
 
 #[cfg(test)]
@@ -54,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_version_has_its_faults() {
+    fn known_bugs_by_version() {
         for (text, count) in [
             ("3.3.27", 3),
             ("3.4.23", 3),
@@ -68,7 +69,7 @@ mod tests {
             ("3.6.9", 0),
             ("3.7.0-alpha.0", 0),
         ] {
-            assert_eq!(faults(Version::parse(text).unwrap()).len(), count, "{text}");
+            assert_eq!(known_bugs(Version::parse(text).unwrap()).len(), count, "{text}");
         }
         assert_eq!(Version::parse("none"), None);
     }

@@ -9,18 +9,19 @@ use std::time::Duration;
 
 use leasehold_core::words;
 
-use crate::client::{Leased, Left, puts, reads};
-use crate::fail::Result;
-use crate::keys;
-use crate::proto::{KeyValue, RangeRequest, RequestOp, TxnRequest};
-use crate::store::EtcdStore;
+use crate::conn::client::{EtcdLease, LeaseTtl, lease_ttls};
+use crate::conn::proto::{KeyValue, RangeRequest, RequestOp, TxnRequest};
+use crate::conn::txn::{get, put};
+use crate::error::Result;
+use crate::schema::keys;
+use crate::state::Context;
 
 /// A key with its age.
 #[derive(Debug)]
-pub(crate) struct Aged {
+pub(crate) struct AgedKey {
     pub(crate) kv: KeyValue,
     /// `None` if the key has no lease, or its lease has just expired.
-    pub(crate) left: Option<Left>,
+    pub(crate) left: Option<LeaseTtl>,
     /// Never less than the age of the lease.
     pub(crate) age: Duration,
 }
@@ -38,44 +39,44 @@ impl Timestamp {
     }
 }
 
-fn age(left: Left, written: Option<Timestamp>, now_micros: u64) -> Duration {
+fn age(left: LeaseTtl, written: Option<Timestamp>, now_micros: u64) -> Duration {
     let restarted = written.filter(|written| written.term != left.term);
     let by_clock = restarted.map_or(0, |written| now_micros.saturating_sub(written.wall_micros));
-    left.shown().max(Duration::from_micros(by_clock))
+    left.min_elapsed().max(Duration::from_micros(by_clock))
 }
 
-impl EtcdStore {
-    /// Returns the operations that put a key and its timestamp under a new lease.
-    pub(crate) fn puts_dated(&self, key: &[u8], value: Vec<u8>, lease: Leased) -> Vec<RequestOp> {
-        let now = words::write(&[&self.0.clock.wall_micros().to_string(), &lease.started_in.to_string()]);
-        vec![puts(key, value, lease.id), puts(&keys::timestamp(&self.0.settings.prefix, key), now, lease.id)]
-    }
+/// Returns the operations that put a key and its timestamp under a new lease.
+pub(crate) fn put_with_timestamp(
+    cx: &Context,
+    key: &[u8],
+    value: Vec<u8>,
+    lease: EtcdLease,
+) -> Vec<RequestOp> {
+    let now = words::write(&[&cx.clock.wall_micros().to_string(), &lease.started_in.to_string()]);
+    vec![put(key, value, lease.id), put(&keys::timestamp_key(&cx.settings.prefix, key), now, lease.id)]
+}
 
-    /// Reads a range of markers or records with their ages.
-    pub(crate) async fn read_aged(&self, range: RangeRequest) -> Result<Vec<Aged>> {
-        let mirrored = |key: &[u8]| match key {
-            [] => Vec::new(),
-            key => keys::timestamp(&self.0.settings.prefix, key),
-        };
-        let timestamps = RangeRequest {
-            key: mirrored(&range.key),
-            range_end: mirrored(&range.range_end),
-            ..range.clone()
-        };
-        let txn = TxnRequest { success: vec![reads(range), reads(timestamps)], ..TxnRequest::default() };
-        let mut done = self.0.link.txn(txn).await?;
-        let (found, timestamps) = (done.read()?, done.read()?);
-        let written: HashMap<i64, Timestamp> =
-            timestamps.iter().filter_map(|kv| Some((kv.lease, Timestamp::parse(&kv.value)?))).collect();
-        let lefts = self.lefts(found.iter().map(|kv| kv.lease).collect()).await?;
-        let now = self.0.clock.wall_micros();
-        let aged = found.into_iter().map(|kv| {
-            let left = lefts.get(&kv.lease).copied();
-            let age = left.map_or(Duration::ZERO, |left| age(left, written.get(&kv.lease).copied(), now));
-            Aged { kv, left, age }
-        });
-        Ok(aged.collect())
-    }
+/// Reads a range of markers or records with their ages.
+pub(crate) async fn read_with_age(cx: &Context, range: RangeRequest) -> Result<Vec<AgedKey>> {
+    let mirrored = |key: &[u8]| match key {
+        [] => Vec::new(),
+        key => keys::timestamp_key(&cx.settings.prefix, key),
+    };
+    let timestamps =
+        RangeRequest { key: mirrored(&range.key), range_end: mirrored(&range.range_end), ..range.clone() };
+    let txn = TxnRequest { success: vec![get(range), get(timestamps)], ..TxnRequest::default() };
+    let mut result = cx.conn.txn(txn).await?;
+    let (found, timestamps) = (result.read()?, result.read()?);
+    let written: HashMap<i64, Timestamp> =
+        timestamps.iter().filter_map(|kv| Some((kv.lease, Timestamp::parse(&kv.value)?))).collect();
+    let ttls = lease_ttls(&cx.conn, found.iter().map(|kv| kv.lease).collect()).await?;
+    let now = cx.clock.wall_micros();
+    let aged = found.into_iter().map(|kv| {
+        let left = ttls.get(&kv.lease).copied();
+        let age = left.map_or(Duration::ZERO, |left| age(left, written.get(&kv.lease).copied(), now));
+        AgedKey { kv, left, age }
+    });
+    Ok(aged.collect())
 }
 
 #[cfg(test)]
@@ -85,7 +86,7 @@ mod tests {
     #[test]
     fn wall_time_counts_only_after_a_leader_change_and_never_lowers_the_age() {
         const SECOND: u64 = 1_000_000;
-        let left = Left { left: 89, granted: 100, term: 3 };
+        let left = LeaseTtl { remaining: 89, granted: 100, term: 3 };
         let seconds = |wall, term| {
             age(left, Some(Timestamp { wall_micros: wall * SECOND, term }), 500 * SECOND).as_secs()
         };

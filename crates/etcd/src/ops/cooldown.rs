@@ -6,81 +6,100 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, LockDelay, Note, fault};
+use leasehold_core::{Claim, ClaimId, LockDelay, Note, fault};
 
-use crate::client::{Leased, none_since, puts};
-use crate::fail::Result;
-use crate::keys::{Keys, Own};
-use crate::line::{Shut, View};
-use crate::proto::{Compare, RequestOp};
-use crate::store::{EtcdStore, Shared};
+use crate::conn::client::EtcdLease;
+use crate::conn::proto::{Compare, RequestOp};
+use crate::conn::txn::{none_created_after, put};
+use crate::error::Result;
+use crate::schema::keys::{ClaimKeys, LockKeys};
+use crate::state::Context;
+use crate::state::queue::{CooldownEntry, QueueView};
 
 /// The operations that write a claim's deferred cooldown keys.
 #[derive(Debug, Default)]
-pub(crate) struct After {
+pub(crate) struct DeferredCooldowns {
     pub(crate) puts: Vec<RequestOp>,
     /// The Raft terms in which their leases were refreshed.
     pub(crate) terms: Vec<Option<u64>>,
 }
 
-impl EtcdStore {
-    /// Prepares the deferred cooldowns for a new lease with this `ttl`.
-    pub(crate) async fn leaves(
-        &self,
-        claim: &Claim,
-        keys: &Keys,
-        own: &Own,
-        lease: i64,
-        ttl: Duration,
-    ) -> Result<After> {
-        let LockDelay { delay, at_least } = claim.aftermath;
-        let Shared { link, holds, .. } = &*self.0;
-        let mut after = After::default();
-        if claim.aftermath == LockDelay::NONE || fault!("etcd_leaves_nothing") {
-            return Ok(after);
-        }
-        holds.note(claim.id, |hold| hold.after = true);
-        if !delay.is_zero() {
-            let short = lease == own.place;
-            let id = if short { own.after_place } else { own.after };
-            let leased = link.grant(id, ttl + delay).await?;
-            after.put(&keys.after(own, "delay"), Shut::value(delay, &claim.owner, &Note::NONE), leased);
-        }
-        // An `at_least` that ends before the lease does needs no key.
-        if at_least > ttl {
-            let leased = link.grant(own.least, at_least).await?;
-            after.put(&keys.after(own, "least"), Shut::value(at_least, &claim.owner, &Note::NONE), leased);
-        }
-        Ok(after)
+/// Prepares the deferred cooldowns for a new lease with this `ttl`.
+pub(crate) async fn prepare_deferred_cooldowns(
+    cx: &Context,
+    claim: &Claim,
+    keys: &LockKeys,
+    own: &ClaimKeys,
+    lease: i64,
+    ttl: Duration,
+) -> Result<DeferredCooldowns> {
+    let LockDelay { delay, at_least } = claim.aftermath;
+    let Context { conn, claims, .. } = cx;
+    let mut deferred = DeferredCooldowns::default();
+    if claim.aftermath == LockDelay::NONE || fault!("etcd_leaves_nothing") {
+        return Ok(deferred);
     }
-
-    /// Prepares the deferred cooldown for a renewal. The lock delay moves with the new expiry, while
-    /// `at_least` still counts from the grant.
-    pub(crate) async fn leaves_later(
-        &self,
-        claim: &Claim,
-        keys: &Keys,
-        own: &Own,
-        ttl: Duration,
-    ) -> Result<After> {
-        let delayed = LockDelay { at_least: Duration::ZERO, ..claim.aftermath };
-        let claim = Claim { aftermath: delayed, ..claim.clone() };
-        self.leaves(&claim, keys, own, own.lease, ttl).await
+    claims.update(claim.id, |local| local.has_deferred_leases = true);
+    if !delay.is_zero() {
+        let short = lease == own.waiter_lease;
+        let id = if short { own.short_delay_lease } else { own.delay_lease };
+        let etcd_lease = conn.grant(id, ttl + delay).await?;
+        deferred.put(
+            &keys.deferred_key(own, "delay"),
+            CooldownEntry::encode(delay, &claim.owner, &Note::NONE),
+            etcd_lease,
+        );
     }
+    // An `at_least` that ends before the lease does needs no key.
+    if at_least > ttl {
+        let etcd_lease = conn.grant(own.at_least_lease, at_least).await?;
+        deferred.put(
+            &keys.deferred_key(own, "least"),
+            CooldownEntry::encode(at_least, &claim.owner, &Note::NONE),
+            etcd_lease,
+        );
+    }
+    Ok(deferred)
 }
 
-impl After {
-    fn put(&mut self, key: &[u8], value: Vec<u8>, leased: Leased) {
-        self.puts.push(puts(key, value, leased.id));
-        self.terms.push(leased.term);
+/// Prepares the deferred cooldown for a renewal. The lock delay moves with the new expiry, while
+/// `at_least` still counts from the grant.
+pub(crate) async fn extend_deferred_cooldowns(
+    cx: &Context,
+    claim: &Claim,
+    keys: &LockKeys,
+    own: &ClaimKeys,
+    ttl: Duration,
+) -> Result<DeferredCooldowns> {
+    let delayed = LockDelay { at_least: Duration::ZERO, ..claim.aftermath };
+    let claim = Claim { aftermath: delayed, ..claim.clone() };
+    prepare_deferred_cooldowns(cx, &claim, keys, own, own.lease, ttl).await
+}
+
+impl DeferredCooldowns {
+    fn put(&mut self, key: &[u8], value: Vec<u8>, etcd_lease: EtcdLease) {
+        self.puts.push(put(key, value, etcd_lease.id));
+        self.terms.push(etcd_lease.term);
     }
 }
 
 /// Returns conditions that no cooldown has started since `view`: no cooldown key was created, and every claim
 /// with a deferred cooldown still exists.
-pub(crate) fn still_open(keys: &Keys, view: &View) -> Vec<Compare> {
-    let (first, end) = keys.shutters();
-    let mut compare = vec![none_since(&first, &end, view.revision)];
-    compare.extend(view.lives());
+pub(crate) fn no_new_cooldown(keys: &LockKeys, view: &QueueView) -> Vec<Compare> {
+    let (first, end) = keys.cooldown_range();
+    let mut compare = vec![none_created_after(&first, &end, view.revision)];
+    compare.extend(view.deferred_claims_exist());
     compare
+}
+
+/// Revokes the deferred cooldown leases of a claim that was not granted.
+pub(crate) async fn revoke_deferred_leases(cx: &Context, own: &ClaimKeys, id: ClaimId) -> Result<()> {
+    let Context { conn, claims, .. } = cx;
+    if claims.get(id).is_some_and(|local| local.has_deferred_leases) {
+        for lease in [own.short_delay_lease, own.delay_lease, own.at_least_lease] {
+            conn.revoke(lease).await?;
+        }
+        claims.update(id, |local| local.has_deferred_leases = false);
+    }
+    Ok(())
 }

@@ -6,156 +6,183 @@ use leasehold_core::{
     ClaimId, LockName, MAX_DURATION, Note, Owner, Release, ReleaseMode, StoreErrorKind, TOMBSTONE_TTL, fault,
 };
 
-use crate::client::{absent, changed_at, present, puts, takes, takes_all};
-use crate::fail::{Fail, Result, What};
-use crate::keys::{Keys, Own};
-use crate::line::{Member, Shut};
-use crate::proto::TxnRequest;
-use crate::store::{EtcdStore, Shared};
-use crate::value::Value;
+use crate::conn::proto::{KeyValue, TxnRequest};
+use crate::conn::txn::{absent, delete, delete_range, modified_at, present, put};
+use crate::error::{Category, Failure, Result};
+use crate::schema::keys::{ClaimKeys, LockKeys};
+use crate::schema::value::ClaimValue;
+use crate::state::Context;
+use crate::state::queue::{CooldownEntry, QueueEntry, read_queue, read_queue_for_claim};
 
-const ROUNDS: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 
-impl EtcdStore {
-    pub(crate) async fn end(&self, name: &LockName, id: ClaimId, leave: &ReleaseMode) -> Result<Release> {
-        let keys = self.keys(name);
-        let own = keys.own(id);
-        self.0.wakes.forget(&keys.line, &own.key, id);
-        let released = match leave {
-            ReleaseMode::Closed { lasting, note } if !lasting.is_zero() => {
-                self.end_shut(&keys, &own, id, (*lasting).min(MAX_DURATION), note).await?
-            }
-            ReleaseMode::Open | ReleaseMode::Closed { .. } => None,
-        };
-        let released = match released {
-            Some(released) => released,
-            None => self.end_open(&keys, &own, id).await?,
-        };
-        self.revoke(&own, id).await;
-        Ok(released)
-    }
-
-    /// Deletes the cooldown keys that `by` started. Waiters see that through their watch.
-    pub(crate) async fn end_cooldowns(&self, name: &LockName, by: &Owner) -> Result<bool> {
-        let link = &self.0.link;
-        let view = self.look(&self.keys(name)).await?;
-        let mut ended = false;
-        for shut in view.shut.iter().filter(|shut| shut.by.id() == by.id()) {
-            let txn = TxnRequest {
-                compare: vec![changed_at(&shut.key, shut.modified)],
-                success: vec![takes(&shut.key)],
-                ..TxnRequest::default()
-            };
-            let done = link.txn(txn).await?;
-            if done.succeeded || done.repeated {
-                ended = true;
-                // No other cooldown uses this lease, and it expires by itself if this fails.
-                drop(link.revoke(shut.lease).await);
-            }
+pub(crate) async fn release_claim(
+    cx: &Context,
+    name: &LockName,
+    id: ClaimId,
+    release_mode: &ReleaseMode,
+) -> Result<Release> {
+    let keys = cx.keys(name);
+    let own = keys.for_claim(id);
+    cx.waiters.unregister(&keys.queue, &own.key, id);
+    let outcome = match release_mode {
+        ReleaseMode::Closed { lasting, note } if !lasting.is_zero() => {
+            release_with_cooldown(cx, &keys, &own, id, (*lasting).min(MAX_DURATION), note).await?
         }
-        Ok(ended)
-    }
-
-    async fn end_open(&self, keys: &Keys, own: &Own, id: ClaimId) -> Result<Release> {
-        let Shared { link, spent, clock, .. } = &*self.0;
-        let mut full = false;
-        for _ in 0..ROUNDS {
-            let mark = match spent.lease(link, clock, TOMBSTONE_TTL).await {
-                _ if full => None,
-                Ok(lease) => Some(puts(&own.spent, Vec::new(), lease)),
-                // A full cluster rejects new keys but accepts deletions, so release without a tombstone.
-                Err(fail) if fail.is_full() => None,
-                Err(fail) => return Err(fail),
-            };
-            let mark = mark.filter(|_| !fault!("etcd_no_tombstone"));
-            let (first, end) = keys.afters(own);
-            // Delete the deferred cooldowns only if the claim's key exists. If it has already expired, they
-            // must stay in effect.
-            let takes = [takes_all(&first, &end), takes(&own.key)].into_iter();
-            let txn = TxnRequest {
-                compare: vec![present(&own.key)],
-                success: takes.chain(mark.clone()).collect(),
-                failure: mark.into_iter().collect(),
-            };
-            match link.txn(txn).await {
-                Ok(done) if !done.succeeded && done.repeated => return Err(Fail::lost_reply()),
-                Ok(done) if !done.succeeded => return Ok(Release::NotHeld),
-                Ok(mut done) => {
-                    for left in done.deleted()? {
-                        link.revoke(left.lease).await?;
-                    }
-                    return Ok(released(&done.deleted()?.into_iter().next(), id));
-                }
-                Err(fail) if fail.what() == What::NoLease => spent.forget().await,
-                Err(fail) if fail.is_full() && !full => full = true,
-                Err(fail) => return Err(fail),
-            }
-        }
-        Err(Fail::new(StoreErrorKind::Unavailable, "new etcd leases expired before they could be used"))
-    }
-
-    /// Releases a lease and starts a cooldown atomically. Returns `None` if the claim does not hold the lock.
-    async fn end_shut(
-        &self,
-        keys: &Keys,
-        own: &Own,
-        id: ClaimId,
-        lasting: Duration,
-        note: &Note,
-    ) -> Result<Option<Release>> {
-        let Shared { link, spent, clock, .. } = &*self.0;
-        for _ in 0..ROUNDS {
-            let view = self.view(keys, own).await?;
-            let Some((_, Member { modified, .. }, value)) = view.mine(own, id)? else { return Ok(None) };
-            if !value.holds() {
-                return Ok(None);
-            }
-            let mut compare = vec![changed_at(&own.key, *modified)];
-            let mark = spent.lease(link, clock, TOMBSTONE_TTL).await?;
-            let (first, end) = keys.afters(own);
-            let mut success =
-                vec![takes_all(&first, &end), takes(&own.key), puts(&own.spent, Vec::new(), mark)];
-            let shut = view.shut.iter().find(|shut| shut.key == keys.shut);
-            let stands = match shut {
-                Some(shut) => link.left(shut.lease).await?.map(|left| shut.closure(Some(left)).left),
-                None => None,
-            };
-            // A shorter cooldown must not replace a longer one.
-            let longer = stands.is_none_or(|stands| lasting > stands);
-            let mut lease = None;
-            if longer {
-                let id = link.grant(0, lasting).await?.id;
-                lease = Some(id);
-                success.push(puts(&keys.shut, Shut::value(lasting, &value.owner, note), id));
-                if shut.is_none() {
-                    compare.push(absent(&keys.shut));
-                }
-            }
-            match link.txn(TxnRequest { compare, success, ..TxnRequest::default() }).await {
-                Ok(mut done) if done.succeeded => {
-                    for left in done.deleted()? {
-                        link.revoke(left.lease).await?;
-                    }
-                    return Ok(Some(Release::Released));
-                }
-                // The cooldown may have been written under the new lease, which must not be revoked.
-                Ok(done) if done.repeated => return Err(Fail::lost_reply()),
-                Ok(_) => {}
-                Err(fail) if fail.what() == What::NoLease => spent.forget().await,
-                Err(fail) => return Err(fail),
-            }
-            if let Some(lease) = lease {
-                link.revoke(lease).await?;
-            }
-        }
-        Err(Fail::new(StoreErrorKind::Unavailable, "the queue changed on every attempt"))
-    }
+        ReleaseMode::Open | ReleaseMode::Closed { .. } => None,
+    };
+    let outcome = match outcome {
+        Some(outcome) => outcome,
+        None => release_without_cooldown(cx, &keys, &own, id).await?,
+    };
+    revoke_claim_leases(cx, &own, id).await;
+    Ok(outcome)
 }
 
-fn released(was: &Option<crate::proto::KeyValue>, id: ClaimId) -> Release {
-    match was.as_ref().and_then(|kv| Value::parse(&kv.value)) {
-        Some(value) if value.id == id && value.holds() => Release::Released,
+/// Deletes the cooldown keys that `by` started. Waiters see that through their watch.
+pub(crate) async fn end_cooldowns(cx: &Context, name: &LockName, by: &Owner) -> Result<bool> {
+    let conn = &cx.conn;
+    let view = read_queue(conn, &cx.keys(name)).await?;
+    let mut ended = false;
+    for cooldown in view.cooldowns.iter().filter(|cooldown| cooldown.by.id() == by.id()) {
+        let txn = TxnRequest {
+            compare: vec![modified_at(&cooldown.key, cooldown.modified)],
+            success: vec![delete(&cooldown.key)],
+            ..TxnRequest::default()
+        };
+        let result = conn.txn(txn).await?;
+        if result.succeeded || result.retried {
+            ended = true;
+            // No other cooldown uses this lease, and it expires by itself if this fails.
+            drop(conn.revoke(cooldown.lease).await);
+        }
+    }
+    Ok(ended)
+}
+
+async fn release_without_cooldown(
+    cx: &Context,
+    keys: &LockKeys,
+    own: &ClaimKeys,
+    id: ClaimId,
+) -> Result<Release> {
+    let Context { conn, tombstones, clock, .. } = cx;
+    let mut full = false;
+    for _ in 0..MAX_ATTEMPTS {
+        let tombstone = match tombstones.lease(conn, clock, TOMBSTONE_TTL).await {
+            _ if full => None,
+            Ok(lease) => Some(put(&own.tombstone, Vec::new(), lease)),
+            // A full cluster rejects new keys but accepts deletions, so release without a tombstone.
+            Err(failure) if failure.is_full() => None,
+            Err(failure) => return Err(failure),
+        };
+        let tombstone = tombstone.filter(|_| !fault!("etcd_no_tombstone"));
+        let (first, end) = keys.deferred_range(own);
+        // Delete the deferred cooldowns only if the claim's key exists. If it has already expired, they
+        // must stay in effect.
+        let deletes = [delete_range(&first, &end), delete(&own.key)].into_iter();
+        let txn = TxnRequest {
+            compare: vec![present(&own.key)],
+            success: deletes.chain(tombstone.clone()).collect(),
+            failure: tombstone.into_iter().collect(),
+        };
+        match conn.txn(txn).await {
+            Ok(result) if !result.succeeded && result.retried => return Err(Failure::lost_reply()),
+            Ok(result) if !result.succeeded => return Ok(Release::NotHeld),
+            Ok(mut result) => {
+                for deferred in result.deleted()? {
+                    conn.revoke(deferred.lease).await?;
+                }
+                return Ok(outcome_of(&result.deleted()?.into_iter().next(), id));
+            }
+            Err(failure) if failure.category() == Category::LeaseNotFound => tombstones.forget().await,
+            Err(failure) if failure.is_full() && !full => full = true,
+            Err(failure) => return Err(failure),
+        }
+    }
+    Err(Failure::new(StoreErrorKind::Unavailable, "new etcd leases expired before they could be used"))
+}
+
+/// Releases a lease and starts a cooldown atomically. Returns `None` if the claim does not hold the lock.
+async fn release_with_cooldown(
+    cx: &Context,
+    keys: &LockKeys,
+    own: &ClaimKeys,
+    id: ClaimId,
+    lasting: Duration,
+    note: &Note,
+) -> Result<Option<Release>> {
+    let Context { conn, tombstones, clock, .. } = cx;
+    for _ in 0..MAX_ATTEMPTS {
+        let view = read_queue_for_claim(conn, keys, own).await?;
+        let Some((_, QueueEntry { modified, .. }, value)) = view.find_claim(own, id)? else {
+            return Ok(None);
+        };
+        if !value.is_granted() {
+            return Ok(None);
+        }
+        let mut compare = vec![modified_at(&own.key, *modified)];
+        let tombstone = tombstones.lease(conn, clock, TOMBSTONE_TTL).await?;
+        let (first, end) = keys.deferred_range(own);
+        let mut success =
+            vec![delete_range(&first, &end), delete(&own.key), put(&own.tombstone, Vec::new(), tombstone)];
+        let existing = view.cooldowns.iter().find(|existing| existing.key == keys.cooldown_key);
+        let current = match existing {
+            Some(existing) => {
+                conn.time_to_live(existing.lease).await?.map(|left| existing.remaining(Some(left)).left)
+            }
+            None => None,
+        };
+        // A shorter cooldown must not replace a longer one.
+        let longer = current.is_none_or(|current| lasting > current);
+        let mut lease = None;
+        if longer {
+            let id = conn.grant(0, lasting).await?.id;
+            lease = Some(id);
+            success.push(put(&keys.cooldown_key, CooldownEntry::encode(lasting, &value.owner, note), id));
+            if existing.is_none() {
+                compare.push(absent(&keys.cooldown_key));
+            }
+        }
+        match conn.txn(TxnRequest { compare, success, ..TxnRequest::default() }).await {
+            Ok(mut result) if result.succeeded => {
+                for deferred in result.deleted()? {
+                    conn.revoke(deferred.lease).await?;
+                }
+                return Ok(Some(Release::Released));
+            }
+            // The cooldown may have been written under the new lease, which must not be revoked.
+            Ok(result) if result.retried => return Err(Failure::lost_reply()),
+            Ok(_) => {}
+            Err(failure) if failure.category() == Category::LeaseNotFound => tombstones.forget().await,
+            Err(failure) => return Err(failure),
+        }
+        if let Some(lease) = lease {
+            conn.revoke(lease).await?;
+        }
+    }
+    Err(Failure::new(StoreErrorKind::Unavailable, "the queue changed on every attempt"))
+}
+
+fn outcome_of(deleted: &Option<KeyValue>, id: ClaimId) -> Release {
+    match deleted.as_ref().and_then(|kv| ClaimValue::parse(&kv.value)) {
+        Some(value) if value.id == id && value.is_granted() => Release::Released,
         Some(value) if value.id == id => Release::Withdrawn,
         _ => Release::NotHeld,
     }
+}
+
+/// Revokes the holding and waiting leases that a claim may have created.
+pub(crate) async fn revoke_claim_leases(cx: &Context, own: &ClaimKeys, id: ClaimId) {
+    let Context { conn, claims, .. } = cx;
+    let (lease, waiter_lease) =
+        claims.get(id).map_or((true, true), |local| (local.has_lease, local.has_waiter_lease));
+    claims.forget(id);
+    if fault!("etcd_lease_stays") {
+        return;
+    }
+    let lease = async { if lease { conn.revoke(own.lease).await } else { Ok(()) } };
+    let waiter_lease = async { if waiter_lease { conn.revoke(own.waiter_lease).await } else { Ok(()) } };
+    // Errors can be ignored: the leases have no keys that could block a waiter, and they expire anyway.
+    let _ = tokio::join!(lease, waiter_lease);
 }

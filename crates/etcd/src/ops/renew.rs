@@ -8,160 +8,180 @@ use std::time::Duration;
 
 use leasehold_core::{LockDelay, Op, Renew, Renewal, Result as StoreResult, Tenure, WAITER_TTL, fault};
 
-use crate::claims::{PROOFS, remembered, unproved, writes_nothing};
-use crate::client::{Done, counts, created_at, only, puts, reads};
-use crate::fail::{Fail, Result, What};
-use crate::holds::Granted;
-use crate::keys::Own;
-use crate::line::token;
-use crate::proto::{RequestOp, TxnRequest};
-use crate::store::{EtcdStore, Shared};
-use crate::value::Value;
+use crate::conn::Connection;
+use crate::conn::client::{TxnResult, is_confirmed};
+use crate::conn::proto::{RequestOp, TxnRequest};
+use crate::conn::txn::{created_at, get, put, single_key};
+use crate::error::{Category, Failure, Result};
+use crate::ops::confirm::{MAX_CONFIRM_ATTEMPTS, noop_write, unstable_leader};
+use crate::ops::cooldown::extend_deferred_cooldowns;
+use crate::ops::release::revoke_claim_leases;
+use crate::schema::keys::ClaimKeys;
+use crate::schema::value::ClaimValue;
+use crate::state::Context;
+use crate::state::claims::LocalGrant;
+use crate::state::queue::{read_queue_for_claim, token_from_revision};
+use crate::state::tombstones::tombstone_ttl;
 
-impl EtcdStore {
-    pub(crate) async fn renew_one(&self, renew: &Renew) -> StoreResult<Renewal> {
-        let Renew { claim, tenure, .. } = renew;
-        let fails = self.failed(Op::Renew, Some(&claim.name));
-        let keys = self.keys(&claim.name);
-        let own = keys.own(claim.id);
-        let renewed = self.prolong(renew, &own).await.map_err(fails)?;
-        let Some(ttl) = renewed else {
-            let held = self.0.holds.granted(claim.id).is_some_and(|granted| is(&granted, tenure));
-            if held {
-                self.0.wakes.forget(&keys.line, &own.key, claim.id);
-                // The key may have been deleted while its lease still exists.
-                self.revoke(&own, claim.id).await;
-            }
-            return Ok(Renewal::Lost);
-        };
-        Ok(Renewal::Kept { ttl, server_time: None })
+pub(crate) async fn renew_lease(cx: &Context, renew: &Renew) -> StoreResult<Renewal> {
+    let Renew { claim, tenure, .. } = renew;
+    let to_error = cx.error_for(Op::Renew, Some(&claim.name));
+    let keys = cx.keys(&claim.name);
+    let own = keys.for_claim(claim.id);
+    let renewed = extend_lease(cx, renew, &own).await.map_err(to_error)?;
+    let Some(ttl) = renewed else {
+        let held = cx.claims.granted(claim.id).is_some_and(|granted| matches_tenure(&granted, tenure));
+        if held {
+            cx.waiters.unregister(&keys.queue, &own.key, claim.id);
+            // The key may have been deleted while its lease still exists.
+            revoke_claim_leases(cx, &own, claim.id).await;
+        }
+        return Ok(Renewal::Lost);
+    };
+    Ok(Renewal::Kept { ttl, server_time: None })
+}
+
+/// Renews a lease and returns its new TTL, or `None` if it is lost.
+async fn extend_lease(cx: &Context, renew: &Renew, own: &ClaimKeys) -> Result<Option<Duration>> {
+    let Renew { claim, tenure, .. } = renew;
+    let Context { conn, claims, clock, .. } = cx;
+    let sent = clock.now();
+    let known = match claims.granted(claim.id) {
+        Some(known) => known,
+        // Another process acquired this lease.
+        None => match read_grant(cx, renew, own).await? {
+            Some(found) => found,
+            None => return Ok(None),
+        },
+    };
+    if !matches_tenure(&known, tenure) {
+        return Ok(None);
     }
+    let held = sent.since(known.since);
+    let value = known.value.clone().renewed(tenure, held);
+    let known_short = known.short;
+    let Some(ttl) = keep_alive_and_confirm(cx, renew, own, known_short, &value).await? else {
+        return Ok(None);
+    };
+    let granted = LocalGrant { until: sent.after(ttl), short: false, value, ..known };
+    claims.update(claim.id, |local| local.granted = Some(granted));
+    if known_short {
+        // The key has moved to the full lease and kept its create revision, so the old lease has no keys.
+        conn.revoke(own.waiter_lease).await?;
+        if claim.aftermath != LockDelay::NONE {
+            conn.revoke(own.short_delay_lease).await?;
+        }
+        claims.update(claim.id, |local| local.has_waiter_lease = false);
+    }
+    Ok(Some(ttl))
+}
 
-    /// Renews a lease and returns its new TTL, or `None` if it is lost.
-    async fn prolong(&self, renew: &Renew, own: &Own) -> Result<Option<Duration>> {
-        let Renew { claim, tenure, .. } = renew;
-        let Shared { link, holds, clock, .. } = &*self.0;
-        let sent = clock.now();
-        let known = match holds.granted(claim.id) {
-            Some(known) => known,
-            // Another process acquired this lease.
-            None => match self.find(renew, own).await? {
-                Some(found) => found,
-                None => return Ok(None),
-            },
+/// Sends the keep-alive and the confirming transaction, and retries until both complete in the same Raft
+/// term.
+async fn keep_alive_and_confirm(
+    cx: &Context,
+    renew: &Renew,
+    own: &ClaimKeys,
+    short: bool,
+    value: &ClaimValue,
+) -> Result<Option<Duration>> {
+    let Renew { claim, .. } = renew;
+    let Context { conn, claims, .. } = cx;
+    let keys = cx.keys(&claim.name);
+    for _ in 0..MAX_CONFIRM_ATTEMPTS {
+        // Extend the lock delay first, so that it outlives the lease even if a later step fails.
+        let max_ttl = claim.ttl.max(WAITER_TTL);
+        let deferred = extend_deferred_cooldowns(cx, claim, &keys, own, max_ttl).await?;
+        let refreshed = if short {
+            // The first renewal replaces the short lease with one that has the full TTL.
+            claims.update(claim.id, |local| local.has_lease = true);
+            Some(conn.grant(own.lease, claim.ttl).await?)
+        } else {
+            conn.keep_alive(own.lease).await?
         };
-        if !is(&known, tenure) {
+        let Some(refreshed) = refreshed else { return confirm_lost(conn, renew, own).await };
+        if fault!("etcd_renewed_by_keep_alive") && !short {
+            return Ok(Some(refreshed.ttl));
+        }
+        let result = confirm_renewal(cx, renew, own, value.to_bytes(), deferred.puts).await?;
+        if !result.succeeded {
+            conn.revoke(own.lease).await?;
             return Ok(None);
         }
-        let held = sent.since(known.since);
-        let value = known.value.clone().renewed(tenure, held);
-        let known_short = known.short;
-        let Some(ttl) = self.keep(renew, own, known_short, &value).await? else { return Ok(None) };
-        let granted = Granted { until: sent.after(ttl), short: false, value, ..known };
-        holds.note(claim.id, |hold| hold.granted = Some(granted));
-        if known_short {
-            // The key has moved to the full lease and kept its create revision, so the old lease has no keys.
-            link.revoke(own.place).await?;
-            if claim.aftermath != LockDelay::NONE {
-                link.revoke(own.after_place).await?;
-            }
-            holds.note(claim.id, |hold| hold.place = false);
+        if deferred.terms.into_iter().chain([refreshed.term]).all(|term| is_confirmed(term, result.term)) {
+            return Ok(Some(refreshed.ttl));
         }
-        Ok(Some(ttl))
     }
+    Err(unstable_leader())
+}
 
-    /// Sends the keep-alive and the confirming transaction, and retries until both complete in the same Raft
-    /// term.
-    async fn keep(&self, renew: &Renew, own: &Own, short: bool, value: &Value) -> Result<Option<Duration>> {
-        let Renew { claim, .. } = renew;
-        let Shared { link, holds, .. } = &*self.0;
-        let keys = self.keys(&claim.name);
-        for _ in 0..PROOFS {
-            // Extend the lock delay first, so that it outlives the lease even if a later step fails.
-            let most = claim.ttl.max(WAITER_TTL);
-            let after = self.leaves_later(claim, &keys, own, most).await?;
-            let kept = if short {
-                // The first renewal replaces the short lease with one that has the full TTL.
-                holds.note(claim.id, |hold| hold.lease = true);
-                Some(link.grant(own.lease, claim.ttl).await?)
+/// Reads the state of a grant that this client has no record of.
+async fn read_grant(cx: &Context, renew: &Renew, own: &ClaimKeys) -> Result<Option<LocalGrant>> {
+    let now = cx.clock.now();
+    let view = read_queue_for_claim(&cx.conn, &cx.keys(&renew.claim.name), own).await?;
+    let Some((_, entry, value)) = view.find_claim(own, renew.claim.id)? else { return Ok(None) };
+    if !value.is_granted() {
+        return Ok(None);
+    }
+    let short = entry.lease == own.waiter_lease;
+    let since = now.before(value.held);
+    Ok(Some(LocalGrant { created: entry.created, since, until: now, short, value: value.clone() }))
+}
+
+/// Checks that this tenure's key exists and updates its value. Always writes, because old etcd versions
+/// may serve stale reads.
+async fn confirm_renewal(
+    cx: &Context,
+    renew: &Renew,
+    own: &ClaimKeys,
+    value: Vec<u8>,
+    deferred: Vec<RequestOp>,
+) -> Result<TxnResult> {
+    let Context { conn, tombstones, clock, .. } = cx;
+    let Renew { claim, tenure, .. } = renew;
+    let compare = vec![created_at(&own.key, tenure.token.as_i64())];
+    let tombstone_lease = match tombstones.lease(conn, clock, tombstone_ttl(claim.ttl)).await {
+        Ok(tombstone_lease) => Some(tombstone_lease),
+        Err(failure) if failure.is_full() => None,
+        Err(failure) => return Err(failure),
+    };
+    let success = tombstone_lease.map(|tombstone_lease| {
+        let own_puts = [put(&own.key, value, own.lease), put(&own.tombstone, Vec::new(), tombstone_lease)];
+        own_puts.into_iter().chain(deferred).collect()
+    });
+    let full = success.is_none();
+    let success = success.unwrap_or_else(|| noop_write(own));
+    let txn = TxnRequest { compare: compare.clone(), success, failure: vec![get(single_key(&own.key))] };
+    match conn.txn(txn).await {
+        Ok(result) => Ok(result),
+        Err(failure) if (failure.is_full() && !full) || failure.category() == Category::LeaseNotFound => {
+            if failure.category() == Category::LeaseNotFound {
+                tombstones.forget().await;
+            }
+            let success = noop_write(own);
+            let result = conn.txn(TxnRequest { compare, success, ..TxnRequest::default() }).await?;
+            // The key exists, but may not be attached to the lease that was refreshed.
+            if result.succeeded && failure.category() == Category::LeaseNotFound {
+                Err(failure.unknown())
             } else {
-                link.keep_alive(own.lease).await?
-            };
-            let Some(kept) = kept else { return self.gone(renew, own).await };
-            if fault!("etcd_renewed_by_keep_alive") && !short {
-                return Ok(Some(kept.ttl));
-            }
-            let done = self.owns(renew, own, value.to_bytes(), after.puts).await?;
-            if !done.succeeded {
-                link.revoke(own.lease).await?;
-                return Ok(None);
-            }
-            if after.terms.into_iter().chain([kept.term]).all(|term| counts(term, done.term)) {
-                return Ok(Some(kept.ttl));
+                Ok(result)
             }
         }
-        Err(unproved())
-    }
-
-    /// Reads the state of a grant that this client has no record of.
-    async fn find(&self, renew: &Renew, own: &Own) -> Result<Option<Granted>> {
-        let Shared { clock, .. } = &*self.0;
-        let now = clock.now();
-        let view = self.view(&self.keys(&renew.claim.name), own).await?;
-        let Some((_, member, value)) = view.mine(own, renew.claim.id)? else { return Ok(None) };
-        if !value.holds() {
-            return Ok(None);
-        }
-        let short = member.lease == own.place;
-        let since = now.before(value.held);
-        Ok(Some(Granted { created: member.created, since, until: now, short, value: value.clone() }))
-    }
-
-    /// Checks that this tenure's key exists and updates its value. Always writes, because old etcd versions
-    /// may serve stale reads.
-    async fn owns(&self, renew: &Renew, own: &Own, value: Vec<u8>, after: Vec<RequestOp>) -> Result<Done> {
-        let Shared { link, spent, clock, .. } = &*self.0;
-        let Renew { claim, tenure, .. } = renew;
-        let compare = vec![created_at(&own.key, tenure.token.as_i64())];
-        let mark = match spent.lease(link, clock, remembered(claim.ttl)).await {
-            Ok(mark) => Some(mark),
-            Err(fail) if fail.is_full() => None,
-            Err(fail) => return Err(fail),
-        };
-        let success = mark.map(|mark| {
-            let puts = [puts(&own.key, value, own.lease), puts(&own.spent, Vec::new(), mark)];
-            puts.into_iter().chain(after).collect()
-        });
-        let full = success.is_none();
-        let success = success.unwrap_or_else(|| writes_nothing(own));
-        let txn = TxnRequest { compare: compare.clone(), success, failure: vec![reads(only(&own.key))] };
-        match link.txn(txn).await {
-            Ok(done) => Ok(done),
-            Err(fail) if (fail.is_full() && !full) || fail.what() == What::NoLease => {
-                if fail.what() == What::NoLease {
-                    spent.forget().await;
-                }
-                let success = writes_nothing(own);
-                let done = link.txn(TxnRequest { compare, success, ..TxnRequest::default() }).await?;
-                // The key exists, but may not be attached to the lease that was refreshed.
-                if done.succeeded && fail.what() == What::NoLease { Err(fail.unknown()) } else { Ok(done) }
-            }
-            Err(fail) => Err(fail),
-        }
-    }
-
-    /// Confirms that the key is gone after its etcd lease was not found.
-    async fn gone(&self, renew: &Renew, own: &Own) -> Result<Option<Duration>> {
-        let compare = vec![created_at(&own.key, renew.tenure.token.as_i64())];
-        let txn = TxnRequest { compare, success: writes_nothing(own), ..TxnRequest::default() };
-        if self.0.link.txn(txn).await?.succeeded {
-            return Err(Fail::garbled("a key still exists although its lease is gone"));
-        }
-        Ok(None)
+        Err(failure) => Err(failure),
     }
 }
 
+/// Confirms that the key is gone after its etcd lease was not found.
+async fn confirm_lost(conn: &Connection, renew: &Renew, own: &ClaimKeys) -> Result<Option<Duration>> {
+    let compare = vec![created_at(&own.key, renew.tenure.token.as_i64())];
+    let txn = TxnRequest { compare, success: noop_write(own), ..TxnRequest::default() };
+    if conn.txn(txn).await?.succeeded {
+        return Err(Failure::malformed("a key still exists although its lease is gone"));
+    }
+    Ok(None)
+}
+
 /// Returns whether `tenure` belongs to this grant.
-fn is(granted: &Granted, tenure: &Tenure) -> bool {
-    token(granted.created) == Some(tenure.token)
+fn matches_tenure(granted: &LocalGrant, tenure: &Tenure) -> bool {
+    token_from_revision(granted.created) == Some(tenure.token)
 }

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use leasehold_core::{Claim, ClaimId, LockMode, Note, Owner, Tenure, words};
 
-use crate::keys::hex;
+use crate::schema::keys::hex;
 
 /// The contents of a claim key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Value {
+pub(crate) struct ClaimValue {
     pub(crate) id: ClaimId,
     /// The tenure count, or 0 while the claim waits.
     pub(crate) tenure: u32,
-    pub(crate) share: LockMode,
+    pub(crate) mode: LockMode,
     pub(crate) ttl: Duration,
     /// How long the lock had been held when this was written. It is a duration because clocks are not
     /// comparable between hosts.
@@ -22,12 +22,12 @@ pub(crate) struct Value {
     pub(crate) owner: Owner,
 }
 
-impl Value {
+impl ClaimValue {
     /// Creates the value of a waiting claim.
     pub(crate) fn waiting(claim: &Claim) -> Self {
         let (held, renewals, tenure) = (Duration::ZERO, 0, 0);
         let (note, owner) = (claim.note.clone(), Owner::clone(&claim.owner));
-        Self { id: claim.id, tenure, share: claim.share, ttl: claim.ttl, held, renewals, note, owner }
+        Self { id: claim.id, tenure, mode: claim.share, ttl: claim.ttl, held, renewals, note, owner }
     }
 
     /// Marks the claim as granted.
@@ -42,18 +42,18 @@ impl Value {
         Self { tenure: (*count).max(1), note: note.clone(), held, renewals, ..self }
     }
 
-    pub(crate) fn holds(&self) -> bool {
+    pub(crate) fn is_granted(&self) -> bool {
         self.tenure > 0
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         // Destructured in full, so that a new field cannot be left out by accident.
-        let Self { id, tenure, share, ttl, held, renewals, note, owner } = self;
+        let Self { id, tenure, mode, ttl, held, renewals, note, owner } = self;
         let Owner { host, user, pid, program, tag } = owner;
         let id = hex(*id);
         let (ttl, held) = (ttl.as_millis().to_string(), held.as_millis().to_string());
-        let counts = [*tenure, share.take(), share.of(), *renewals, *pid].map(|count| count.to_string());
-        let [tenure, take, of, renewals, pid] = &counts;
+        let numbers = [*tenure, mode.take(), mode.of(), *renewals, *pid].map(|count| count.to_string());
+        let [tenure, take, of, renewals, pid] = &numbers;
         let note = note.text().unwrap_or("");
         words::write(&[&id, tenure, take, of, &ttl, &held, renewals, pid, host, user, program, tag, note])
     }
@@ -66,7 +66,7 @@ impl Value {
         let id = u128::from_str_radix(&next()?, 16).ok()?;
         let id = ClaimId::from_bytes(id.to_be_bytes());
         let tenure = next()?.parse().ok()?;
-        let share = LockMode::from_parts(next()?.parse().ok()?, next()?.parse().ok()?).ok()?;
+        let mode = LockMode::from_parts(next()?.parse().ok()?, next()?.parse().ok()?).ok()?;
         let ttl = Duration::from_millis(next()?.parse().ok()?);
         let held = Duration::from_millis(next()?.parse().ok()?);
         let renewals = next()?.parse().ok()?;
@@ -74,7 +74,7 @@ impl Value {
         let (host, user, program, tag) = (next()?, next()?, next()?, next()?);
         let note = Note::parse(&next()?).ok()?;
         let owner = Owner { host, user, pid, program, tag };
-        Some(Self { id, tenure, share, ttl, held, renewals, note, owner })
+        Some(Self { id, tenure, mode, ttl, held, renewals, note, owner })
     }
 }
 
@@ -83,20 +83,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_comes_back_as_it_was_and_nothing_else_is_one() {
-        let value = Value {
+    fn values_round_trip_and_foreign_data_is_rejected() {
+        let value = ClaimValue {
             id: ClaimId::from_bytes([3; 16]),
             tenure: 2,
-            share: LockMode::permits(2, 5).unwrap(),
+            mode: LockMode::permits(2, 5).unwrap(),
             ttl: Duration::from_millis(1500),
             held: Duration::from_secs(7),
             renewals: 4,
             note: Note::parse("50 % \"done\" Größe").unwrap(),
             owner: Owner { host: "h 1".to_owned(), user: String::new(), pid: 7, ..Owner::default() },
         };
-        assert_eq!(Value::parse(&value.to_bytes()), Some(value.clone()));
+        assert_eq!(ClaimValue::parse(&value.to_bytes()), Some(value.clone()));
         for foreign in [&b""[..], b"proposal", b"lh1", b"lh2 1", &value.to_bytes()[..40], b"\xff\xfe"] {
-            assert_eq!(Value::parse(foreign), None);
+            assert_eq!(ClaimValue::parse(foreign), None);
         }
     }
 }

@@ -5,29 +5,29 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use leasehold_core::{BootTime, ClaimId, LockMode};
 
-use crate::value::Value;
+use crate::schema::value::ClaimValue;
 
 /// The size above which entries without a grant are evicted. Their state is read from the cluster when it is
 /// needed again.
-const MOST: usize = 100_000;
+const MAX_UNGRANTED: usize = 100_000;
 
 /// The local state of one claim.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Hold {
+pub(crate) struct LocalClaim {
     /// Whether the holding lease may exist.
-    pub(crate) lease: bool,
+    pub(crate) has_lease: bool,
     /// Whether the waiting lease may exist.
-    pub(crate) place: bool,
+    pub(crate) has_waiter_lease: bool,
     /// Whether deferred cooldown leases may exist.
-    pub(crate) after: bool,
-    pub(crate) placed: Option<Placed>,
-    pub(crate) granted: Option<Granted>,
+    pub(crate) has_deferred_leases: bool,
+    pub(crate) position: Option<Position>,
+    pub(crate) granted: Option<LocalGrant>,
 }
 
 /// A waiter's queue entry.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Placed {
-    pub(crate) share: LockMode,
+pub(crate) struct Position {
+    pub(crate) mode: LockMode,
     pub(crate) created: i64,
     /// A time just before its lease was last granted or refreshed. `term` is set if only the leader confirmed
     /// that.
@@ -37,7 +37,7 @@ pub(crate) struct Placed {
 
 /// A granted claim.
 #[derive(Debug, Clone)]
-pub(crate) struct Granted {
+pub(crate) struct LocalGrant {
     pub(crate) created: i64,
     /// The time of the grant, or slightly earlier.
     pub(crate) since: BootTime,
@@ -45,41 +45,41 @@ pub(crate) struct Granted {
     pub(crate) until: BootTime,
     /// Whether the key still uses the short waiting lease.
     pub(crate) short: bool,
-    pub(crate) value: Value,
+    pub(crate) value: ClaimValue,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Holds(Mutex<HashMap<ClaimId, Hold>>);
+pub(crate) struct LocalClaims(Mutex<HashMap<ClaimId, LocalClaim>>);
 
-impl Holds {
-    fn lock(&self) -> MutexGuard<'_, HashMap<ClaimId, Hold>> {
+impl LocalClaims {
+    fn lock(&self) -> MutexGuard<'_, HashMap<ClaimId, LocalClaim>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn get(&self, id: ClaimId) -> Option<Hold> {
+    pub(crate) fn get(&self, id: ClaimId) -> Option<LocalClaim> {
         self.lock().get(&id).cloned()
     }
 
-    pub(crate) fn granted(&self, id: ClaimId) -> Option<Granted> {
+    pub(crate) fn granted(&self, id: ClaimId) -> Option<LocalGrant> {
         self.lock().get(&id)?.granted.clone()
     }
 
     /// Updates a claim's state. Call this before sending the request that it describes.
-    pub(crate) fn note(&self, id: ClaimId, note: impl FnOnce(&mut Hold)) {
+    pub(crate) fn update(&self, id: ClaimId, change: impl FnOnce(&mut LocalClaim)) {
         let mut all = self.lock();
         // Sweep only when the map would have to grow. Otherwise a client with this many leases would scan
         // them on every call.
-        if all.len() > MOST && all.len() == all.capacity() {
-            all.retain(|_, hold| hold.granted.is_some());
-            all.reserve(MOST);
+        if all.len() > MAX_UNGRANTED && all.len() == all.capacity() {
+            all.retain(|_, local| local.granted.is_some());
+            all.reserve(MAX_UNGRANTED);
         }
-        note(all.entry(id).or_default());
+        change(all.entry(id).or_default());
     }
 
     /// Records a waiter's queue entry, if this client created it and has not abandoned the claim.
-    pub(crate) fn place(&self, id: ClaimId, placed: Placed) {
-        if let Some(hold) = self.lock().get_mut(&id) {
-            hold.placed = Some(placed);
+    pub(crate) fn set_position(&self, id: ClaimId, position: Position) {
+        if let Some(local) = self.lock().get_mut(&id) {
+            local.position = Some(position);
         }
     }
 

@@ -8,31 +8,33 @@ use leasehold_core::{
     fault,
 };
 
-use crate::client::{Done, Left, between, created_at, only, reads};
-use crate::fail::{Fail, Result};
-use crate::keys::{Keys, Own, shuts};
-use crate::proto::{Compare, KeyValue, RequestOp};
-use crate::value::Value;
+use crate::conn::Connection;
+use crate::conn::client::{LeaseTtl, TxnResult, lease_ttls};
+use crate::conn::proto::{Compare, KeyValue, RequestOp, TxnRequest};
+use crate::conn::txn::{created_at, get, key_range, single_key};
+use crate::error::{Failure, Result};
+use crate::schema::keys::{ClaimKeys, LockKeys, classify_cooldown_key};
+use crate::schema::value::ClaimValue;
 
 /// One claim key in the queue.
 #[derive(Debug, Clone)]
-pub(crate) struct Member {
+pub(crate) struct QueueEntry {
     pub(crate) key: Vec<u8>,
     pub(crate) created: i64,
     pub(crate) modified: i64,
     pub(crate) lease: i64,
     /// The lock mode. Third-party keys are exclusive.
-    pub(crate) share: LockMode,
+    pub(crate) mode: LockMode,
     /// `None` for a third-party key.
-    pub(crate) value: Option<Value>,
+    pub(crate) value: Option<ClaimValue>,
 }
 
 /// A cooldown key.
 #[derive(Debug, Clone)]
-pub(crate) struct Shut {
+pub(crate) struct CooldownEntry {
     pub(crate) key: Vec<u8>,
     /// For a deferred cooldown, the claim key whose removal activates it.
-    pub(crate) after: Option<Vec<u8>>,
+    pub(crate) deferred_until: Option<Vec<u8>>,
     pub(crate) lease: i64,
     pub(crate) modified: i64,
     lasting: Duration,
@@ -42,48 +44,55 @@ pub(crate) struct Shut {
 
 /// The state of a lock at one revision. The default is the empty state before the first revision.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct View {
+pub(crate) struct QueueView {
     pub(crate) revision: i64,
     /// The claims, in order of creation.
-    pub(crate) members: Vec<Member>,
+    pub(crate) entries: Vec<QueueEntry>,
     /// Whether the requested claim id has a tombstone.
-    pub(crate) spent: bool,
+    pub(crate) has_tombstone: bool,
     /// The active cooldowns.
-    pub(crate) shut: Vec<Shut>,
+    pub(crate) cooldowns: Vec<CooldownEntry>,
     /// The deferred cooldowns, which take effect if their lease ends without a release.
-    pub(crate) after: Vec<Shut>,
+    pub(crate) deferred: Vec<CooldownEntry>,
 }
 
-/// Returns the transaction operations that read a `View`.
-pub(crate) fn looks(keys: &Keys, spent: &[u8]) -> Vec<RequestOp> {
-    vec![reads(between(&keys.line, &keys.end)), reads(only(spent))]
+/// Returns the transaction operations that read a `QueueView`.
+pub(crate) fn read_queue_ops(keys: &LockKeys, tombstone: &[u8]) -> Vec<RequestOp> {
+    vec![get(key_range(&keys.queue, &keys.end)), get(single_key(tombstone))]
 }
 
-impl View {
-    /// Parses the results of the operations from [`looks`].
-    pub(crate) fn parse(keys: &Keys, done: &mut Done) -> Result<Self> {
-        let line = done.read()?;
-        let spent = !done.read()?.is_empty();
-        let shuts = line.iter().filter_map(|kv| Some(Shut::of(kv, shuts(&keys.line, &kv.key)?)));
-        let stands = |key: &Vec<u8>| line.iter().any(|kv| kv.key == *key);
-        let (after, shut) = shuts.partition(|shut| shut.after.as_ref().is_some_and(stands));
-        let mut members: Vec<_> =
-            line.into_iter().filter(|kv| keys.is_member(&kv.key)).map(Member::of).collect();
+impl QueueView {
+    /// Parses the results of the operations from [`read_queue_ops`].
+    pub(crate) fn parse(keys: &LockKeys, result: &mut TxnResult) -> Result<Self> {
+        let queue = result.read()?;
+        let has_tombstone = !result.read()?.is_empty();
+        let all_cooldowns = queue
+            .iter()
+            .filter_map(|kv| Some(CooldownEntry::parse(kv, classify_cooldown_key(&keys.queue, &kv.key)?)));
+        let exists = |key: &Vec<u8>| queue.iter().any(|kv| kv.key == *key);
+        let (deferred, cooldowns) =
+            all_cooldowns.partition(|cooldown| cooldown.deferred_until.as_ref().is_some_and(exists));
+        let mut entries: Vec<_> =
+            queue.into_iter().filter(|kv| keys.is_claim_key(&kv.key)).map(QueueEntry::parse).collect();
         if fault!("etcd_passes_strangers") {
-            members.retain(|member| member.value.is_some());
+            entries.retain(|entry| entry.value.is_some());
         }
-        Ok(Self { revision: done.revision, members, spent, shut, after })
+        Ok(Self { revision: result.revision, entries, has_tombstone, cooldowns, deferred })
     }
 
     /// Returns the claim's position, key and value, if it is in the queue.
-    pub(crate) fn mine(&self, own: &Own, id: ClaimId) -> Result<Option<(usize, &Member, &Value)>> {
-        let Some(index) = self.members.iter().position(|member| member.key == own.key) else {
+    pub(crate) fn find_claim(
+        &self,
+        own: &ClaimKeys,
+        id: ClaimId,
+    ) -> Result<Option<(usize, &QueueEntry, &ClaimValue)>> {
+        let Some(index) = self.entries.iter().position(|entry| entry.key == own.key) else {
             return Ok(None);
         };
-        let member = &self.members[index];
-        match &member.value {
-            Some(value) if value.id == id => Ok(Some((index, member, value))),
-            _ => Err(Fail::new(
+        let entry = &self.entries[index];
+        match &entry.value {
+            Some(value) if value.id == id => Ok(Some((index, entry, value))),
+            _ => Err(Failure::new(
                 leasehold_core::StoreErrorKind::Protocol,
                 "lease id collision: another client owns the key for this claim",
             )
@@ -92,94 +101,97 @@ impl View {
     }
 
     /// Returns whether no cooldown is active.
-    pub(crate) fn is_open(&self) -> bool {
-        self.shut.is_empty()
+    pub(crate) fn no_cooldown(&self) -> bool {
+        self.cooldowns.is_empty()
     }
 
     /// Returns conditions that every claim with a deferred cooldown still exists.
-    pub(crate) fn lives(&self) -> impl Iterator<Item = Compare> {
-        let after = self.after.iter().filter_map(|shut| shut.after.as_ref());
-        let mut after: Vec<_> = after.collect();
-        after.dedup();
-        after.into_iter().filter_map(|key| {
-            let member = self.members.iter().find(|member| member.key == *key)?;
-            Some(created_at(key, member.created))
+    pub(crate) fn deferred_claims_exist(&self) -> impl Iterator<Item = Compare> {
+        let claim_keys = self.deferred.iter().filter_map(|cooldown| cooldown.deferred_until.as_ref());
+        let mut claim_keys: Vec<_> = claim_keys.collect();
+        claim_keys.dedup();
+        claim_keys.into_iter().filter_map(|key| {
+            let entry = self.entries.iter().find(|entry| entry.key == *key)?;
+            Some(created_at(key, entry.created))
         })
     }
 
     /// Returns the lock modes of the first `ahead` claims.
-    pub(crate) fn shares(&self, ahead: usize) -> Vec<LockMode> {
-        self.members.iter().take(ahead).map(|member| member.share).collect()
+    pub(crate) fn modes(&self, ahead: usize) -> Vec<LockMode> {
+        self.entries.iter().take(ahead).map(|entry| entry.mode).collect()
     }
 
-    pub(crate) fn disagrees(&self, ahead: usize, mine: LockMode) -> Option<Rejection> {
-        let mut shares = self.members.iter().take(ahead).map(|member| member.share);
-        shares.find(|share| mine.disagrees(*share)).map(|theirs| Rejection::Disagrees { theirs })
+    pub(crate) fn mode_conflict(&self, ahead: usize, mine: LockMode) -> Option<Rejection> {
+        let mut modes = self.entries.iter().take(ahead).map(|entry| entry.mode);
+        modes.find(|mode| mine.disagrees(*mode)).map(|theirs| Rejection::Disagrees { theirs })
     }
 
     /// Returns each claim and whether it holds the lock. Leasehold's values state this. A third-party key
     /// holds the lock if it is first.
-    pub(crate) fn holders(&self) -> impl Iterator<Item = (&Member, bool)> {
-        self.members
+    pub(crate) fn holders(&self) -> impl Iterator<Item = (&QueueEntry, bool)> {
+        self.entries
             .iter()
             .enumerate()
-            .map(|(index, member)| (member, member.value.as_ref().map_or(index == 0, Value::holds)))
+            .map(|(index, entry)| (entry, entry.value.as_ref().map_or(index == 0, ClaimValue::is_granted)))
     }
 
     /// Returns a hash of the state that observers wait on. Ordinary renewals do not change it.
     pub(crate) fn version(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
-        for (member, holds) in self.holders() {
-            (&member.key, member.created, holds).hash(&mut hasher);
-            member.value.as_ref().map(|value| (value.tenure, &value.note)).hash(&mut hasher);
+        for (entry, holds) in self.holders() {
+            (&entry.key, entry.created, holds).hash(&mut hasher);
+            entry.value.as_ref().map(|value| (value.tenure, &value.note)).hash(&mut hasher);
         }
-        self.shut.iter().for_each(|shut| (&shut.key, shut.lease).hash(&mut hasher));
+        self.cooldowns.iter().for_each(|cooldown| (&cooldown.key, cooldown.lease).hash(&mut hasher));
         hasher.finish()
     }
 
     /// Returns the longest active cooldown.
-    pub(crate) fn closure(&self, left: impl Fn(i64) -> Option<Left>) -> Option<Cooldown> {
-        self.shut.iter().map(|shut| shut.closure(left(shut.lease))).max_by_key(|closure| closure.left)
+    pub(crate) fn longest_cooldown(&self, left: impl Fn(i64) -> Option<LeaseTtl>) -> Option<Cooldown> {
+        self.cooldowns
+            .iter()
+            .map(|cooldown| cooldown.remaining(left(cooldown.lease)))
+            .max_by_key(|cooldown| cooldown.left)
     }
 
     /// Builds a snapshot. `left` supplies the remaining TTL of each etcd lease that was fetched.
-    pub(crate) fn snapshot(&self, name: &LockName, left: impl Fn(i64) -> Option<Left>) -> Snapshot {
+    pub(crate) fn snapshot(&self, name: &LockName, left: impl Fn(i64) -> Option<LeaseTtl>) -> Snapshot {
         let (mut holders, mut waiters) = (Vec::new(), Vec::new());
-        for (member, holds) in self.holders() {
-            let entry = member.entry(holds, left(member.lease));
-            if holds { holders.push(entry) } else { waiters.push(entry) }
+        for (entry, holds) in self.holders() {
+            let list = if holds { &mut holders } else { &mut waiters };
+            list.push(entry.to_entry(holds, left(entry.lease)));
         }
         Snapshot {
             name: name.clone(),
             holders,
             waiters,
-            closed: self.closure(left),
+            closed: self.longest_cooldown(left),
             cursor: Watch::Any(self.version()).cursor(),
             server_time: None,
         }
     }
 }
 
-impl Member {
-    fn of(kv: KeyValue) -> Self {
+impl QueueEntry {
+    fn parse(kv: KeyValue) -> Self {
         let KeyValue { key, create_revision: created, mod_revision: modified, version: _, value, lease } = kv;
-        let value = Value::parse(&value);
-        let share = value.as_ref().map_or(LockMode::EXCLUSIVE, |value| value.share);
-        Self { key, created, modified, lease, share, value }
+        let value = ClaimValue::parse(&value);
+        let mode = value.as_ref().map_or(LockMode::EXCLUSIVE, |value| value.mode);
+        Self { key, created, modified, lease, mode, value }
     }
 
-    fn entry(&self, holds: bool, left: Option<Left>) -> Entry {
-        let since = left.map_or(Duration::ZERO, Left::shown);
+    fn to_entry(&self, holds: bool, left: Option<LeaseTtl>) -> Entry {
+        let since = left.map_or(Duration::ZERO, LeaseTtl::min_elapsed);
         // Round up to get an upper bound.
-        let ends = left.map(|left| Duration::from_secs(left.left + 1));
-        let token = holds.then(|| token(self.created)).flatten();
-        let Some(value) = &self.value else { return self.stranger(left) };
-        let Value { id, tenure, share, ttl, held, renewals, note, owner } = value.clone();
-        let most = if holds { ttl } else { WAITER_TTL };
+        let expires_in = left.map(|left| Duration::from_secs(left.remaining + 1));
+        let token = holds.then(|| token_from_revision(self.created)).flatten();
+        let Some(value) = &self.value else { return self.to_foreign_entry(left) };
+        let ClaimValue { id, tenure, mode, ttl, held, renewals, note, owner } = value.clone();
+        let max = if holds { ttl } else { WAITER_TTL };
         Entry {
             id,
             owner,
-            share,
+            share: mode,
             wanted: None,
             reshape: 0,
             note,
@@ -188,15 +200,15 @@ impl Member {
             age: held + since,
             renewed: since,
             renewals,
-            left: ends.unwrap_or(most).min(most),
+            left: expires_in.unwrap_or(max).min(max),
             ttl,
         }
     }
 
     /// Builds the entry for a third-party key, such as a mutex or an election candidate. It has no token,
     /// which is how readers recognise third-party entries.
-    fn stranger(&self, left: Option<Left>) -> Entry {
-        let since = left.map_or(Duration::ZERO, Left::shown);
+    fn to_foreign_entry(&self, left: Option<LeaseTtl>) -> Entry {
+        let since = left.map_or(Duration::ZERO, LeaseTtl::min_elapsed);
         let note = if self.lease == 0 {
             "another client owns this key, and it never expires: check that its holder is alive"
         } else {
@@ -206,8 +218,8 @@ impl Member {
         id[..8].copy_from_slice(&self.created.to_be_bytes());
         id[8..].copy_from_slice(&self.lease.to_be_bytes());
         // A key without a lease stays until it is deleted.
-        let (ends, ttl) = match left {
-            Some(left) => (Duration::from_secs(left.left + 1), Duration::from_secs(left.granted)),
+        let (expires_in, ttl) = match left {
+            Some(left) => (Duration::from_secs(left.remaining + 1), Duration::from_secs(left.granted)),
             None if self.lease == 0 => (Duration::MAX, Duration::MAX),
             None => (Duration::ZERO, Duration::MAX),
         };
@@ -229,32 +241,44 @@ impl Member {
             age: since,
             renewed: since,
             renewals: 0,
-            left: ends.min(ttl),
+            left: expires_in.min(ttl),
             ttl,
         }
     }
 }
 
-impl Shut {
-    fn of(kv: &KeyValue, after: Option<Vec<u8>>) -> Self {
-        let made = Cooldown::from_words(&kv.value);
-        let Cooldown { left: lasting, by, note } =
-            made.unwrap_or_else(|| Cooldown { left: Duration::ZERO, by: Owner::default(), note: Note::NONE });
-        Self { key: kv.key.clone(), after, lease: kv.lease, modified: kv.mod_revision, lasting, by, note }
+impl CooldownEntry {
+    fn parse(kv: &KeyValue, deferred_until: Option<Vec<u8>>) -> Self {
+        let stored = Cooldown::from_words(&kv.value);
+        let Cooldown { left: lasting, by, note } = stored.unwrap_or_else(|| Cooldown {
+            left: Duration::ZERO,
+            by: Owner::default(),
+            note: Note::NONE,
+        });
+        Self {
+            key: kv.key.clone(),
+            deferred_until,
+            lease: kv.lease,
+            modified: kv.mod_revision,
+            lasting,
+            by,
+            note,
+        }
     }
 
-    pub(crate) fn value(lasting: Duration, by: &Owner, note: &Note) -> Vec<u8> {
+    pub(crate) fn encode(lasting: Duration, by: &Owner, note: &Note) -> Vec<u8> {
         Cooldown { left: lasting, by: by.clone(), note: note.clone() }.to_words()
     }
 
     /// Returns the remaining cooldown. It may last slightly longer than reported, because etcd leases are
     /// whole seconds and have a minimum TTL.
-    pub(crate) fn closure(&self, left: Option<Left>) -> Cooldown {
-        let most = left.map_or(self.lasting, |left| Duration::from_secs(left.left + 1));
+    pub(crate) fn remaining(&self, left: Option<LeaseTtl>) -> Cooldown {
+        let max = left.map_or(self.lasting, |left| Duration::from_secs(left.remaining + 1));
         // The lease of a deferred cooldown started before the cooldown did, so its age does not count.
-        let passed = left.filter(|_| self.after.is_none()).map_or(Duration::ZERO, Left::shown);
+        let elapsed =
+            left.filter(|_| self.deferred_until.is_none()).map_or(Duration::ZERO, LeaseTtl::min_elapsed);
         Cooldown {
-            left: self.lasting.saturating_sub(passed).min(most),
+            left: self.lasting.saturating_sub(elapsed).min(max),
             by: self.by.clone(),
             note: self.note.clone(),
         }
@@ -262,6 +286,27 @@ impl Shut {
 }
 
 /// Converts a create revision to a token.
-pub(crate) fn token(created: i64) -> Option<Token> {
+pub(crate) fn token_from_revision(created: i64) -> Option<Token> {
     u64::try_from(created).ok().and_then(Token::new)
+}
+
+/// Reads a lock's queue and the claim's tombstone.
+pub(crate) async fn read_queue_for_claim(
+    conn: &Connection,
+    keys: &LockKeys,
+    own: &ClaimKeys,
+) -> Result<QueueView> {
+    let txn = TxnRequest { success: read_queue_ops(keys, &own.tombstone), ..TxnRequest::default() };
+    QueueView::parse(keys, &mut conn.txn(txn).await?)
+}
+
+/// Reads a lock's queue without a claim.
+pub(crate) async fn read_queue(conn: &Connection, keys: &LockKeys) -> Result<QueueView> {
+    read_queue_for_claim(conn, keys, &keys.for_claim(ClaimId::from_bytes([0; 16]))).await
+}
+
+/// Returns the longest active cooldown.
+pub(crate) async fn active_cooldown(conn: &Connection, view: &QueueView) -> Result<Option<Cooldown>> {
+    let ttls = lease_ttls(conn, view.cooldowns.iter().map(|cooldown| cooldown.lease).collect()).await?;
+    Ok(view.longest_cooldown(|lease| ttls.get(&lease).copied()))
 }

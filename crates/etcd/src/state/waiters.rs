@@ -12,109 +12,118 @@ use leasehold_core::{ClaimId, LockMode, SuspectedLoss, Verdict, admit, fault};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
-use crate::fail::{Fail, Result};
-use crate::keys::{line_of, shuts};
-use crate::line::View;
-use crate::link::Link;
+use crate::conn::Connection;
+use crate::error::{Failure, Result};
+use crate::schema::keys::{classify_cooldown_key, queue_of};
+use crate::state::queue::QueueView;
 
 /// How many recent events are kept, so that events between a read and the start of a wait can be replayed.
-const REMEMBERED: usize = 8192;
+const MAX_RECENT_EVENTS: usize = 8192;
 
 /// How many unqueued claims stay registered in case their callers wait. They are never released, so the
 /// number must be bounded.
-const TRIES: usize = 256;
+const MAX_UNQUEUED: usize = 256;
 
 /// A waiter's local copy of what blocks it.
 #[derive(Debug, Clone)]
-pub(crate) struct Turn {
+pub(crate) struct Waiter {
     /// The revision at which the queue was read.
     revision: i64,
     /// The waiter's key, if it is queued.
     own: Option<Vec<u8>>,
-    share: LockMode,
+    mode: LockMode,
     /// The claims ahead of it.
     ahead: Vec<(Vec<u8>, LockMode)>,
     /// The cooldown keys. A deferred one comes with the claim key whose removal activates it.
-    shut: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    cooldowns: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     ready: bool,
     /// Whether events since the read may have been missed.
     stale: bool,
     notify: Arc<Notify>,
 }
 
-impl Turn {
-    pub(crate) fn new(view: &View, own: Option<Vec<u8>>, ahead: usize, share: LockMode) -> Self {
-        let ahead = view.members.iter().take(ahead).map(|member| (member.key.clone(), member.share));
-        let after = view.after.iter().map(|shut| (shut.key.clone(), shut.after.clone()));
+impl Waiter {
+    pub(crate) fn new(view: &QueueView, own: Option<Vec<u8>>, ahead: usize, mode: LockMode) -> Self {
+        let ahead = view.entries.iter().take(ahead).map(|entry| (entry.key.clone(), entry.mode));
+        let deferred =
+            view.deferred.iter().map(|cooldown| (cooldown.key.clone(), cooldown.deferred_until.clone()));
         Self {
             revision: view.revision,
             own,
-            share,
+            mode,
             ahead: ahead.collect(),
-            shut: view.shut.iter().map(|shut| (shut.key.clone(), None)).chain(after).collect(),
+            cooldowns: view
+                .cooldowns
+                .iter()
+                .map(|cooldown| (cooldown.key.clone(), None))
+                .chain(deferred)
+                .collect(),
             ready: false,
             stale: false,
             notify: Arc::new(Notify::new()),
         }
     }
 
-    fn hear(&mut self, line: &[u8], event: &Heard) {
-        let Heard { key, revision: _, gone } = event;
-        match shuts(line, key) {
-            Some(_) if *gone => self.shut.retain(|(shut, _)| shut != key),
-            Some(after) if !self.shut.iter().any(|(shut, _)| shut == key) => {
-                self.shut.push((key.clone(), after));
+    fn apply(&mut self, queue: &[u8], event: &KeyEvent) {
+        let KeyEvent { key, revision: _, deleted } = event;
+        match classify_cooldown_key(queue, key) {
+            Some(_) if *deleted => self.cooldowns.retain(|(cooldown, _)| cooldown != key),
+            Some(deferred_until) if !self.cooldowns.iter().any(|(cooldown, _)| cooldown == key) => {
+                self.cooldowns.push((key.clone(), deferred_until));
             }
             Some(_) => {}
-            None if *gone => {
+            None if *deleted => {
                 self.ready |= self.own.as_ref() == Some(key);
                 self.ahead.retain(|(ahead, _)| ahead != key);
                 // The removed claim's deferred cooldowns are now active.
-                let left = self.shut.iter_mut().filter(|(_, after)| after.as_ref() == Some(key));
-                left.for_each(|(_, after)| *after = None);
+                let activated = self
+                    .cooldowns
+                    .iter_mut()
+                    .filter(|(_, deferred_until)| deferred_until.as_ref() == Some(key));
+                activated.for_each(|(_, deferred_until)| *deferred_until = None);
             }
             None => {}
         }
         // Apply the admission rule locally, so that a waiter wakes only when it can be admitted.
-        if *gone && self.shut.iter().all(|(_, after)| after.is_some()) {
-            let ahead: Vec<LockMode> = self.ahead.iter().map(|(_, share)| *share).collect();
-            self.ready |= admit(&ahead, self.share) == Verdict::Admit;
+        if *deleted && self.cooldowns.iter().all(|(_, deferred_until)| deferred_until.is_some()) {
+            let ahead: Vec<LockMode> = self.ahead.iter().map(|(_, mode)| *mode).collect();
+            self.ready |= admit(&ahead, self.mode) == Verdict::Admit;
         }
     }
 }
 
 /// A watch event for one key.
 #[derive(Debug, Clone)]
-pub(crate) struct Heard {
+pub(crate) struct KeyEvent {
     pub(crate) key: Vec<u8>,
     pub(crate) revision: i64,
-    pub(crate) gone: bool,
+    pub(crate) deleted: bool,
 }
 
 #[derive(Debug, Default)]
-struct Waits {
+struct Registry {
     /// The waiters, by queue prefix and claim id.
-    turns: HashMap<Vec<u8>, HashMap<ClaimId, Turn>>,
+    by_queue: HashMap<Vec<u8>, HashMap<ClaimId, Waiter>>,
     /// The waiters that are not queued, oldest first.
-    tries: VecDeque<(Vec<u8>, ClaimId)>,
+    unqueued: VecDeque<(Vec<u8>, ClaimId)>,
     /// The subscribers to all events of a queue or key.
-    interests: HashMap<Vec<u8>, Vec<Arc<Notify>>>,
+    subscribers: HashMap<Vec<u8>, Vec<Arc<Notify>>>,
     /// The keys of the claims that this client holds.
     held: HashSet<Vec<u8>>,
-    recent: VecDeque<Heard>,
+    recent: VecDeque<KeyEvent>,
     /// Events up to this revision may be missing from `recent`.
-    forgotten: i64,
+    evicted_through: i64,
 }
 
-impl Waits {
+impl Registry {
     /// Unregisters a waiter and wakes any task that is still waiting on it.
-    fn remove(&mut self, line: &[u8], id: ClaimId) {
-        if let Some(turns) = self.turns.get_mut(line) {
-            if let Some(turn) = turns.remove(&id) {
-                turn.notify.notify_one();
+    fn remove(&mut self, queue: &[u8], id: ClaimId) {
+        if let Some(waiters) = self.by_queue.get_mut(queue) {
+            if let Some(waiter) = waiters.remove(&id) {
+                waiter.notify.notify_one();
             }
-            if turns.is_empty() {
-                self.turns.remove(line);
+            if waiters.is_empty() {
+                self.by_queue.remove(queue);
             }
         }
     }
@@ -122,50 +131,54 @@ impl Waits {
 
 /// The waiter registry of one store.
 #[derive(Debug)]
-pub(crate) struct Wakes {
+pub(crate) struct Waiters {
     pub(crate) prefix: String,
-    waits: Mutex<Waits>,
+    registry: Mutex<Registry>,
     /// The revision since which the watch has missed no event.
     since: watch::Sender<Option<i64>>,
     /// Whether the watch includes puts as well as deletions.
-    pub(crate) all: watch::Sender<bool>,
+    pub(crate) include_puts: watch::Sender<bool>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
-impl Wakes {
+impl Waiters {
     pub(crate) fn new(prefix: &str) -> Self {
-        let (since, all) = (watch::Sender::new(None), watch::Sender::new(false));
-        Self { prefix: prefix.to_owned(), waits: Mutex::default(), since, all, task: Mutex::default() }
+        let (since, include_puts) = (watch::Sender::new(None), watch::Sender::new(false));
+        Self {
+            prefix: prefix.to_owned(),
+            registry: Mutex::default(),
+            since,
+            include_puts,
+            task: Mutex::default(),
+        }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waits> {
-        self.waits.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Registry> {
+        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts the watch task, unless it is already running.
-    pub(crate) fn start(self: &Arc<Self>, link: &Arc<Link>) {
+    /// Starts the watch task with `spawn`, unless it is already running.
+    pub(crate) fn ensure_watch(&self, spawn: impl FnOnce() -> JoinHandle<()>) {
         let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
         if task.as_ref().is_none_or(JoinHandle::is_finished) {
             self.since.send_replace(None);
-            *task = Some(tokio::spawn(crate::listen::listen(link.clone(), self.clone())));
+            *task = Some(spawn());
+        }
+    }
+
+    /// Waits until the watch is established.
+    pub(crate) async fn established(&self, timeout: Duration) -> Result<()> {
+        let mut since = self.since.subscribe();
+        match tokio::time::timeout(timeout, since.wait_for(Option::is_some)).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(Failure::timed_out("the watch stream")),
         }
     }
 
     /// Makes the watch include puts from now on. Holders and waiters need only deletions; with puts, every
     /// claim and renewal of every client wakes this process.
-    pub(crate) fn hear_all(&self) {
-        self.all.send_if_modified(|all| !std::mem::replace(all, true));
-    }
-
-    /// Starts the watch and waits until it is established.
-    pub(crate) async fn open(self: &Arc<Self>, link: &Arc<Link>) -> Result<()> {
-        self.start(link);
-        let mut since = self.since.subscribe();
-        let opened = tokio::time::timeout(2 * link.timeout(), since.wait_for(Option::is_some)).await;
-        match opened {
-            Ok(Ok(_)) => Ok(()),
-            _ => Err(Fail::silent("the watch stream")),
-        }
+    pub(crate) fn watch_puts(&self) {
+        self.include_puts.send_if_modified(|include_puts| !std::mem::replace(include_puts, true));
     }
 
     pub(crate) fn close(&self) {
@@ -175,143 +188,143 @@ impl Wakes {
     }
 
     /// Returns whether every event after `revision` is available.
-    fn covers(&self, waits: &Waits, revision: i64) -> bool {
-        self.since.borrow().is_some_and(|since| since <= revision) && waits.forgotten <= revision
+    fn covers(&self, registry: &Registry, revision: i64) -> bool {
+        self.since.borrow().is_some_and(|since| since <= revision) && registry.evicted_through <= revision
     }
 
     /// Registers a waiter and replays the events since its read.
-    pub(crate) fn expect(&self, line: &[u8], id: ClaimId, mut turn: Turn) {
-        let mut waits = self.lock();
-        turn.stale = !self.covers(&waits, turn.revision) && !fault!("etcd_gap_not_read");
-        let read = waits.recent.partition_point(|heard| heard.revision <= turn.revision);
-        for heard in waits.recent.range(read..) {
-            if line_of(&self.prefix, &heard.key).is_some_and(|of| of == line) {
-                turn.hear(line, heard);
+    pub(crate) fn register(&self, queue: &[u8], id: ClaimId, mut waiter: Waiter) {
+        let mut registry = self.lock();
+        waiter.stale = !self.covers(&registry, waiter.revision) && !fault!("etcd_gap_not_read");
+        let read = registry.recent.partition_point(|event| event.revision <= waiter.revision);
+        for event in registry.recent.range(read..) {
+            if queue_of(&self.prefix, &event.key).is_some_and(|topic| topic == queue) {
+                waiter.apply(queue, event);
             }
         }
-        let stands_nowhere = turn.own.is_none();
-        let before = waits.turns.entry(line.to_vec()).or_default().insert(id, turn);
-        if stands_nowhere && before.is_none() {
-            waits.tries.push_back((line.to_vec(), id));
-            if waits.tries.len() > TRIES
-                && let Some((line, id)) = waits.tries.pop_front()
-                && waits
-                    .turns
-                    .get(&line)
-                    .and_then(|turns| turns.get(&id))
-                    .is_some_and(|turn| turn.own.is_none())
+        let is_unqueued = waiter.own.is_none();
+        let before = registry.by_queue.entry(queue.to_vec()).or_default().insert(id, waiter);
+        if is_unqueued && before.is_none() {
+            registry.unqueued.push_back((queue.to_vec(), id));
+            if registry.unqueued.len() > MAX_UNQUEUED
+                && let Some((queue, id)) = registry.unqueued.pop_front()
+                && registry
+                    .by_queue
+                    .get(&queue)
+                    .and_then(|waiters| waiters.get(&id))
+                    .is_some_and(|waiter| waiter.own.is_none())
             {
-                waits.remove(&line, id);
+                registry.remove(&queue, id);
             }
         }
     }
 
     /// Returns a waiter's state, if it is registered.
-    pub(crate) fn turn(&self, line: &[u8], id: ClaimId) -> Option<Stage> {
-        let waits = self.lock();
-        let turn = waits.turns.get(line)?.get(&id)?;
-        Some(match turn {
-            Turn { ready: true, .. } => Stage::Ready { first: turn.ahead.is_empty() },
-            Turn { stale: true, .. } => Stage::Stale { own: turn.own.clone(), share: turn.share },
-            _ => Stage::Waits(turn.notify.clone()),
+    pub(crate) fn state(&self, queue: &[u8], id: ClaimId) -> Option<WaiterState> {
+        let registry = self.lock();
+        let waiter = registry.by_queue.get(queue)?.get(&id)?;
+        Some(match waiter {
+            Waiter { ready: true, .. } => WaiterState::Ready { first: waiter.ahead.is_empty() },
+            Waiter { stale: true, .. } => WaiterState::Stale { own: waiter.own.clone(), mode: waiter.mode },
+            _ => WaiterState::Waiting(waiter.notify.clone()),
         })
     }
 
-    pub(crate) fn forget(&self, line: &[u8], key: &[u8], id: ClaimId) {
-        let mut waits = self.lock();
-        waits.remove(line, id);
-        waits.held.remove(key);
+    pub(crate) fn unregister(&self, queue: &[u8], key: &[u8], id: ClaimId) {
+        let mut registry = self.lock();
+        registry.remove(queue, id);
+        registry.held.remove(key);
     }
 
     /// Records that this client holds `key`, so that its deletion is reported as a possible loss.
-    pub(crate) fn holds(&self, key: &[u8]) {
+    pub(crate) fn track_held(&self, key: &[u8]) {
         self.lock().held.insert(key.to_vec());
     }
 
     /// Subscribes to all future events of a queue or of one key.
-    pub(crate) fn interest(self: &Arc<Self>, of: &[u8]) -> Interest {
+    pub(crate) fn subscribe(self: &Arc<Self>, topic: &[u8]) -> Subscription {
         let notify = Arc::new(Notify::new());
-        self.lock().interests.entry(of.to_vec()).or_default().push(notify.clone());
-        Interest { wakes: self.clone(), of: of.to_vec(), notify }
+        self.lock().subscribers.entry(topic.to_vec()).or_default().push(notify.clone());
+        Subscription { waiters: self.clone(), topic: topic.to_vec(), notify }
     }
 
     /// Handles the watch opening at `revision`, which makes all earlier reads stale.
     pub(crate) fn opened(&self, revision: i64) {
-        let mut waits = self.lock();
-        waits.recent.clear();
-        waits.forgotten = revision;
+        let mut registry = self.lock();
+        registry.recent.clear();
+        registry.evicted_through = revision;
         let re_read = !fault!("etcd_gap_not_read");
-        for turn in waits.turns.values_mut().flat_map(HashMap::values_mut).filter(|_| re_read) {
-            turn.stale = turn.stale || turn.revision < revision;
-            turn.notify.notify_one();
+        for waiter in registry.by_queue.values_mut().flat_map(HashMap::values_mut).filter(|_| re_read) {
+            waiter.stale = waiter.stale || waiter.revision < revision;
+            waiter.notify.notify_one();
         }
-        waits.interests.values().flatten().for_each(|notify| notify.notify_one());
+        registry.subscribers.values().flatten().for_each(|notify| notify.notify_one());
         self.since.send_replace(Some(revision));
     }
 
     /// Dispatches a watch event to holders, subscribers and waiters.
-    pub(crate) fn hear(&self, link: &Link, heard: Heard) {
-        let mut waits = self.lock();
-        let Waits { turns, tries: _, interests, held, recent, forgotten } = &mut *waits;
-        if heard.gone && held.remove(&heard.key) {
-            link.doubt(SuspectedLoss::Cut);
+    pub(crate) fn dispatch(&self, conn: &Connection, event: KeyEvent) {
+        let mut registry = self.lock();
+        let Registry { by_queue, unqueued: _, subscribers, held, recent, evicted_through } = &mut *registry;
+        if event.deleted && held.remove(&event.key) {
+            conn.suspect_loss(SuspectedLoss::Cut);
         }
-        let tell = |of: &[u8]| {
-            interests.get(of).into_iter().flatten().for_each(|notify| notify.notify_one());
+        let notify_subscribers = |topic: &[u8]| {
+            subscribers.get(topic).into_iter().flatten().for_each(|notify| notify.notify_one());
         };
-        tell(&heard.key);
-        if let Some(line) = line_of(&self.prefix, &heard.key) {
-            tell(line);
-            for turn in turns.get_mut(line).into_iter().flat_map(HashMap::values_mut) {
-                if heard.revision > turn.revision {
-                    turn.hear(line, &heard);
-                    if turn.ready {
-                        turn.notify.notify_one();
+        notify_subscribers(&event.key);
+        if let Some(queue) = queue_of(&self.prefix, &event.key) {
+            notify_subscribers(queue);
+            for waiter in by_queue.get_mut(queue).into_iter().flat_map(HashMap::values_mut) {
+                if event.revision > waiter.revision {
+                    waiter.apply(queue, &event);
+                    if waiter.ready {
+                        waiter.notify.notify_one();
                     }
                 }
             }
         }
-        if recent.len() >= REMEMBERED
+        if recent.len() >= MAX_RECENT_EVENTS
             && let Some(oldest) = recent.pop_front()
         {
-            *forgotten = oldest.revision;
+            *evicted_through = oldest.revision;
         }
-        recent.push_back(heard);
+        recent.push_back(event);
     }
 }
 
 /// The state of a waiter.
-pub(crate) enum Stage {
+pub(crate) enum WaiterState {
     /// The wait is over. `first` is true if no claim is left ahead.
     Ready { first: bool },
     /// The queue must be read again.
-    Stale { own: Option<Vec<u8>>, share: LockMode },
+    Stale { own: Option<Vec<u8>>, mode: LockMode },
     /// The wait continues. The `Notify` fires when it may be over.
-    Waits(Arc<Notify>),
+    Waiting(Arc<Notify>),
 }
 
 /// A subscription to a queue or key, which ends when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Interest {
-    wakes: Arc<Wakes>,
-    of: Vec<u8>,
+pub(crate) struct Subscription {
+    waiters: Arc<Waiters>,
+    topic: Vec<u8>,
     notify: Arc<Notify>,
 }
 
-impl Interest {
-    /// Waits for an event, or for at most `most`.
-    pub(crate) async fn told(&self, most: Duration) {
-        let _ = tokio::time::timeout(most, self.notify.notified()).await;
+impl Subscription {
+    /// Waits for an event, or for at most `timeout`.
+    pub(crate) async fn notified(&self, timeout: Duration) {
+        let _ = tokio::time::timeout(timeout, self.notify.notified()).await;
     }
 }
 
-impl Drop for Interest {
+impl Drop for Subscription {
     fn drop(&mut self) {
-        let mut waits = self.wakes.lock();
-        if let Some(all) = waits.interests.get_mut(&self.of) {
+        let mut registry = self.waiters.lock();
+        if let Some(all) = registry.subscribers.get_mut(&self.topic) {
             all.retain(|one| !Arc::ptr_eq(one, &self.notify));
             if all.is_empty() {
-                waits.interests.remove(&self.of);
+                registry.subscribers.remove(&self.topic);
             }
         }
     }
@@ -321,109 +334,109 @@ impl Drop for Interest {
 mod tests {
     use super::*;
 
-    fn turn(revision: i64, ahead: &[&str], share: LockMode) -> Turn {
-        Turn {
+    fn waiter(revision: i64, ahead: &[&str], mode: LockMode) -> Waiter {
+        Waiter {
             revision,
             own: Some(b"lock/a/9".to_vec()),
-            share,
-            ahead: ahead.iter().map(|key| (key.as_bytes().to_vec(), share)).collect(),
-            shut: Vec::new(),
+            mode,
+            ahead: ahead.iter().map(|key| (key.as_bytes().to_vec(), mode)).collect(),
+            cooldowns: Vec::new(),
             ready: false,
             stale: false,
             notify: Arc::new(Notify::new()),
         }
     }
 
-    fn stage(wakes: &Wakes) -> &'static str {
-        match wakes.turn(b"lock/a/", ClaimId::from_bytes([1; 16])) {
+    fn state(waiters: &Waiters) -> &'static str {
+        match waiters.state(b"lock/a/", ClaimId::from_bytes([1; 16])) {
             None => "unknown",
-            Some(Stage::Ready { .. }) => "ready",
-            Some(Stage::Stale { .. }) => "stale",
-            Some(Stage::Waits(_)) => "waits",
+            Some(WaiterState::Ready { .. }) => "ready",
+            Some(WaiterState::Stale { .. }) => "stale",
+            Some(WaiterState::Waiting(_)) => "waiting",
         }
     }
 
-    fn link() -> Link {
+    fn connection() -> Connection {
         let url = "etcd://127.0.0.1:1".parse().unwrap();
-        Link::new(&crate::config::Settings::parse(&url).unwrap()).unwrap()
+        Connection::new(&crate::config::Settings::parse(&url).unwrap()).unwrap()
     }
 
-    fn gone(key: &str, revision: i64) -> Heard {
-        Heard { key: key.as_bytes().to_vec(), revision, gone: true }
+    fn deleted(key: &str, revision: i64) -> KeyEvent {
+        KeyEvent { key: key.as_bytes().to_vec(), revision, deleted: true }
     }
 
-    fn expect(wakes: &Wakes, turn: Turn) {
-        wakes.expect(b"lock/a/", ClaimId::from_bytes([1; 16]), turn);
+    fn register(waiters: &Waiters, waiter: Waiter) {
+        waiters.register(b"lock/a/", ClaimId::from_bytes([1; 16]), waiter);
     }
 
     #[tokio::test]
-    async fn what_was_read_before_the_watch_opened_is_read_again() {
-        let (wakes, link) = (Wakes::new("lock/"), link());
-        expect(&wakes, turn(5, &["lock/a/1"], LockMode::EXCLUSIVE));
-        assert_eq!(stage(&wakes), "stale", "nobody listens yet");
-        wakes.opened(10);
-        assert_eq!(stage(&wakes), "stale", "it may have gone between 5 and 10");
-        expect(&wakes, turn(10, &["lock/a/1"], LockMode::EXCLUSIVE));
-        assert_eq!(stage(&wakes), "waits");
+    async fn reads_from_before_the_watch_opened_are_stale() {
+        let (waiters, conn) = (Waiters::new("lock/"), connection());
+        register(&waiters, waiter(5, &["lock/a/1"], LockMode::EXCLUSIVE));
+        assert_eq!(state(&waiters), "stale", "a read from before the watch opened must be stale");
+        waiters.opened(10);
+        assert_eq!(state(&waiters), "stale", "the key may have been deleted between revisions 5 and 10");
+        register(&waiters, waiter(10, &["lock/a/1"], LockMode::EXCLUSIVE));
+        assert_eq!(state(&waiters), "waiting");
         // The watch reopens at the current revision, and compacted events were missed.
-        wakes.opened(20);
-        assert_eq!(stage(&wakes), "stale");
-        expect(&wakes, turn(20, &["lock/a/1"], LockMode::EXCLUSIVE));
-        wakes.hear(&link, gone("lock/a/1", 21));
-        assert_eq!(stage(&wakes), "ready");
+        waiters.opened(20);
+        assert_eq!(state(&waiters), "stale");
+        register(&waiters, waiter(20, &["lock/a/1"], LockMode::EXCLUSIVE));
+        waiters.dispatch(&conn, deleted("lock/a/1", 21));
+        assert_eq!(state(&waiters), "ready");
     }
 
     #[tokio::test]
-    async fn what_happened_between_the_reading_and_the_wait_counts() {
-        let (wakes, link) = (Wakes::new("lock/"), link());
-        wakes.opened(10);
-        wakes.hear(&link, gone("lock/a/1", 12));
-        expect(&wakes, turn(11, &["lock/a/1"], LockMode::EXCLUSIVE));
-        assert_eq!(stage(&wakes), "ready");
+    async fn events_between_read_and_register_are_replayed() {
+        let (waiters, conn) = (Waiters::new("lock/"), connection());
+        waiters.opened(10);
+        waiters.dispatch(&conn, deleted("lock/a/1", 12));
+        register(&waiters, waiter(11, &["lock/a/1"], LockMode::EXCLUSIVE));
+        assert_eq!(state(&waiters), "ready");
         // An event from before the read does not apply.
-        expect(&wakes, turn(13, &["lock/a/1"], LockMode::EXCLUSIVE));
-        assert_eq!(stage(&wakes), "waits");
+        register(&waiters, waiter(13, &["lock/a/1"], LockMode::EXCLUSIVE));
+        assert_eq!(state(&waiters), "waiting");
     }
 
     #[tokio::test]
-    async fn nobody_is_woken_before_its_turn() {
-        let (wakes, link) = (Wakes::new("lock/"), link());
-        wakes.opened(10);
+    async fn waiter_wakes_only_when_admitted() {
+        let (waiters, conn) = (Waiters::new("lock/"), connection());
+        waiters.opened(10);
         let three = LockMode::permits(1, 3).unwrap();
-        expect(&wakes, turn(10, &["lock/a/1", "lock/a/2", "lock/a/3", "lock/a/4"], three));
-        for (key, then) in [("lock/b/1", "waits"), ("lock/a/4", "waits"), ("lock/a/1", "ready")] {
-            wakes.hear(&link, gone(key, 11));
-            assert_eq!(stage(&wakes), then, "{key}");
+        register(&waiters, waiter(10, &["lock/a/1", "lock/a/2", "lock/a/3", "lock/a/4"], three));
+        for (key, then) in [("lock/b/1", "waiting"), ("lock/a/4", "waiting"), ("lock/a/1", "ready")] {
+            waiters.dispatch(&conn, deleted(key, 11));
+            assert_eq!(state(&waiters), then, "{key}");
         }
     }
 
     #[test]
-    fn tries_that_nobody_waits_for_are_not_kept_for_ever() {
-        let wakes = Wakes::new("lock/");
-        let stands = turn(10, &["lock/a/1"], LockMode::EXCLUSIVE);
-        expect(&wakes, stands.clone());
+    fn unqueued_waiters_are_bounded() {
+        let waiters = Waiters::new("lock/");
+        let queued = waiter(10, &["lock/a/1"], LockMode::EXCLUSIVE);
+        register(&waiters, queued.clone());
         for number in 0..1000_u128 {
             let id = ClaimId::from_bytes((number + 1000).to_be_bytes());
             let notify = Arc::new(Notify::new());
-            wakes.expect(b"lock/a/", id, Turn { own: None, notify, ..stands.clone() });
+            waiters.register(b"lock/a/", id, Waiter { own: None, notify, ..queued.clone() });
         }
-        let kept = wakes.lock().turns.values().map(HashMap::len).sum::<usize>();
-        assert_eq!(kept, TRIES + 1, "queued waiters must be kept");
-        assert_ne!(stage(&wakes), "unknown");
+        let kept = waiters.lock().by_queue.values().map(HashMap::len).sum::<usize>();
+        assert_eq!(kept, MAX_UNQUEUED + 1, "queued waiters must be kept");
+        assert_ne!(state(&waiters), "unknown");
     }
 
     #[tokio::test]
-    async fn a_key_that_goes_while_it_is_held_is_doubted_and_one_that_is_given_back_is_not() {
-        let (wakes, link) = (Wakes::new("lock/"), link());
-        wakes.opened(10);
+    async fn deleting_a_held_key_is_a_suspected_loss_but_releasing_is_not() {
+        let (waiters, conn) = (Waiters::new("lock/"), connection());
+        waiters.opened(10);
         let id = ClaimId::from_bytes([1; 16]);
-        wakes.holds(b"lock/a/9");
-        wakes.forget(b"lock/a/", b"lock/a/9", id);
-        wakes.hear(&link, gone("lock/a/9", 11));
-        wakes.holds(b"lock/a/9");
-        let doubted = tokio::time::timeout(Duration::from_millis(10), link.doubted()).await;
-        assert!(doubted.is_err(), "the lock was released");
-        wakes.hear(&link, gone("lock/a/9", 12));
-        assert_eq!(link.doubted().await, SuspectedLoss::Cut);
+        waiters.track_held(b"lock/a/9");
+        waiters.unregister(b"lock/a/", b"lock/a/9", id);
+        waiters.dispatch(&conn, deleted("lock/a/9", 11));
+        waiters.track_held(b"lock/a/9");
+        let suspected = tokio::time::timeout(Duration::from_millis(10), conn.suspected_loss()).await;
+        assert!(suspected.is_err(), "the lock was released");
+        waiters.dispatch(&conn, deleted("lock/a/9", 12));
+        assert_eq!(conn.suspected_loss().await, SuspectedLoss::Cut);
     }
 }

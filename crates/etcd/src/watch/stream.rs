@@ -3,60 +3,77 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::SuspectedLoss;
+use leasehold_core::{Backoff, SuspectedLoss};
 use tokio::sync::mpsc;
 use tonic::metadata::MetadataValue;
 
-use crate::fail::{Fail, Result, What};
-use crate::keys::all_lines;
-use crate::link::{Link, most_bytes};
-use crate::proto::event::EventType;
-use crate::proto::watch_client::WatchClient;
-use crate::proto::watch_create_request::FilterType;
-use crate::proto::watch_request::RequestUnion;
-use crate::proto::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
-use crate::version::{Version, faults};
-use crate::wake::{Heard, Wakes};
+use crate::conn::proto::event::EventType;
+use crate::conn::proto::watch_client::WatchClient;
+use crate::conn::proto::watch_create_request::FilterType;
+use crate::conn::proto::watch_request::RequestUnion;
+use crate::conn::proto::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
+use crate::conn::version::{Version, known_bugs};
+use crate::conn::{Connection, MAX_RESPONSE_BYTES};
+use crate::error::{Category, Failure, Result};
+use crate::schema::keys::all_queues;
+use crate::state::Context;
+use crate::state::waiters::{KeyEvent, Waiters};
 
 /// After this long without a message, the client requests a progress notification.
-const SILENCE: Duration = Duration::from_secs(2);
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const MOST_PAUSE: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+const RECONNECT: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
-/// Runs the watch until the task is aborted.
-pub(crate) async fn listen(link: Arc<Link>, wakes: Arc<Wakes>) {
-    tokio::join!(warn(&link), hear(&link, &wakes));
+/// Starts the watch task, unless it is already running.
+pub(crate) fn start_watch(cx: &Context) {
+    cx.waiters.ensure_watch(|| tokio::spawn(run(cx.conn.clone(), cx.waiters.clone())));
 }
 
-async fn hear(link: &Link, wakes: &Wakes) {
+/// Starts the watch and waits until it is established.
+pub(crate) async fn open_watch(cx: &Context) -> Result<()> {
+    start_watch(cx);
+    cx.waiters.established(2 * cx.conn.timeout()).await
+}
+
+/// Runs the watch until the task is aborted.
+async fn run(conn: Arc<Connection>, waiters: Arc<Waiters>) {
+    tokio::join!(warn_about_known_bugs(&conn), reconnect_forever(&conn, &waiters));
+}
+
+async fn reconnect_forever(conn: &Connection, waiters: &Waiters) {
     let mut next = None;
-    let mut pause = FIRST_PAUSE;
-    let mut all = wakes.all.subscribe();
+    let mut retries: u32 = 0;
+    let mut include_puts = waiters.include_puts.subscribe();
     loop {
-        let begun = next;
-        let filter = (!*all.borrow_and_update()).then_some(FilterType::Noput);
-        let Err(fail) = tokio::select! {
-            ended = session(link, wakes, filter, &mut next) => ended,
-            _ = all.changed() => continue,
+        let started_at = next;
+        let filter = (!*include_puts.borrow_and_update()).then_some(FilterType::Noput);
+        let Err(failure) = tokio::select! {
+            ended = run_stream(conn, waiters, filter, &mut next) => ended,
+            _ = include_puts.changed() => continue,
         };
         // Resume from the last revision, unless it has been compacted.
-        if fail.what() == What::Compacted {
+        if failure.category() == Category::Compacted {
             next = None;
         }
-        pause = if next == begun { (2 * pause).min(MOST_PAUSE) } else { FIRST_PAUSE };
-        tokio::time::sleep(pause).await;
+        retries = if next == started_at { retries.saturating_add(1) } else { 0 };
+        tokio::time::sleep(RECONNECT.delay(retries)).await;
     }
 }
 
 /// Logs a warning if a member runs a version with known lease bugs. Runs once, when the client first holds or
 /// waits for a lock.
-async fn warn(link: &Link) {
-    for (member, place) in link.places().enumerate() {
-        let Ok(status) = link.status(member).await else { continue };
-        let faults = Version::parse(&status.version).map(faults).unwrap_or_default();
-        if !faults.is_empty() {
+async fn warn_about_known_bugs(conn: &Connection) {
+    for (index, address) in conn.addresses().enumerate() {
+        let Ok(status) = conn.status(index).await else { continue };
+        let bugs = Version::parse(&status.version).map(known_bugs).unwrap_or_default();
+        if !bugs.is_empty() {
             let version = status.version;
-            tracing::warn!(%place, %version, faults = %faults.join("; "), "this etcd may end a lease early: check tokens");
+            tracing::warn!(
+                target: "leasehold_etcd::listen",
+                place = %address,
+                %version,
+                faults = %bugs.join("; "),
+                "this etcd may end a lease early: check tokens"
+            );
             return;
         }
     }
@@ -64,13 +81,13 @@ async fn warn(link: &Link) {
 
 enum Never {}
 
-async fn session(
-    link: &Link,
-    wakes: &Wakes,
+async fn run_stream(
+    conn: &Connection,
+    waiters: &Waiters,
     filter: Option<FilterType>,
     next: &mut Option<i64>,
 ) -> Result<Never> {
-    let (first, end) = all_lines(&wakes.prefix);
+    let (first, end) = all_queues(&waiters.prefix);
     let create = WatchCreateRequest {
         key: first,
         range_end: end,
@@ -78,52 +95,57 @@ async fn session(
         progress_notify: true,
         filters: filter.into_iter().map(Into::into).collect(),
     };
-    let (ask, asked) = mpsc::channel(4);
+    let (sender, receiver) = mpsc::channel(4);
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let _ = ask.try_send(create);
-    let requests = futures_util::stream::unfold(asked, async |mut asked| {
-        let request: WatchRequest = asked.recv().await?;
-        Some((request, asked))
+    let _ = sender.try_send(create);
+    let requests = futures_util::stream::unfold(receiver, async |mut receiver| {
+        let request: WatchRequest = receiver.recv().await?;
+        Some((request, receiver))
     });
-    let (channel, mut request, member) = link.open(requests).await?;
+    let (channel, mut request, member) = conn.prepare_stream(requests).await?;
     // With this header, a member that loses its leader closes the stream instead of going silent.
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-    let mut client = WatchClient::new(channel).max_decoding_message_size(most_bytes());
-    let ends = |status: Option<&tonic::Status>| {
-        let fail = link.failed(member, status);
-        if fail.what() != What::Compacted {
-            link.leave(member);
+    let mut client = WatchClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+    let close_with = |status: Option<&tonic::Status>| {
+        let failure = conn.stream_error(member, status);
+        if failure.category() != Category::Compacted {
+            conn.fail_over(member);
         }
-        fail
+        failure
     };
-    let opened = tokio::time::timeout(link.timeout(), client.watch(request)).await;
+    let opened = tokio::time::timeout(conn.timeout(), client.watch(request)).await;
     let mut stream = match opened {
         Ok(Ok(stream)) => stream.into_inner(),
-        Ok(Err(status)) => return Err(ends(Some(&status))),
-        Err(_) => return Err(ends(None)),
+        Ok(Err(status)) => return Err(close_with(Some(&status))),
+        Err(_) => return Err(close_with(None)),
     };
-    let mut silent = false;
+    let mut awaiting_progress = false;
     loop {
-        let patience = if silent { link.timeout() } else { SILENCE };
-        let message = match tokio::time::timeout(patience, stream.message()).await {
+        let timeout = if awaiting_progress { conn.timeout() } else { IDLE_TIMEOUT };
+        let message = match tokio::time::timeout(timeout, stream.message()).await {
             Ok(Ok(Some(message))) => message,
-            Ok(Ok(None)) => return Err(ends(None)),
-            Ok(Err(status)) => return Err(ends(Some(&status))),
-            Err(_) if silent => return Err(ends(None)),
+            Ok(Ok(None)) => return Err(close_with(None)),
+            Ok(Err(status)) => return Err(close_with(Some(&status))),
+            Err(_) if awaiting_progress => return Err(close_with(None)),
             Err(_) => {
-                silent = true;
+                awaiting_progress = true;
                 let progress = WatchProgressRequest {};
                 let progress = RequestUnion::ProgressRequest(progress);
-                let _ = ask.try_send(WatchRequest { request_union: Some(progress) });
+                let _ = sender.try_send(WatchRequest { request_union: Some(progress) });
                 continue;
             }
         };
-        silent = false;
-        take(link, wakes, next, message)?;
+        awaiting_progress = false;
+        handle_response(conn, waiters, next, message)?;
     }
 }
 
-fn take(link: &Link, wakes: &Wakes, next: &mut Option<i64>, message: WatchResponse) -> Result<()> {
+fn handle_response(
+    conn: &Connection,
+    waiters: &Waiters,
+    next: &mut Option<i64>,
+    message: WatchResponse,
+) -> Result<()> {
     let WatchResponse {
         header,
         watch_id: _,
@@ -138,7 +160,7 @@ fn take(link: &Link, wakes: &Wakes, next: &mut Option<i64>, message: WatchRespon
         if compact_revision > 0 || cancel_reason.contains("compacted") {
             *next = None;
         }
-        return Err(Fail::new(
+        return Err(Failure::new(
             leasehold_core::StoreErrorKind::Unavailable,
             format!("the watch ended: {cancel_reason}"),
         ));
@@ -150,21 +172,21 @@ fn take(link: &Link, wakes: &Wakes, next: &mut Option<i64>, message: WatchRespon
             // again.
             Some(from) if revision < from - 1 => {
                 *next = None;
-                link.doubt(SuspectedLoss::Replaced);
-                return Err(Fail::garbled("the revision decreased"));
+                conn.suspect_loss(SuspectedLoss::Replaced);
+                return Err(Failure::malformed("the revision decreased"));
             }
             Some(_) => {}
             None => {
                 *next = Some(revision + 1);
-                wakes.opened(revision);
+                waiters.opened(revision);
             }
         }
     }
     for event in events {
-        let gone = event.r#type() == EventType::Delete;
+        let deleted = event.r#type() == EventType::Delete;
         let Some(kv) = event.kv else { continue };
         *next = Some(kv.mod_revision + 1);
-        wakes.hear(link, Heard { key: kv.key, revision: kv.mod_revision, gone });
+        waiters.dispatch(conn, KeyEvent { key: kv.key, revision: kv.mod_revision, deleted });
     }
     Ok(())
 }

@@ -4,40 +4,42 @@ use std::time::Duration;
 
 use leasehold_core::{ClaimId, WAITER_TTL};
 
-use crate::touches::TOUCHES;
+use crate::conn::heartbeat::HEARTBEATS_PER_TIMEOUT;
 
 /// The purpose of a session, which is its key in the pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Whose {
+pub(crate) enum Purpose {
     /// Shared by all claims with this TTL.
     Shared(Duration),
     /// Dedicated to one claim with this TTL.
-    Own(ClaimId, Duration),
+    Dedicated(ClaimId, Duration),
     /// Shared by all waiters, whatever their TTL.
     Waiting,
 }
 
-impl Whose {
-    /// Returns the session timeout to request. `late` is how long a heartbeat may take to reach the leader.
+impl Purpose {
+    /// Returns the session timeout to request. `max_lag` is how long a heartbeat may take to reach the
+    /// leader.
     ///
-    /// The last proven heartbeat can be as old as `late` plus one heartbeat interval. The timeout exceeds the
-    /// TTL by that much, so that a renewal yields the full TTL.
-    pub(crate) fn life(self, late: Duration) -> Duration {
+    /// The last proven heartbeat can be as old as `max_lag` plus one heartbeat interval. The timeout exceeds
+    /// the TTL by that much, so that a renewal yields the full TTL.
+    pub(crate) fn lifetime(self, max_lag: Duration) -> Duration {
         match self {
-            Self::Shared(ttl) | Self::Own(_, ttl) => {
-                // The heartbeat interval is a twelfth of the timeout, and `late` counts for at most a quarter
-                // of it.
-                (ttl * TOUCHES / (TOUCHES - 1 - TOUCHES / 4)).min((ttl + late) * TOUCHES / (TOUCHES - 1))
+            Self::Shared(ttl) | Self::Dedicated(_, ttl) => {
+                // The heartbeat interval is a twelfth of the timeout, and `max_lag` counts for at most a
+                // quarter of it.
+                (ttl * HEARTBEATS_PER_TIMEOUT / (HEARTBEATS_PER_TIMEOUT - 1 - HEARTBEATS_PER_TIMEOUT / 4))
+                    .min((ttl + max_lag) * HEARTBEATS_PER_TIMEOUT / (HEARTBEATS_PER_TIMEOUT - 1))
             }
             Self::Waiting => WAITER_TTL,
         }
     }
 
     /// Returns the maximum TTL to report for leases, given the requested and the granted session timeout.
-    pub(crate) fn most(self, asked: Duration, given: Duration) -> Duration {
+    pub(crate) fn max_lease_ttl(self, requested: Duration, granted: Duration) -> Duration {
         match self {
-            Self::Shared(ttl) | Self::Own(_, ttl) if given <= asked => ttl.min(given),
-            _ => given,
+            Self::Shared(ttl) | Self::Dedicated(_, ttl) if granted <= requested => ttl.min(granted),
+            _ => granted,
         }
     }
 }
@@ -46,26 +48,26 @@ impl Whose {
 mod tests {
     use super::*;
 
-    /// Returns the minimum TTL that a renewal yields with this session timeout. See `touches.rs`.
-    fn left_of(life: Duration, late: Duration) -> Duration {
-        life - (life / 4).min(late) - life / TOUCHES
+    /// Returns the minimum TTL that a renewal yields with this session timeout. See `heartbeat.rs`.
+    fn min_renewed_ttl(lifetime: Duration, max_lag: Duration) -> Duration {
+        lifetime - (lifetime / 4).min(max_lag) - lifetime / HEARTBEATS_PER_TIMEOUT
     }
 
     #[test]
-    fn a_session_lives_so_much_longer_that_a_renewal_gives_the_whole_ttl() {
-        let late = Duration::from_millis(1050);
+    fn session_timeout_lets_a_renewal_yield_the_full_ttl() {
+        let max_lag = Duration::from_millis(1050);
         for millis in [100, 1000, 2000, 4000, 5000, 30_000, 3_600_000] {
             let ttl = Duration::from_millis(millis);
-            let whose = Whose::Shared(ttl);
-            let life = whose.life(late);
-            let left = left_of(life, late);
-            assert!(left + Duration::from_micros(1) >= ttl, "{ttl:?}: {left:?} of {life:?}");
-            assert!(life <= ttl * 3 / 2, "{ttl:?}: {life:?}");
-            assert_eq!(whose.most(life, life), ttl);
+            let purpose = Purpose::Shared(ttl);
+            let lifetime = purpose.lifetime(max_lag);
+            let left = min_renewed_ttl(lifetime, max_lag);
+            assert!(left + Duration::from_micros(1) >= ttl, "{ttl:?}: {left:?} of {lifetime:?}");
+            assert!(lifetime <= ttl * 3 / 2, "{ttl:?}: {lifetime:?}");
+            assert_eq!(purpose.max_lease_ttl(lifetime, lifetime), ttl);
             // By default, servers clamp the timeout to between 2 and 20 ticks.
-            assert_eq!(whose.most(life, life * 2), life * 2);
-            assert_eq!(whose.most(life, ttl / 2), ttl / 2);
+            assert_eq!(purpose.max_lease_ttl(lifetime, lifetime * 2), lifetime * 2);
+            assert_eq!(purpose.max_lease_ttl(lifetime, ttl / 2), ttl / 2);
         }
-        assert_eq!(Whose::Waiting.life(late), WAITER_TTL);
+        assert_eq!(Purpose::Waiting.lifetime(max_lag), WAITER_TTL);
     }
 }

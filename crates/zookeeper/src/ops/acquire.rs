@@ -1,5 +1,7 @@
 //! Claims: create a node at the end of the queue, then apply the admission rule to the nodes ahead of it.
 
+mod no_wait;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,446 +11,461 @@ use leasehold_core::{
     BootTime, Claim, ClaimId, ClaimStatus, Grant, LockName, QueuePolicy, Rejection, State, StoreErrorKind,
     TOMBSTONE_TTL, Verdict, Watch, admit, fault,
 };
-use zookeeper_client::{CreateMode, Error, MultiWriteError};
+use zookeeper_client::{CreateMode, Error};
 
-use crate::fail::{Fail, Result};
-use crate::holds::{Granted, Hold, Node};
-use crate::line::{View, token, token_of};
-use crate::node::{LONGEST_LINE, stem};
-use crate::session::Session;
-use crate::store::ZooKeeperStore;
-use crate::tries::{GIVES_WAY, create_as};
-use crate::value::Value;
+use crate::conn::Session;
+use crate::error::{Failure, Result};
+use crate::ops::acquire::no_wait::{MAX_SEQUENCE_RACES, create_with_number, read_queue_and_next_number};
+use crate::ops::cooldown::write_deferred_cooldown;
+use crate::ops::expire::start_expiry_task;
+use crate::ops::release::delete_claim_nodes;
+use crate::schema::node::{MAX_QUEUE_LENGTH, node_prefix};
+use crate::schema::value::ClaimValue;
+use crate::state::Context;
+use crate::state::claims::{LocalClaim, LocalGrant, Node};
+use crate::state::queue::{
+    QueueView, active_cooldown, build_view, read_queue, read_queue_after_write, token_from_zxid, token_of,
+};
+use crate::state::relocate::{move_claim, move_to_waiter_session};
 
 /// How many times a claim is retried after its directory or its queue entry disappeared.
-const ROUNDS: usize = GIVES_WAY + 8;
+const MAX_ATTEMPTS: usize = MAX_SEQUENCE_RACES + 8;
+/// After this many consecutive claims had to wait, the next one is expected to wait too.
+const MIN_WAIT_STREAK: usize = 2;
 
 /// The result of one step of a claim.
-pub(crate) enum Next {
-    Stands(ClaimStatus),
-    Overruled(Rejection),
+enum Step {
+    Done(ClaimStatus),
+    Rejected(Rejection),
     /// The claim must be evaluated again, usually because its queue entry is gone.
-    Anew,
+    Retry,
 }
 
-pub(crate) fn stands(state: State, watch: Watch) -> ClaimStatus {
+fn claim_status(state: State, watch: Watch) -> ClaimStatus {
     ClaimStatus { state, cursor: watch.cursor(), server_time: None }
 }
 
-impl ZooKeeperStore {
-    /// Submits or resubmits a claim and returns its status.
-    pub(crate) async fn stand(&self, claim: &Claim) -> Result<Result<ClaimStatus, Rejection>> {
-        let asked = self.0.clock.now();
-        self.watch_over();
-        for round in 0..ROUNDS {
-            self.0.holds.refresh(claim.id, self.0.clock.now());
-            match self.0.holds.lapsing(claim.id) {
-                None => {}
-                Some(Some(_)) => return Ok(Ok(stands(State::Spent, Watch::Turn(claim.id)))),
-                Some(None) => {
-                    let message = "the waiter's queue position expired and is being removed";
-                    return Err(Fail::new(StoreErrorKind::Unavailable, message));
-                }
-            }
-            if self.0.holds.has_ended(claim.id) {
-                return Ok(Ok(stands(State::Spent, Watch::Turn(claim.id))));
-            }
-            // Keep the queue entry from expiring while a slow request is in flight.
-            let _stays = self.0.holds.stays(claim.id);
-            let next = match self.0.holds.get(claim.id) {
-                None => self.enter(claim, round, asked).await?,
-                Some(hold) if hold.session.has_ended() => {
-                    // The node is removed with its session, so a granted lease is lost.
-                    if hold.granted.is_some() {
-                        self.end_here(claim);
-                    } else {
-                        self.leave_behind(&claim.name, claim.id).await?;
-                    }
-                    Next::Anew
-                }
-                Some(hold) => self.restate(claim, &hold, asked).await?,
-            };
-            match next {
-                Next::Stands(standing) => return Ok(Ok(standing)),
-                Next::Overruled(overruled) => return Ok(Err(overruled)),
-                Next::Anew => {}
+/// Submits or resubmits a claim and returns its status.
+pub(crate) async fn submit_claim(
+    cx: &Arc<Context>,
+    claim: &Claim,
+    allowance: Duration,
+) -> Result<Result<ClaimStatus, Rejection>> {
+    cx.slow_link.store(!allowance.is_zero(), Ordering::Relaxed);
+    let outcome = evaluate(cx, claim).await;
+    // Restart the queue entry's timer, so that a slow request does not use up the caller's time to
+    // resubmit.
+    cx.claims.refresh(claim.id, cx.clock.now());
+    outcome
+}
+
+async fn evaluate(cx: &Arc<Context>, claim: &Claim) -> Result<Result<ClaimStatus, Rejection>> {
+    let started = cx.clock.now();
+    start_expiry_task(cx);
+    for attempt in 0..MAX_ATTEMPTS {
+        cx.claims.refresh(claim.id, cx.clock.now());
+        match cx.claims.expiring(claim.id) {
+            None => {}
+            Some(Some(_)) => return Ok(Ok(claim_status(State::Spent, Watch::Turn(claim.id)))),
+            Some(None) => {
+                let message = "the waiter's queue position expired and is being removed";
+                return Err(Failure::new(StoreErrorKind::Unavailable, message));
             }
         }
-        Err(Fail::new(StoreErrorKind::Unavailable, "the queue changed on every attempt").unknown())
+        if cx.claims.has_ended(claim.id) {
+            return Ok(Ok(claim_status(State::Spent, Watch::Turn(claim.id))));
+        }
+        // Keep the queue entry from expiring while a slow request is in flight.
+        let _position_guard = cx.claims.keep_position(claim.id);
+        let next = match cx.claims.get(claim.id) {
+            None => submit_new(cx, claim, attempt, started).await?,
+            Some(local) if local.session.has_ended() => {
+                // The node is removed with its session, so a granted lease is lost.
+                if local.granted.is_some() {
+                    mark_spent(cx, claim);
+                } else {
+                    delete_orphans(cx, &claim.name, claim.id).await?;
+                }
+                Step::Retry
+            }
+            Some(local) => resubmit(cx, claim, &local, started).await?,
+        };
+        match next {
+            Step::Done(status) => return Ok(Ok(status)),
+            Step::Rejected(rejection) => return Ok(Err(rejection)),
+            Step::Retry => {}
+        }
     }
+    Err(Failure::new(StoreErrorKind::Unavailable, "the queue changed on every attempt").unknown())
+}
 
-    /// Marks the claim's id as spent, so that this client never grants it again.
-    fn end_here(&self, claim: &Claim) {
-        self.0.holds.end(claim.id, self.0.clock.now(), claim.ttl + TOMBSTONE_TTL);
-        self.0.sessions.forget(claim.id);
+/// Marks the claim's id as spent, so that this client never grants it again.
+fn mark_spent(cx: &Context, claim: &Claim) {
+    cx.claims.end(claim.id, cx.clock.now(), claim.ttl + TOMBSTONE_TTL);
+    cx.sessions.forget(claim.id);
+}
+
+/// Submits a claim that has no known node.
+async fn submit_new(cx: &Context, claim: &Claim, attempt: usize, started: BootTime) -> Result<Step> {
+    let session = initial_session(cx, claim).await?;
+    let mut number = None;
+    if claim.turn == QueuePolicy::Now {
+        // Check first, so that a non-waiting claim that cannot succeed never appears in the queue.
+        let (view, next) = read_queue_and_next_number(cx, &session, &claim.name).await?;
+        number =
+            Some(next).filter(|_| attempt < MAX_SEQUENCE_RACES && !fault!("zookeeper_try_stands_in_line"));
+        let ahead = view.entries.len();
+        if view.position_of(claim.id).is_none()
+            && let Some(next) = blocked_by(cx, &session, claim, &view, ahead).await?
+        {
+            cx.claims.insert(
+                claim.id,
+                LocalClaim::new(session, cx.paths.queue(&claim.name), claim.share, started),
+            );
+            return Ok(next);
+        }
     }
+    // Record the node before creating it, so that cleanup looks for it even if the caller is cancelled.
+    let queue = cx.paths.queue(&claim.name);
+    let value = Some(session.claim_value(claim));
+    let local =
+        LocalClaim { sent: true, value, ..LocalClaim::new(session.clone(), queue, claim.share, started) };
+    let _position_guard = local.position_guard.clone();
+    cx.claims.insert(claim.id, local);
+    enqueue(cx, claim, &session, number, started).await
+}
 
-    /// Submits a claim that has no known node.
-    async fn enter(&self, claim: &Claim, round: usize, asked: BootTime) -> Result<Next> {
-        let session = self.first_session(claim).await?;
-        let mut number = None;
+/// Creates the claim's node and reads the queue in one round trip. A non-waiting claim passes the
+/// sequence `number` that the node must get.
+async fn enqueue(
+    cx: &Context,
+    claim: &Claim,
+    session: &Arc<Session>,
+    number: Option<u32>,
+    started: BootTime,
+) -> Result<Step> {
+    let paths = &cx.paths;
+    let queue = paths.queue(&claim.name);
+    let (tombstone, cooldown) = (paths.tombstone(claim.id), paths.cooldown(&claim.name));
+    let deferred = paths.deferred_cooldowns(&claim.name);
+    let path = format!("{queue}/{}", node_prefix(claim.id, claim.share));
+    let create_mode = CreateMode::EphemeralSequential.with_acls(session.acls());
+    let sent = cx.clock.now();
+    let client = session.client();
+    let data = session.claim_value(claim).to_bytes();
+    // A release of an unknown id writes a tombstone and then reads the queue. A claim does the opposite,
+    // so at least one sees the other.
+    let created = match number {
+        Some(number) => Either::Left(create_with_number(session, &path, number, &data)?),
+        None => Either::Right(client.create(&path, &data, &create_mode).map_ok(|(stat, _)| Some(stat))),
+    };
+    let tombstone = client.check_stat(&tombstone);
+    let children = client.list_children(&queue);
+    let cooldown = client.get_data(&cooldown);
+    let deferred = client.list_children(&deferred);
+    let responses = async { Ok::<_, Error>(join5(created, tombstone, children, cooldown, deferred).await) };
+    let (created, tombstone, children, cooldown, deferred) = session.call(responses).await?;
+    let stat = match created {
+        Ok(Some(stat)) => stat,
+        Ok(None) => return start_over(cx, claim),
+        Err(Error::NoNode) => {
+            let container = CreateMode::Container.with_acls(session.acls());
+            session.call(client.mkdir(&queue, &container)).await?;
+            return start_over(cx, claim);
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let has_tombstone = tombstone?.is_some() && !fault!("zookeeper_no_tombstone");
+    let view = build_view(cx, session, &claim.name, children, cooldown, deferred).await?;
+    // If an earlier attempt with a lost response created a node, that node comes first and is the claim's
+    // position.
+    let Some(ahead) = view.position_of(claim.id) else {
+        // Another client has already deleted the node.
+        return start_over(cx, claim);
+    };
+    let path = format!("{queue}/{}", view.entries[ahead].node);
+    let node_count = view.entries.iter().filter(|entry| entry.belongs_to(claim.id)).count();
+    if has_tombstone {
+        delete_claim_nodes(cx, session, &claim.name, &view, claim.id).await?;
+        mark_spent(cx, claim);
+        return Ok(Step::Done(claim_status(State::Spent, Watch::Turn(claim.id))));
+    }
+    if node_count > 1 {
+        return adopt(cx, claim, session, None, &view).await;
+    }
+    let node = Node { path, token: token_from_zxid(stat.czxid)? };
+    if let Some(next) = blocked_by(cx, session, claim, &view, ahead).await? {
+        if claim.turn == QueuePolicy::Now || matches!(next, Step::Rejected(_)) {
+            session.delete(&node.path).await?;
+            cx.claims.insert(claim.id, without_node(cx, claim)?);
+            return Ok(next);
+        }
+        record_node(cx, claim, node.clone());
+        cx.wait_streak.fetch_add(1, Ordering::Relaxed);
+        return Ok(next);
+    }
+    cx.wait_streak.store(0, Ordering::Relaxed);
+    if claim.seen.is_some_and(|seen| node.token <= seen) {
+        session.delete(&node.path).await?;
+        return Err(Failure::new(
+            StoreErrorKind::Protocol,
+            format!(
+                "the zxid went back to {}: the ensemble was restored from a backup or replaced",
+                node.token
+            ),
+        )
+        .help("tokens would decrease: stop the clients that use them, or use another lock name"));
+    }
+    record_node(cx, claim, node.clone());
+    if session.waiters_only {
+        return acquire_by_move(cx, claim, session, &node, started).await;
+    }
+    record_grant(cx, claim, session, node, sent, started).await
+}
+
+/// Forgets the claim's local state, so that the next attempt starts afresh.
+fn start_over(cx: &Context, claim: &Claim) -> Result<Step> {
+    cx.claims.forget(claim.id);
+    Ok(Step::Retry)
+}
+
+fn without_node(cx: &Context, claim: &Claim) -> Result<LocalClaim> {
+    let local = cx
+        .claims
+        .get(claim.id)
+        .ok_or_else(|| Failure::new(StoreErrorKind::Unavailable, "the claim was released"))?;
+    Ok(LocalClaim { node: None, sent: false, ..local })
+}
+
+/// Records the claim's node, unless the claim has been released.
+fn record_node(cx: &Context, claim: &Claim, node: Node) {
+    let _ = cx.claims.update(claim.id, |local| local.node = Some(node));
+}
+
+/// Evaluates a known claim again.
+async fn resubmit(cx: &Context, claim: &Claim, local: &LocalClaim, started: BootTime) -> Result<Step> {
+    let session = &local.session;
+    let Some(node) = &local.node else {
+        // The response was lost, or this was a non-waiting claim.
+        let view = read_queue_after_write(cx, session, &claim.name).await?;
+        if view.position_of(claim.id).is_some() {
+            return adopt(cx, claim, session, local.from.as_ref(), &view).await;
+        }
+        return start_over(cx, claim);
+    };
+    if local.mode != claim.share {
+        return Ok(Step::Rejected(Rejection::OtherShare { stands: local.mode }));
+    }
+    if local.granted.is_some() {
+        return repeat_grant(cx, claim, session, node, started).await;
+    }
+    if local.first == Some(node.token) {
+        return acquire_queued(cx, claim, session, node, started).await;
+    }
+    let view = read_queue(cx, session, &claim.name).await?;
+    let Some(ahead) = view.position_of(claim.id) else {
+        return start_over(cx, claim);
+    };
+    if let Some(next) = blocked_by(cx, session, claim, &view, ahead).await? {
         if claim.turn == QueuePolicy::Now {
-            // Check first, so that a non-waiting claim that cannot succeed never appears in the queue.
-            let (view, next) = self.look_to_try(&session, &claim.name).await?;
-            number = Some(next).filter(|_| round < GIVES_WAY && !fault!("zookeeper_try_stands_in_line"));
-            let ahead = view.members.len();
-            if view.place_of(claim.id).is_none()
-                && let Some(next) = self.refused(&session, claim, &view, ahead).await?
-            {
-                self.0
-                    .holds
-                    .note(claim.id, Hold::new(session, self.0.paths.line(&claim.name), claim.share, asked));
-                return Ok(next);
-            }
-        }
-        // Record the node before creating it, so that cleanup looks for it even if the caller is cancelled.
-        let line = self.0.paths.line(&claim.name);
-        let value = Some(Value::of(claim, &session));
-        let hold = Hold { sent: true, value, ..Hold::new(session.clone(), line, claim.share, asked) };
-        let _stays = hold.waits.clone();
-        self.0.holds.note(claim.id, hold);
-        self.join(claim, &session, number, asked).await
-    }
-
-    /// Creates the claim's node and reads the queue in one round trip. A non-waiting claim passes the
-    /// sequence `number` that the node must get.
-    async fn join(
-        &self,
-        claim: &Claim,
-        session: &Arc<Session>,
-        number: Option<u32>,
-        asked: BootTime,
-    ) -> Result<Next> {
-        let paths = &self.0.paths;
-        let line = paths.line(&claim.name);
-        let (spent, shut) = (paths.spent(claim.id), paths.shut(&claim.name));
-        let left = paths.afters(&claim.name);
-        let path = format!("{line}/{}", stem(claim.id, claim.share));
-        let mode = CreateMode::EphemeralSequential.with_acls(session.acls());
-        let sent = self.0.clock.now();
-        let client = session.client();
-        let data = Value::of(claim, session).to_bytes();
-        // A release of an unknown id writes a tombstone and then reads the queue. A claim does the opposite,
-        // so at least one sees the other.
-        let created = match number {
-            Some(number) => Either::Left(create_as(session, &path, number, &data)?),
-            None => Either::Right(client.create(&path, &data, &mode).map_ok(|(stat, _)| Some(stat))),
-        };
-        let spent = client.check_stat(&spent);
-        let children = client.list_children(&line);
-        let shut = client.get_data(&shut);
-        let left = client.list_children(&left);
-        let answers = async { Ok::<_, Error>(join5(created, spent, children, shut, left).await) };
-        let (created, spent, children, shut, left) = session.ask(answers).await?;
-        let stat = match created {
-            Ok(Some(stat)) => stat,
-            Ok(None) => return self.again(claim),
-            Err(Error::NoNode) => {
-                let container = CreateMode::Container.with_acls(session.acls());
-                session.ask(client.mkdir(&line, &container)).await?;
-                return self.again(claim);
-            }
-            Err(error) => return Err(error.into()),
-        };
-        let spent = spent?.is_some() && !fault!("zookeeper_no_tombstone");
-        let view = self.view(session, &claim.name, children, shut, left).await?;
-        // If an earlier attempt with a lost response created a node, that node comes first and is the claim's
-        // position.
-        let Some(ahead) = view.place_of(claim.id) else {
-            // Another client has already deleted the node.
-            return self.again(claim);
-        };
-        let path = format!("{line}/{}", view.members[ahead].node);
-        let of_id = view.members.iter().filter(|member| member.is(claim.id)).count();
-        if spent {
-            self.remove(session, &claim.name, &view, claim.id).await?;
-            self.end_here(claim);
-            return Ok(Next::Stands(stands(State::Spent, Watch::Turn(claim.id))));
-        }
-        if of_id > 1 {
-            return self.adopt(claim, session, None, &view).await;
-        }
-        let node = Node { path, token: token(stat.czxid)? };
-        if let Some(next) = self.refused(session, claim, &view, ahead).await? {
-            if claim.turn == QueuePolicy::Now || matches!(next, Next::Overruled(_)) {
-                self.take_away(session, &node.path).await?;
-                self.0.holds.note(claim.id, self.without_node(claim)?);
-                return Ok(next);
-            }
-            self.stood(claim, node.clone());
-            self.0.waited.fetch_add(1, Ordering::Relaxed);
+            session.delete(&node.path).await?;
+            cx.claims.insert(claim.id, without_node(cx, claim)?);
             return Ok(next);
         }
-        self.0.waited.store(0, Ordering::Relaxed);
-        if claim.seen.is_some_and(|seen| node.token <= seen) {
-            self.take_away(session, &node.path).await?;
-            return Err(Fail::new(
-                StoreErrorKind::Protocol,
-                format!(
-                    "the zxid went back to {}: the ensemble was restored from a backup or replaced",
-                    node.token
-                ),
-            )
-            .help("tokens would decrease: stop the clients that use them, or use another lock name"));
-        }
-        self.stood(claim, node.clone());
-        if session.brief {
-            return self.step_up(claim, session, &node, asked).await;
-        }
-        self.granted(claim, session, node, sent, asked).await
+        return Ok(if move_to_waiter_session(cx, claim.id).await? { next } else { start_over(cx, claim)? });
     }
+    acquire_queued(cx, claim, session, node, started).await
+}
 
-    pub(crate) fn again(&self, claim: &Claim) -> Result<Next> {
-        self.0.holds.forget(claim.id);
-        Ok(Next::Anew)
+/// Grants the lock to a waiter that appears to be unblocked.
+async fn acquire_queued(
+    cx: &Context,
+    claim: &Claim,
+    session: &Arc<Session>,
+    node: &Node,
+    started: BootTime,
+) -> Result<Step> {
+    if session.waiters_only && !fault!("zookeeper_turn_not_confirmed") {
+        return acquire_by_move(cx, claim, session, node, started).await;
     }
-
-    fn without_node(&self, claim: &Claim) -> Result<Hold> {
-        let hold = self
-            .0
-            .holds
-            .get(claim.id)
-            .ok_or_else(|| Fail::new(StoreErrorKind::Unavailable, "the claim was released"))?;
-        Ok(Hold { node: None, sent: false, ..hold })
+    // This server may lag: the node may be gone and the next waiter may hold the lock. Confirm with a
+    // write.
+    let sent = cx.clock.now();
+    if !fault!("zookeeper_turn_not_confirmed") && !session.quorum_exists(&node.path).await? {
+        return start_over(cx, claim);
     }
+    record_grant(cx, claim, session, node.clone(), sent, started).await
+}
 
-    /// Records the claim's node, unless the claim has been released.
-    fn stood(&self, claim: &Claim, node: Node) {
-        let _ = self.0.holds.change(claim.id, |hold| hold.node = Some(node));
-    }
-
-    /// Evaluates a known claim again.
-    async fn restate(&self, claim: &Claim, hold: &Hold, asked: BootTime) -> Result<Next> {
-        let session = &hold.session;
-        let Some(node) = &hold.node else {
-            // The response was lost, or this was a non-waiting claim.
-            let view = self.look_surely(session, &claim.name).await?;
-            if view.place_of(claim.id).is_some() {
-                return self.adopt(claim, session, hold.from.as_ref(), &view).await;
+/// Adopts a claim's node after a lost response, if it belongs to this session or to the one it was being
+/// moved from.
+async fn adopt(
+    cx: &Context,
+    claim: &Claim,
+    session: &Arc<Session>,
+    from: Option<&Arc<Session>>,
+    view: &QueueView,
+) -> Result<Step> {
+    let queue = cx.paths.queue(&claim.name);
+    let mut adopted: Option<(&Arc<Session>, Node)> = None;
+    let mut other: Option<(usize, Node)> = None;
+    for (position, entry) in view.entries.iter().enumerate().filter(|(_, entry)| entry.belongs_to(claim.id)) {
+        let path = format!("{queue}/{}", entry.node);
+        let Some((data, stat)) = session.read(&path).await? else { continue };
+        let node = Node { path, token: token_of(ClaimValue::parse(&data).as_ref(), &stat)? };
+        let ours = |session: &&Arc<Session>| session.owns(&stat) || fault!("zookeeper_adopts_any");
+        match [Some(session), from].into_iter().flatten().find(ours) {
+            None => {
+                other.get_or_insert((position, node));
             }
-            return self.again(claim);
-        };
-        if hold.share != claim.share {
-            return Ok(Next::Overruled(Rejection::OtherShare { stands: hold.share }));
-        }
-        if hold.granted.is_some() {
-            return self.repeat(claim, session, node, asked).await;
-        }
-        if hold.first == Some(node.token) {
-            return self.take_turn(claim, session, node, asked).await;
-        }
-        let view = self.look(session, &claim.name).await?;
-        let Some(ahead) = view.place_of(claim.id) else {
-            return self.again(claim);
-        };
-        if let Some(next) = self.refused(session, claim, &view, ahead).await? {
-            if claim.turn == QueuePolicy::Now {
-                self.take_away(session, &node.path).await?;
-                self.0.holds.note(claim.id, self.without_node(claim)?);
-                return Ok(next);
+            Some(owner) if adopted.is_none() && other.is_none() && entry.mode == claim.share => {
+                adopted = Some((owner, node));
             }
-            return Ok(if self.step_back(claim.id).await? { next } else { self.again(claim)? });
-        }
-        self.take_turn(claim, session, node, asked).await
-    }
-
-    /// Grants the lock to a waiter that appears to be unblocked.
-    async fn take_turn(
-        &self,
-        claim: &Claim,
-        session: &Arc<Session>,
-        node: &Node,
-        asked: BootTime,
-    ) -> Result<Next> {
-        if session.brief && !fault!("zookeeper_turn_not_confirmed") {
-            return self.step_up(claim, session, node, asked).await;
-        }
-        // This server may lag: the node may be gone and the next waiter may hold the lock. Confirm with a
-        // write.
-        let sent = self.0.clock.now();
-        if !fault!("zookeeper_turn_not_confirmed") && !self.stands(session, &node.path).await? {
-            return self.again(claim);
-        }
-        self.granted(claim, session, node.clone(), sent, asked).await
-    }
-
-    /// Adopts a claim's node after a lost response, if it belongs to this session or to the one it was being
-    /// moved from.
-    async fn adopt(
-        &self,
-        claim: &Claim,
-        session: &Arc<Session>,
-        from: Option<&Arc<Session>>,
-        view: &View,
-    ) -> Result<Next> {
-        let line = self.0.paths.line(&claim.name);
-        let mut adopted: Option<(&Arc<Session>, Node)> = None;
-        let mut stranger: Option<(usize, Node)> = None;
-        for (place, member) in view.members.iter().enumerate().filter(|(_, member)| member.is(claim.id)) {
-            let path = format!("{line}/{}", member.node);
-            let Some((data, stat)) = session.read(&path).await? else { continue };
-            let node = Node { path, token: token_of(Value::parse(&data).as_ref(), &stat)? };
-            let ours = |session: &&Arc<Session>| session.made(&stat) || fault!("zookeeper_adopts_any");
-            match [Some(session), from].into_iter().flatten().find(ours) {
-                None => {
-                    stranger.get_or_insert((place, node));
-                }
-                Some(made) if adopted.is_none() && stranger.is_none() && member.share == claim.share => {
-                    adopted = Some((made, node));
-                }
-                // Delete the duplicate.
-                Some(_) => drop(self.take_away(session, &node.path).await?),
-            }
-        }
-        if let Some((made, node)) = adopted {
-            let _ = self.0.holds.change(claim.id, |hold| {
-                *hold = Hold { session: made.clone(), from: None, node: Some(node), ..hold.clone() };
-            });
-            return Ok(Next::Anew);
-        }
-        self.0.holds.forget(claim.id);
-        match stranger {
-            Some((place, node)) => self.of_stranger(claim, session, view, place, node).await,
-            None => Ok(Next::Anew),
+            // Delete the duplicate.
+            Some(_) => drop(session.delete(&node.path).await?),
         }
     }
-
-    /// Returns the status of a claim that another client submitted. Only that client knows how long its
-    /// session lasts, so a grant is reported with a TTL of zero.
-    async fn of_stranger(
-        &self,
-        claim: &Claim,
-        session: &Session,
-        view: &View,
-        place: usize,
-        node: Node,
-    ) -> Result<Next> {
-        let stands_as = view.members[place].share;
-        if stands_as != claim.share {
-            return Ok(Next::Overruled(Rejection::OtherShare { stands: stands_as }));
-        }
-        if let Some(next) = self.refused(session, claim, view, place).await? {
-            return Ok(next);
-        }
-        let grant = Grant { token: node.token, tokens: 1, ttl: Duration::ZERO };
-        Ok(Next::Stands(stands(State::Granted(grant), Watch::Hold(claim.id))))
+    if let Some((owner, node)) = adopted {
+        let _ = cx.claims.update(claim.id, |local| {
+            *local = LocalClaim { session: owner.clone(), from: None, node: Some(node), ..local.clone() };
+        });
+        return Ok(Step::Retry);
     }
-
-    /// Returns what blocks a claim with `ahead` entries before it, or `None` if it can be admitted.
-    async fn refused(
-        &self,
-        session: &Session,
-        claim: &Claim,
-        view: &View,
-        ahead: usize,
-    ) -> Result<Option<Next>> {
-        if let Some(overruled) = view.disagrees(ahead, claim.share) {
-            return Ok(Some(Next::Overruled(overruled)));
-        }
-        if ahead >= LONGEST_LINE {
-            return Err(Fail::new(
-                StoreErrorKind::Full,
-                format!("the queue is full: it already has {ahead} entries"),
-            )
-            .help(
-                "reduce the number of waiters: a longer queue would exceed the server's response size limit",
-            ));
-        }
-        let state = if let Some((closure, _)) = self.closed(session, view).await? {
-            State::Closed(closure)
-        } else if admit(&view.shares(ahead), claim.share) == Verdict::Admit {
-            return Ok(None);
-        } else {
-            State::Waiting { ahead: u32::try_from(ahead).ok(), retry_after: None }
-        };
-        Ok(Some(Next::Stands(stands(state, Watch::Turn(claim.id)))))
+    cx.claims.forget(claim.id);
+    match other {
+        Some((position, node)) => status_in_other_session(cx, claim, session, view, position, node).await,
+        None => Ok(Step::Retry),
     }
+}
 
-    /// Records a grant that was confirmed by a write sent at `sent`.
-    pub(crate) async fn granted(
-        &self,
-        claim: &Claim,
-        session: &Session,
-        node: Node,
-        sent: BootTime,
-        asked: BootTime,
-    ) -> Result<Next> {
-        self.leaves(session, claim).await?;
-        let ttl = session.lives(sent, asked);
-        if ttl.is_zero() {
-            return Err(Fail::out_of_time());
-        }
-        let granted = Granted { until: asked.after(ttl), tenure: 1, note: claim.note.clone() };
-        if !self.0.holds.grant(claim.id, granted) {
-            return Ok(Next::Anew);
-        }
-        let grant = Grant { token: node.token, tokens: 1, ttl };
-        Ok(Next::Stands(stands(State::Granted(grant), Watch::Hold(claim.id))))
+/// Returns the status of a claim that another client submitted. Only that client knows how long its
+/// session lasts, so a grant is reported with a TTL of zero.
+async fn status_in_other_session(
+    cx: &Context,
+    claim: &Claim,
+    session: &Session,
+    view: &QueueView,
+    position: usize,
+    node: Node,
+) -> Result<Step> {
+    let queued_mode = view.entries[position].mode;
+    if queued_mode != claim.share {
+        return Ok(Step::Rejected(Rejection::OtherShare { stands: queued_mode }));
     }
-
-    /// Repeats an existing grant with its remaining TTL.
-    async fn repeat(&self, claim: &Claim, session: &Session, node: &Node, asked: BootTime) -> Result<Next> {
-        let known = self.0.holds.get(claim.id).and_then(|hold| hold.granted);
-        let left = known.map(|granted| granted.until.since(asked)).unwrap_or_default();
-        if left.is_zero() {
-            // The lease has expired but its session is alive, so nothing else would remove the node.
-            self.take_away(session, &node.path).await?;
-        }
-        if left.is_zero() || !self.stands(session, &node.path).await? {
-            self.end_here(claim);
-            return Ok(Next::Anew);
-        }
-        let grant = Grant { token: node.token, tokens: 1, ttl: left };
-        Ok(Next::Stands(stands(State::Granted(grant), Watch::Hold(claim.id))))
+    if let Some(next) = blocked_by(cx, session, claim, view, position).await? {
+        return Ok(next);
     }
+    let grant = Grant { token: node.token, tokens: 1, ttl: Duration::ZERO };
+    Ok(Step::Done(claim_status(State::Granted(grant), Watch::Hold(claim.id))))
+}
 
-    /// Returns whether a node exists, using a no-op write that goes through the leader and a quorum. A read
-    /// could be answered by a partitioned server.
-    pub(crate) async fn stands(&self, session: &Session, path: &str) -> Result<bool> {
-        let mut check = session.client().new_multi_writer();
-        check.add_check_version(path, -1)?;
-        match session.try_ask(check.commit()).await? {
-            Ok(_) => Ok(true),
-            Err(MultiWriteError::OperationFailed { source: Error::NoNode, .. }) => Ok(false),
-            Err(
-                MultiWriteError::OperationFailed { source, .. } | MultiWriteError::RequestFailed { source },
-            ) => Err(source.into()),
-        }
+/// Returns what blocks a claim with `ahead` entries before it, or `None` if it can be admitted.
+async fn blocked_by(
+    cx: &Context,
+    session: &Session,
+    claim: &Claim,
+    view: &QueueView,
+    ahead: usize,
+) -> Result<Option<Step>> {
+    if let Some(rejection) = view.mode_conflict(ahead, claim.share) {
+        return Ok(Some(Step::Rejected(rejection)));
     }
-
-    pub(crate) async fn take_away(&self, session: &Session, path: &str) -> Result<bool> {
-        match session.try_ask(session.client().delete(path, None)).await? {
-            Ok(()) => Ok(true),
-            Err(Error::NoNode) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
+    if ahead >= MAX_QUEUE_LENGTH {
+        return Err(Failure::new(
+            StoreErrorKind::Full,
+            format!("the queue is full: it already has {ahead} entries"),
+        )
+        .help("reduce the number of waiters: a longer queue would exceed the server's response size limit"));
     }
+    let state = if let Some((cooldown, _)) = active_cooldown(cx, session, view).await? {
+        State::Closed(cooldown)
+    } else if admit(&view.modes(ahead), claim.share) == Verdict::Admit {
+        return Ok(None);
+    } else {
+        State::Waiting { ahead: u32::try_from(ahead).ok(), retry_after: None }
+    };
+    Ok(Some(Step::Done(claim_status(state, Watch::Turn(claim.id)))))
+}
 
-    /// Deletes all nodes of claim `id` in `view`. Returns whether any was deleted.
-    pub(crate) async fn remove(
-        &self,
-        session: &Session,
-        name: &LockName,
-        view: &View,
-        id: ClaimId,
-    ) -> Result<bool> {
-        let line = self.0.paths.line(name);
-        let mut any = false;
-        for member in view.members.iter().filter(|member| member.is(id)) {
-            any |= self.take_away(session, &format!("{line}/{}", member.node)).await?;
-        }
-        Ok(any)
+/// Records a grant that was confirmed by a write sent at `sent`.
+async fn record_grant(
+    cx: &Context,
+    claim: &Claim,
+    session: &Session,
+    node: Node,
+    sent: BootTime,
+    started: BootTime,
+) -> Result<Step> {
+    write_deferred_cooldown(cx, session, claim).await?;
+    let ttl = session.remaining_after_write(sent, started);
+    if ttl.is_zero() {
+        return Err(Failure::session_may_have_expired());
     }
+    let granted = LocalGrant { until: started.after(ttl), tenure: 1, note: claim.note.clone() };
+    if !cx.claims.grant(claim.id, granted) {
+        return Ok(Step::Retry);
+    }
+    let grant = Grant { token: node.token, tokens: 1, ttl };
+    Ok(Step::Done(claim_status(State::Granted(grant), Watch::Hold(claim.id))))
+}
 
-    /// Deletes any nodes that a waiter's expired session left behind. They must never be adopted.
-    async fn leave_behind(&self, name: &LockName, id: ClaimId) -> Result<()> {
-        let session = self.0.sessions.any().await?;
-        let view = self.look_surely(&session, name).await?;
-        if !fault!("zookeeper_adopts_any") {
-            self.remove(&session, name, &view, id).await?;
-        }
-        self.0.holds.forget(id);
-        self.0.sessions.forget(id);
-        Ok(())
+/// Repeats an existing grant with its remaining TTL.
+async fn repeat_grant(
+    cx: &Context,
+    claim: &Claim,
+    session: &Session,
+    node: &Node,
+    started: BootTime,
+) -> Result<Step> {
+    let known = cx.claims.get(claim.id).and_then(|local| local.granted);
+    let left = known.map(|granted| granted.until.since(started)).unwrap_or_default();
+    if left.is_zero() {
+        // The lease has expired but its session is alive, so nothing else would remove the node.
+        session.delete(&node.path).await?;
+    }
+    if left.is_zero() || !session.quorum_exists(&node.path).await? {
+        mark_spent(cx, claim);
+        return Ok(Step::Retry);
+    }
+    let grant = Grant { token: node.token, tokens: 1, ttl: left };
+    Ok(Step::Done(claim_status(State::Granted(grant), Watch::Hold(claim.id))))
+}
+
+/// Deletes any nodes that a waiter's expired session left behind. They must never be adopted.
+async fn delete_orphans(cx: &Context, name: &LockName, id: ClaimId) -> Result<()> {
+    let session = cx.sessions.any().await?;
+    let view = read_queue_after_write(cx, &session, name).await?;
+    if !fault!("zookeeper_adopts_any") {
+        delete_claim_nodes(cx, &session, name, &view, id).await?;
+    }
+    cx.claims.forget(id);
+    cx.sessions.forget(id);
+    Ok(())
+}
+
+/// Returns the session in which to create a claim's node. A claim that is expected to wait starts in the
+/// waiter session, which saves a write if it does wait and costs one if it does not.
+async fn initial_session(cx: &Context, claim: &Claim) -> Result<Arc<Session>> {
+    let lease_session = cx.sessions.for_claim(claim.id, claim.ttl).await?;
+    let expects_wait =
+        claim.turn != QueuePolicy::Now && cx.wait_streak.load(Ordering::Relaxed) >= MIN_WAIT_STREAK;
+    let slow = cx.slow_link.load(Ordering::Relaxed);
+    let waiter_session = (expects_wait && !slow).then(|| cx.sessions.waiter_session_if_connected()).flatten();
+    Ok(waiter_session.filter(|session| session.lifetime < lease_session.lifetime).unwrap_or(lease_session))
+}
+
+/// Grants the lock to a waiter by moving its node to the session for its TTL. The move is a write, so a
+/// lagging server cannot grant the lock after the node is gone and the next waiter holds it.
+async fn acquire_by_move(
+    cx: &Context,
+    claim: &Claim,
+    from: &Arc<Session>,
+    node: &Node,
+    started: BootTime,
+) -> Result<Step> {
+    let to = cx.sessions.for_claim(claim.id, claim.ttl).await?;
+    match move_claim(cx, claim.id, to.claim_value(claim), from, node, &to).await? {
+        Some((node, sent)) => record_grant(cx, claim, &to, node, sent, started).await,
+        None => start_over(cx, claim),
     }
 }

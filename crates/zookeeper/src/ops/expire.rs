@@ -10,66 +10,64 @@ use std::time::Duration;
 use leasehold_core::{ClaimId, TOMBSTONE_TTL, fault};
 use tokio::time::sleep;
 
-use crate::fail::Result;
-use crate::holds::Hold;
-use crate::node::is_of;
-use crate::session::Session;
-use crate::store::{Shared, ZooKeeperStore};
+use crate::conn::Session;
+use crate::error::Result;
+use crate::schema::node::is_node_of;
+use crate::state::Context;
+use crate::state::claims::LocalClaim;
 
 /// The interval between checks.
-const PAUSE: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-impl ZooKeeperStore {
-    /// Starts the background task, unless it is already running.
-    pub(crate) fn watch_over(&self) {
-        let watch = |shared: Weak<Shared>| async move {
-            loop {
-                sleep(PAUSE).await;
-                let Some(shared) = shared.upgrade() else { return };
-                Self(shared).take_lapsed().await;
-            }
-        };
-        self.0.lapses.get_or_init(|| tokio::spawn(watch(Arc::downgrade(&self.0))).abort_handle());
-    }
-
-    async fn take_lapsed(&self) {
-        if fault!("zookeeper_nothing_lapses") {
-            return;
+/// Starts the background task, unless it is already running.
+pub(crate) fn start_expiry_task(cx: &Arc<Context>) {
+    let task = |weak: Weak<Context>| async move {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            let Some(cx) = weak.upgrade() else { return };
+            remove_expired(&cx).await;
         }
-        for (id, hold) in self.0.holds.lapsed(self.0.clock.now()) {
-            // A failed deletion is retried in the next round.
-            drop(self.take_one(id, hold).await);
-        }
-    }
+    };
+    cx.expiry_task.get_or_init(|| tokio::spawn(task(Arc::downgrade(cx))).abort_handle());
+}
 
-    async fn take_one(&self, id: ClaimId, hold: Hold) -> Result<()> {
-        let Hold { session: last, from, node, granted, sent, line, .. } = hold;
-        let life = last.life;
-        let lives = |session: &Arc<Session>| !session.has_ended();
-        // If the outcome of a move is unknown, the node may still belong to the previous session.
-        if let Some(session) = Some(last).filter(lives).or(from.filter(lives)) {
-            if let Some(node) = &node {
-                self.take_away(&session, &node.path).await?;
-            } else if sent {
-                // The response was lost. Find the node by id, after a write that ensures the server is up to
-                // date.
-                self.stands(&session, self.0.paths.root()).await?;
-                for node in self.children(&session, &line).await? {
-                    if is_of(&node, id) {
-                        self.take_away(&session, &format!("{line}/{node}")).await?;
-                    }
+async fn remove_expired(cx: &Context) {
+    if fault!("zookeeper_nothing_lapses") {
+        return;
+    }
+    for (id, local) in cx.claims.expired(cx.clock.now()) {
+        // A failed deletion is retried in the next round.
+        drop(remove_claim(cx, id, local).await);
+    }
+}
+
+async fn remove_claim(cx: &Context, id: ClaimId, local: LocalClaim) -> Result<()> {
+    let LocalClaim { session: last, from, node, granted, sent, queue, .. } = local;
+    let lifetime = last.lifetime;
+    let is_alive = |session: &Arc<Session>| !session.has_ended();
+    // If the outcome of a move is unknown, the node may still belong to the previous session.
+    if let Some(session) = Some(last).filter(is_alive).or(from.filter(is_alive)) {
+        if let Some(node) = &node {
+            session.delete(&node.path).await?;
+        } else if sent {
+            // The response was lost. Find the node by id, after a write that ensures the server is up to
+            // date.
+            session.quorum_exists(cx.paths.root()).await?;
+            for node in session.children(&queue).await? {
+                if is_node_of(&node, id) {
+                    session.delete(&format!("{queue}/{node}")).await?;
                 }
             }
         }
-        if self.0.holds.lapsing(id).is_none() {
-            // The lease lived on in another process, and this client has taken it back.
-            return Ok(());
-        }
-        if granted.is_some() {
-            self.0.holds.end(id, self.0.clock.now(), life + TOMBSTONE_TTL);
-        }
-        self.0.holds.lapse_done(id);
-        self.0.sessions.forget(id);
-        Ok(())
     }
+    if cx.claims.expiring(id).is_none() {
+        // The lease lived on in another process, and this client has taken it back.
+        return Ok(());
+    }
+    if granted.is_some() {
+        cx.claims.end(id, cx.clock.now(), lifetime + TOMBSTONE_TTL);
+    }
+    cx.claims.finish_expiry(id);
+    cx.sessions.forget(id);
+    Ok(())
 }

@@ -8,207 +8,236 @@ use leasehold_core::{
 };
 use zookeeper_client::{CreateMode, Error, MultiWriteError};
 
-use crate::fail::{Fail, Result};
-use crate::holds::Hold;
-use crate::line::{Shut, View};
-use crate::session::Session;
-use crate::store::ZooKeeperStore;
-use crate::value::Value;
+use crate::conn::Session;
+use crate::error::{Failure, Result};
+use crate::ops::cooldown::delete_with_deferred;
+use crate::ops::inspect::foreign_position;
+use crate::schema::value::ClaimValue;
+use crate::state::Context;
+use crate::state::claims::LocalClaim;
+use crate::state::cooldown::{CooldownEntry, server_time};
+use crate::state::queue::{QueueView, read_queue, read_queue_after_write, read_queue_synced};
 
-const ROUNDS: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 /// How long beyond its TTL this client remembers a released id.
-const REMEMBERED: Duration = Duration::from_secs(60);
-/// The age in milliseconds after which tombstones are deleted. Each sweep checks `SWEPT` of them.
-const SIGNS_KEPT: i64 = 3_600_000;
-const SWEPT: usize = 16;
+const ENDED_ID_TTL: Duration = Duration::from_secs(60);
+/// The age in milliseconds after which tombstones are deleted. Each sweep checks `SWEEP_SIZE` of them.
+const TOMBSTONE_RETENTION_MS: i64 = 3_600_000;
+const SWEEP_SIZE: usize = 16;
 
-impl ZooKeeperStore {
-    pub(crate) async fn end(&self, name: &LockName, id: ClaimId, leave: &ReleaseMode) -> Result<Release> {
-        let hold = self.0.holds.get(id);
-        let known = hold.as_ref().is_some_and(|hold| hold.node.is_some() && !hold.session.has_ended());
-        // Prefer the claim's own session. It orders requests, so no earlier request of the claim can take
-        // effect later.
-        let session = match &hold {
-            Some(hold) if !hold.session.has_ended() => hold.session.clone(),
-            _ => self.0.sessions.any().await?,
+pub(crate) async fn release_claim(
+    cx: &Context,
+    name: &LockName,
+    id: ClaimId,
+    release_mode: &ReleaseMode,
+) -> Result<Release> {
+    let local = cx.claims.get(id);
+    let known = local.as_ref().is_some_and(|local| local.node.is_some() && !local.session.has_ended());
+    // Prefer the claim's own session. It orders requests, so no earlier request of the claim can take
+    // effect later.
+    let session = match &local {
+        Some(local) if !local.session.has_ended() => local.session.clone(),
+        _ => cx.sessions.any().await?,
+    };
+    let ttl = session.lifetime.max(TOMBSTONE_TTL);
+    cx.claims.end(id, cx.clock.now(), ttl + ENDED_ID_TTL);
+    let ended = match local {
+        Some(LocalClaim { node: Some(node), granted, has_deferred, .. }) if known => {
+            let held = granted.is_some();
+            let deferred = has_deferred.then(|| cx.paths.deferred_cooldown(name, id));
+            let deleted =
+                release_node(cx, &session, name, &node.path, deferred.as_deref(), held, release_mode).await?;
+            outcome_of(deleted, held)
+        }
+        local => release_by_lookup(cx, &session, name, id, local.is_some(), release_mode).await?,
+    };
+    cx.sessions.forget(id);
+    Ok(ended)
+}
+
+/// Releases a claim whose node must be looked up, because another client submitted it or its response was
+/// lost.
+async fn release_by_lookup(
+    cx: &Context,
+    session: &Session,
+    name: &LockName,
+    id: ClaimId,
+    ours: bool,
+    release_mode: &ReleaseMode,
+) -> Result<Release> {
+    if !ours && !fault!("zookeeper_no_tombstone") {
+        // Write the tombstone before reading, so that a claim in flight either sees it or is seen.
+        write_tombstone(cx, session, id).await?;
+    }
+    let view = read_queue_after_write(cx, session, name).await?;
+    let position = match view.position_of(id) {
+        None if !ours => foreign_position(cx, session, name, &view, id).await?,
+        position => position,
+    };
+    let Some(position) = position else { return Ok(Release::NotHeld) };
+    let held = !view.has_cooldown_node()
+        && admit(&view.modes(position), view.entries[position].mode) == Verdict::Admit;
+    let path = format!("{}/{}", cx.paths.queue(name), view.entries[position].node);
+    let deferred = cx.paths.deferred_cooldown(name, id);
+    let has_deferred = session.call(session.client().check_stat(&deferred)).await?.is_some();
+    let deleted =
+        release_node(cx, session, name, &path, has_deferred.then_some(&*deferred), held, release_mode)
+            .await?;
+    // Delete any duplicates created by retries after a lost response.
+    let rest =
+        QueueView { entries: view.entries.iter().skip(position + 1).cloned().collect(), ..view.clone() };
+    delete_claim_nodes(cx, session, name, &rest, id).await?;
+    Ok(outcome_of(deleted, held))
+}
+
+/// Deletes a node and its deferred cooldown. If a holder asks for a cooldown, starts it in the same
+/// operation.
+async fn release_node(
+    cx: &Context,
+    session: &Session,
+    name: &LockName,
+    path: &str,
+    deferred: Option<&str>,
+    held: bool,
+    release_mode: &ReleaseMode,
+) -> Result<bool> {
+    match release_mode {
+        ReleaseMode::Closed { lasting, note } if held && !lasting.is_zero() => {
+            release_with_cooldown(cx, session, name, path, deferred, *lasting, note).await
+        }
+        ReleaseMode::Open | ReleaseMode::Closed { .. } => {
+            release_without_cooldown(session, path, deferred).await
+        }
+    }
+}
+
+async fn release_without_cooldown(session: &Session, path: &str, deferred: Option<&str>) -> Result<bool> {
+    match deferred {
+        Some(deferred) => delete_with_deferred(session, path, deferred).await,
+        None => session.delete(path).await,
+    }
+}
+
+async fn release_with_cooldown(
+    cx: &Context,
+    session: &Session,
+    name: &LockName,
+    path: &str,
+    deferred: Option<&str>,
+    lasting: Duration,
+    note: &Note,
+) -> Result<bool> {
+    let mut deferred = deferred;
+    let cooldown_path = cx.paths.cooldown(name);
+    for _ in 0..MAX_ATTEMPTS {
+        let Some((data, _)) = session.read(path).await? else { return Ok(false) };
+        let by = ClaimValue::parse(&data).map_or_else(Owner::default, |value| value.owner);
+        let view = read_queue(cx, session, name).await?;
+        let remaining = match &view.cooldown {
+            Some(cooldown) => cooldown.remaining(server_time(cx, session).await?),
+            None => None,
         };
-        let ttl = session.life.max(TOMBSTONE_TTL);
-        self.0.holds.end(id, self.0.clock.now(), ttl + REMEMBERED);
-        let ended = match hold {
-            Some(Hold { node: Some(node), granted, leaves, .. }) if known => {
-                let held = granted.is_some();
-                let left = leaves.then(|| self.0.paths.after(name, id));
-                let gone = self.go(&session, name, &node.path, left.as_deref(), held, leave).await?;
-                match (gone, held) {
-                    (false, _) => Release::NotHeld,
-                    (true, true) => Release::Released,
-                    (true, false) => Release::Withdrawn,
-                }
-            }
-            hold => self.end_found(&session, name, id, hold.is_some(), leave).await?,
-        };
-        self.0.sessions.forget(id);
-        Ok(ended)
-    }
-
-    /// Releases a claim whose node must be looked up, because another client submitted it or its response was
-    /// lost.
-    async fn end_found(
-        &self,
-        session: &Session,
-        name: &LockName,
-        id: ClaimId,
-        ours: bool,
-        leave: &ReleaseMode,
-    ) -> Result<Release> {
-        if !ours && !fault!("zookeeper_no_tombstone") {
-            // Write the tombstone before reading, so that a claim in flight either sees it or is seen.
-            self.sign(session, id).await?;
+        if remaining.is_some_and(|remaining| remaining.left >= lasting) {
+            // A shorter cooldown must not replace a longer one.
+            return release_without_cooldown(session, path, deferred).await;
         }
-        let view = self.look_surely(session, name).await?;
-        let place = match view.place_of(id) {
-            None if !ours => self.place_of_stranger(session, name, &view, id).await?,
-            place => place,
-        };
-        let Some(place) = place else { return Ok(Release::NotHeld) };
-        let held = !view.is_shut() && admit(&view.shares(place), view.members[place].share) == Verdict::Admit;
-        let path = format!("{}/{}", self.0.paths.line(name), view.members[place].node);
-        let left = self.0.paths.after(name, id);
-        let leaves = session.ask(session.client().check_stat(&left)).await?.is_some();
-        let gone = self.go(session, name, &path, leaves.then_some(&*left), held, leave).await?;
-        // Delete any duplicates created by retries after a lost response.
-        let rest = View { members: view.members.iter().skip(place + 1).cloned().collect(), ..view.clone() };
-        self.remove(session, name, &rest, id).await?;
-        Ok(match (gone, held) {
-            (false, _) => Release::NotHeld,
-            (true, true) => Release::Released,
-            (true, false) => Release::Withdrawn,
-        })
-    }
-
-    /// Deletes a node and its deferred cooldown. If a holder asks for a cooldown, starts it in the same
-    /// operation.
-    async fn go(
-        &self,
-        session: &Session,
-        name: &LockName,
-        path: &str,
-        left: Option<&str>,
-        held: bool,
-        leave: &ReleaseMode,
-    ) -> Result<bool> {
-        match leave {
-            ReleaseMode::Closed { lasting, note } if held && !lasting.is_zero() => {
-                self.go_and_shut(session, name, path, left, *lasting, note).await
+        let data = CooldownEntry::encode(lasting, &by, note);
+        let persistent = CreateMode::Persistent.with_acls(session.acls());
+        let mut multi = session.client().new_multi_writer();
+        match &view.cooldown {
+            Some(cooldown) => multi.add_set_data(&cooldown_path, &data, Some(cooldown.version))?,
+            None => multi.add_create(&cooldown_path, &data, &persistent)?,
+        }
+        multi.add_delete(path, None)?;
+        if let Some(deferred) = deferred {
+            multi.add_delete(deferred, None)?;
+        }
+        match session.try_call(multi.commit()).await? {
+            Ok(_) => return Ok(true),
+            Err(MultiWriteError::OperationFailed { index: 0, source: Error::NoNode })
+                if view.cooldown.is_none() =>
+            {
+                session.call(session.client().mkdir(&cx.paths.cooldowns(), &persistent)).await?;
             }
-            ReleaseMode::Open | ReleaseMode::Closed { .. } => self.go_openly(session, path, left).await,
+            // The deferred cooldown node does not exist.
+            Err(MultiWriteError::OperationFailed { index: 2, source: Error::NoNode }) => deferred = None,
+            // Another client changed the cooldown or deleted the lease, so retry.
+            Err(MultiWriteError::OperationFailed { .. }) => {}
+            Err(MultiWriteError::RequestFailed { source }) => return Err(source.into()),
         }
     }
+    Err(Failure::new(StoreErrorKind::Unavailable, "the cooldown changed on every attempt to set it"))
+}
 
-    async fn go_openly(&self, session: &Session, path: &str, left: Option<&str>) -> Result<bool> {
-        match left {
-            Some(left) => self.take_all_away(session, path, left).await,
-            None => self.take_away(session, path).await,
+/// Deletes the cooldown nodes that `by` started. Waiters watch those nodes.
+pub(crate) async fn end_cooldowns(cx: &Context, name: &LockName, by: &Owner) -> Result<bool> {
+    let session = cx.sessions.any().await?;
+    let mut ended = false;
+    for _ in 0..MAX_ATTEMPTS {
+        let view = read_queue_synced(cx, &session, name).await?;
+        if !view.has_cooldown_node() {
+            return Ok(ended);
+        }
+        let now = server_time(cx, &session).await?;
+        let mut changed = false;
+        for cooldown in view.cooldown.iter().chain(&view.deferred) {
+            if cooldown.remaining(now).is_none_or(|remaining| remaining.by.id() != by.id()) {
+                continue;
+            }
+            match session.try_call(session.client().delete(&cooldown.path, Some(cooldown.version))).await? {
+                Ok(()) => ended = true,
+                Err(Error::NoNode) => {}
+                Err(Error::BadVersion) => changed = true,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if !changed {
+            return Ok(ended);
         }
     }
+    Err(Failure::new(StoreErrorKind::Unavailable, "the cooldown changed on every attempt to end it"))
+}
 
-    async fn go_and_shut(
-        &self,
-        session: &Session,
-        name: &LockName,
-        path: &str,
-        left: Option<&str>,
-        lasting: Duration,
-        note: &Note,
-    ) -> Result<bool> {
-        let mut left = left;
-        let at = self.0.paths.shut(name);
-        for _ in 0..ROUNDS {
-            let Some((data, _)) = session.read(path).await? else { return Ok(false) };
-            let by = Value::parse(&data).map_or_else(Owner::default, |value| value.owner);
-            let view = self.look(session, name).await?;
-            let closure = match &view.shut {
-                Some(shut) => shut.closure(self.server_time(session).await?),
-                None => None,
-            };
-            if closure.is_some_and(|closure| closure.left >= lasting) {
-                // A shorter cooldown must not replace a longer one.
-                return self.go_openly(session, path, left).await;
-            }
-            let data = Shut::data(lasting, &by, note);
-            let stays = CreateMode::Persistent.with_acls(session.acls());
-            let mut step = session.client().new_multi_writer();
-            match &view.shut {
-                Some(shut) => step.add_set_data(&at, &data, Some(shut.version))?,
-                None => step.add_create(&at, &data, &stays)?,
-            }
-            step.add_delete(path, None)?;
-            if let Some(left) = left {
-                step.add_delete(left, None)?;
-            }
-            match session.try_ask(step.commit()).await? {
-                Ok(_) => return Ok(true),
-                Err(MultiWriteError::OperationFailed { index: 0, source: Error::NoNode })
-                    if view.shut.is_none() =>
-                {
-                    session.ask(session.client().mkdir(&self.0.paths.shuts(), &stays)).await?;
-                }
-                // The deferred cooldown node does not exist.
-                Err(MultiWriteError::OperationFailed { index: 2, source: Error::NoNode }) => left = None,
-                // Another client changed the cooldown or deleted the lease, so retry.
-                Err(MultiWriteError::OperationFailed { .. }) => {}
-                Err(MultiWriteError::RequestFailed { source }) => return Err(source.into()),
-            }
+/// Writes a tombstone for `id` and deletes some old ones.
+async fn write_tombstone(cx: &Context, session: &Session, id: ClaimId) -> Result<()> {
+    let now = match session.try_create(&cx.paths.tombstone(id), b"").await? {
+        Ok(stat) => stat.ctime,
+        Err(Error::NodeExists) => return Ok(()),
+        Err(error) => return Err(error.into()),
+    };
+    let all = cx.paths.tombstones();
+    let tombstones = session.call(session.client().list_children(&all)).await?;
+    let from = fastrand::usize(..tombstones.len().max(1));
+    for tombstone in tombstones.iter().cycle().skip(from).take(SWEEP_SIZE.min(tombstones.len())) {
+        let path = format!("{all}/{tombstone}");
+        let Some(stat) = session.call(session.client().check_stat(&path)).await? else { continue };
+        if now.saturating_sub(stat.ctime) > TOMBSTONE_RETENTION_MS {
+            session.delete(&path).await?;
         }
-        Err(Fail::new(StoreErrorKind::Unavailable, "the cooldown changed on every attempt to set it"))
     }
+    Ok(())
+}
 
-    /// Deletes the cooldown nodes that `by` started. Waiters watch those nodes.
-    pub(crate) async fn end_cooldowns(&self, name: &LockName, by: &Owner) -> Result<bool> {
-        let session = self.0.sessions.any().await?;
-        let mut ended = false;
-        for _ in 0..ROUNDS {
-            let view = self.look_anew(&session, name).await?;
-            if !view.is_shut() {
-                return Ok(ended);
-            }
-            let now = self.server_time(&session).await?;
-            let mut changed = false;
-            for shut in view.shut.iter().chain(&view.left) {
-                if shut.closure(now).is_none_or(|closure| closure.by.id() != by.id()) {
-                    continue;
-                }
-                match session.try_ask(session.client().delete(shut.path(), Some(shut.version))).await? {
-                    Ok(()) => ended = true,
-                    Err(Error::NoNode) => {}
-                    Err(Error::BadVersion) => changed = true,
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            if !changed {
-                return Ok(ended);
-            }
-        }
-        Err(Fail::new(StoreErrorKind::Unavailable, "the cooldown changed on every attempt to end it"))
+/// Deletes all nodes of claim `id` in `view`. Returns whether any was deleted.
+pub(crate) async fn delete_claim_nodes(
+    cx: &Context,
+    session: &Session,
+    name: &LockName,
+    view: &QueueView,
+    id: ClaimId,
+) -> Result<bool> {
+    let queue = cx.paths.queue(name);
+    let mut any = false;
+    for entry in view.entries.iter().filter(|entry| entry.belongs_to(id)) {
+        any |= session.delete(&format!("{queue}/{}", entry.node)).await?;
     }
+    Ok(any)
+}
 
-    /// Writes a tombstone for `id` and deletes some old ones.
-    async fn sign(&self, session: &Session, id: ClaimId) -> Result<()> {
-        let now = match self.try_create(session, &self.0.paths.spent(id), b"").await? {
-            Ok(stat) => stat.ctime,
-            Err(Error::NodeExists) => return Ok(()),
-            Err(error) => return Err(error.into()),
-        };
-        let all = self.0.paths.spents();
-        let signs = session.ask(session.client().list_children(&all)).await?;
-        let from = fastrand::usize(..signs.len().max(1));
-        for sign in signs.iter().cycle().skip(from).take(SWEPT.min(signs.len())) {
-            let path = format!("{all}/{sign}");
-            let Some(stat) = session.ask(session.client().check_stat(&path)).await? else { continue };
-            if now.saturating_sub(stat.ctime) > SIGNS_KEPT {
-                self.take_away(session, &path).await?;
-            }
-        }
-        Ok(())
+fn outcome_of(deleted: bool, held: bool) -> Release {
+    match (deleted, held) {
+        (false, _) => Release::NotHeld,
+        (true, true) => Release::Released,
+        (true, false) => Release::Withdrawn,
     }
 }

@@ -1,150 +1,146 @@
 //! Renewals: a write proves that the lease's node exists, and gives a lower bound on the session's remaining
 //! time.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
     BootTime, LockDelay, Op, Renew, Renewal, Result as StoreResult, StoreErrorKind, TOMBSTONE_TTL, Tenure,
     Verdict, admit, fault,
 };
-use zookeeper_client::Error;
 
-use crate::fail::{Fail, Result};
-use crate::holds::{Granted, Hold, Node};
-use crate::line::token_of;
-use crate::session::Session;
-use crate::store::ZooKeeperStore;
-use crate::value::Value;
+use crate::conn::Session;
+use crate::error::{Failure, Result};
+use crate::ops::cooldown::write_deferred_cooldown;
+use crate::ops::expire::start_expiry_task;
+use crate::schema::value::ClaimValue;
+use crate::state::Context;
+use crate::state::claims::{LocalClaim, LocalGrant, Node};
+use crate::state::queue::{read_queue_after_write, token_of};
+use crate::state::relocate::replace_node;
 
 /// How many times a takeover is retried when the node moves concurrently.
-const ROUNDS: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 
-impl ZooKeeperStore {
-    pub(crate) async fn renew_one(&self, renew: &Renew) -> StoreResult<Renewal> {
-        let Renew { claim, .. } = renew;
-        let renewed = self.prolong(renew).await.map_err(self.failed(Op::Renew, Some(&claim.name)))?;
-        match renewed {
-            Some(ttl) => Ok(Renewal::Kept { ttl, server_time: None }),
-            None => Ok(Renewal::Lost),
-        }
+pub(crate) async fn renew_lease(cx: &Arc<Context>, renew: &Renew) -> StoreResult<Renewal> {
+    let Renew { claim, .. } = renew;
+    let renewed = extend_lease(cx, renew).await.map_err(cx.error_for(Op::Renew, Some(&claim.name)))?;
+    match renewed {
+        Some(ttl) => Ok(Renewal::Kept { ttl, server_time: None }),
+        None => Ok(Renewal::Lost),
     }
+}
 
-    /// Renews a lease and returns its new TTL, or `None` if it is lost.
-    async fn prolong(&self, renew: &Renew) -> Result<Option<Duration>> {
-        let Renew { claim, tenure, .. } = renew;
-        let asked = self.0.clock.now();
-        let (session, node, granted) = match self.0.holds.get(claim.id) {
-            Some(Hold { session, node: Some(node), granted: Some(granted), .. }) => (session, node, granted),
-            // A waiter has no lease to renew.
-            Some(_) => return Ok(None),
-            None => return self.take_over(renew, asked, None).await,
-        };
-        if node.token != tenure.token {
+/// Renews a lease and returns its new TTL, or `None` if it is lost.
+async fn extend_lease(cx: &Arc<Context>, renew: &Renew) -> Result<Option<Duration>> {
+    let Renew { claim, tenure, .. } = renew;
+    let started = cx.clock.now();
+    let (session, node, granted) = match cx.claims.get(claim.id) {
+        Some(LocalClaim { session, node: Some(node), granted: Some(granted), .. }) => {
+            (session, node, granted)
+        }
+        // A waiter has no lease to renew.
+        Some(_) => return Ok(None),
+        None => return take_over(cx, renew, started, None).await,
+    };
+    if node.token != tenure.token {
+        return Ok(None);
+    }
+    if session.has_ended() {
+        return take_back_or_lose(cx, renew, started, &session).await;
+    }
+    if !claim.aftermath.delay.is_zero() {
+        write_deferred_cooldown(cx, &session, claim).await?;
+    }
+    let unchanged = granted.tenure == tenure.count && granted.note == tenure.note;
+    let exists = if fault!("zookeeper_renewed_by_reading") {
+        session.call(session.client().check_stat(&node.path)).await?.is_some()
+    } else if unchanged {
+        session.quorum_exists(&node.path).await?
+    } else {
+        // Update the node's data, which also proves that the node exists.
+        let Tenure { count, token: _, note } = tenure;
+        let token = Some(node.token);
+        let value = ClaimValue { tenure: *count, token, note: note.clone(), ..session.claim_value(claim) };
+        session.write(&node.path, &value.to_bytes()).await?
+    };
+    if !exists && !fault!("zookeeper_renews_what_is_gone") {
+        return take_back_or_lose(cx, renew, started, &session).await;
+    }
+    // `started` is slightly before the write was sent, so using it is conservative.
+    let ttl = session.remaining_after_write(started, started);
+    if ttl.is_zero() {
+        return Err(Failure::session_may_have_expired());
+    }
+    let (tenure, note) = (tenure.count, tenure.note.clone());
+    let kept = cx.claims.grant(claim.id, LocalGrant { until: started.after(ttl), tenure, note });
+    Ok(kept.then_some(ttl))
+}
+
+/// Handles a lease whose node is gone. Either its session expired, or another process took it over by
+/// renewing it, as a guard does while its run is stopped. In the second case, takes it back.
+async fn take_back_or_lose(
+    cx: &Arc<Context>,
+    renew: &Renew,
+    started: BootTime,
+    old: &Session,
+) -> Result<Option<Duration>> {
+    let Renew { claim, .. } = renew;
+    let taken = take_over(cx, renew, started, Some(old.id())).await?;
+    if taken.is_none() {
+        cx.claims.end(claim.id, cx.clock.now(), claim.ttl + TOMBSTONE_TTL);
+    }
+    Ok(taken)
+}
+
+/// Renews a lease that belongs to another session, by atomically moving its node to this client's
+/// session. The lease keeps its position and token, and the lock is never free in between. A node of
+/// session `excluded_session` is not taken over, because it must end with that session.
+async fn take_over(
+    cx: &Arc<Context>,
+    renew: &Renew,
+    started: BootTime,
+    excluded_session: Option<i64>,
+) -> Result<Option<Duration>> {
+    let Renew { claim, tenure, .. } = renew;
+    let session = cx.sessions.for_claim(claim.id, claim.ttl).await?;
+    let queue = cx.paths.queue(&claim.name);
+    for _ in 0..MAX_ATTEMPTS {
+        let view = read_queue_after_write(cx, &session, &claim.name).await?;
+        let Some(position) = view.position_of(claim.id) else { return Ok(None) };
+        let entry = &view.entries[position];
+        if admit(&view.modes(position), entry.mode) != Verdict::Admit {
             return Ok(None);
         }
-        if session.has_ended() {
-            return self.lost_unless_elsewhere(renew, asked, &session).await;
+        let path = format!("{queue}/{}", entry.node);
+        let Some((data, stat)) = session.read(&path).await? else { continue };
+        let Some(value) = ClaimValue::parse(&data) else { return Ok(None) };
+        let token = token_of(Some(&value), &stat)?;
+        if (token != tenure.token && !fault!("zookeeper_takes_over_whatever"))
+            || excluded_session == Some(stat.ephemeral_owner)
+        {
+            return Ok(None);
         }
-        if !claim.aftermath.delay.is_zero() {
-            self.leaves(&session, claim).await?;
-        }
-        let told = granted.tenure == tenure.count && granted.note == tenure.note;
-        let stands = if fault!("zookeeper_renewed_by_reading") {
-            session.ask(session.client().check_stat(&node.path)).await?.is_some()
-        } else if told {
-            self.stands(&session, &node.path).await?
-        } else {
-            // Update the node's data, which also proves that the node exists.
-            let Tenure { count, token: _, note } = tenure;
-            let token = Some(node.token);
-            let value = Value { tenure: *count, token, note: note.clone(), ..Value::of(claim, &session) };
-            self.write(&session, &node, &value).await?
-        };
-        if !stands && !fault!("zookeeper_renews_what_is_gone") {
-            return self.lost_unless_elsewhere(renew, asked, &session).await;
-        }
-        // `asked` is slightly before the write was sent, so using it is conservative.
-        let ttl = session.lives(asked, asked);
+        let (count, note) = (tenure.count, tenure.note.clone());
+        let kept = Some(token).filter(|_| !fault!("zookeeper_token_of_the_new_node"));
+        let ttl = session.effective_ttl(claim.ttl);
+        let value = ClaimValue { tenure: count, token: kept, ttl, note: note.clone(), ..value };
+        let sent = cx.clock.now();
+        // The node has moved again or is gone.
+        let Some(next) = replace_node(&session, &path, &value).await? else { continue };
+        let ttl = session.remaining_after_write(sent, started);
         if ttl.is_zero() {
-            return Err(Fail::out_of_time());
+            return Err(Failure::session_may_have_expired());
         }
-        let (tenure, note) = (tenure.count, tenure.note.clone());
-        let kept = self.0.holds.grant(claim.id, Granted { until: asked.after(ttl), tenure, note });
-        Ok(kept.then_some(ttl))
+        let node = Node { path: next, token };
+        let granted = LocalGrant { until: started.after(ttl), tenure: count, note };
+        let local = LocalClaim::new(session.clone(), queue, entry.mode, started);
+        let has_deferred = claim.aftermath != LockDelay::NONE;
+        let local =
+            LocalClaim { node: Some(node), granted: Some(granted), sent: true, has_deferred, ..local };
+        cx.claims.adopt(claim.id, local);
+        start_expiry_task(cx);
+        return Ok(Some(ttl));
     }
-
-    async fn write(&self, session: &Session, node: &Node, value: &Value) -> Result<bool> {
-        match session.try_ask(session.client().set_data(&node.path, &value.to_bytes(), None)).await? {
-            Ok(_) => Ok(true),
-            Err(Error::NoNode) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Handles a lease whose node is gone. Either its session expired, or another process took it over by
-    /// renewing it, as a guard does while its run is stopped. In the second case, takes it back.
-    async fn lost_unless_elsewhere(
-        &self,
-        renew: &Renew,
-        asked: BootTime,
-        old: &Session,
-    ) -> Result<Option<Duration>> {
-        let Renew { claim, .. } = renew;
-        let taken = self.take_over(renew, asked, Some(old.number())).await?;
-        if taken.is_none() {
-            self.0.holds.end(claim.id, self.0.clock.now(), claim.ttl + TOMBSTONE_TTL);
-        }
-        Ok(taken)
-    }
-
-    /// Renews a lease that belongs to another session, by atomically moving its node to this client's
-    /// session. The lease keeps its position and token, and the lock is never free in between. A node of
-    /// session `never` is not taken over, because it must end with that session.
-    async fn take_over(
-        &self,
-        renew: &Renew,
-        asked: BootTime,
-        never: Option<i64>,
-    ) -> Result<Option<Duration>> {
-        let Renew { claim, tenure, .. } = renew;
-        let session = self.0.sessions.of(claim.id, claim.ttl).await?;
-        let line = self.0.paths.line(&claim.name);
-        for _ in 0..ROUNDS {
-            let view = self.look_surely(&session, &claim.name).await?;
-            let Some(place) = view.place_of(claim.id) else { return Ok(None) };
-            let member = &view.members[place];
-            if admit(&view.shares(place), member.share) != Verdict::Admit {
-                return Ok(None);
-            }
-            let path = format!("{line}/{}", member.node);
-            let Some((data, stat)) = session.read(&path).await? else { continue };
-            let Some(value) = Value::parse(&data) else { return Ok(None) };
-            let first = token_of(Some(&value), &stat)?;
-            if (first != tenure.token && !fault!("zookeeper_takes_over_whatever"))
-                || never == Some(stat.ephemeral_owner)
-            {
-                return Ok(None);
-            }
-            let (count, note) = (tenure.count, tenure.note.clone());
-            let kept = Some(first).filter(|_| !fault!("zookeeper_token_of_the_new_node"));
-            let ttl = session.effective_ttl(claim.ttl);
-            let value = Value { tenure: count, token: kept, ttl, note: note.clone(), ..value };
-            let sent = self.0.clock.now();
-            // The node has moved again or is gone.
-            let Some(next) = self.go_over(&session, &path, &value).await? else { continue };
-            let ttl = session.lives(sent, asked);
-            if ttl.is_zero() {
-                return Err(Fail::out_of_time());
-            }
-            let node = Node { path: next, token: first };
-            let granted = Granted { until: asked.after(ttl), tenure: count, note };
-            let hold = Hold::new(session.clone(), line, member.share, asked);
-            let leaves = claim.aftermath != LockDelay::NONE;
-            let hold = Hold { node: Some(node), granted: Some(granted), sent: true, leaves, ..hold };
-            self.0.holds.adopt(claim.id, hold);
-            self.watch_over();
-            return Ok(Some(ttl));
-        }
-        Err(Fail::new(StoreErrorKind::Unavailable, "the queue changed on every attempt").unknown())
-    }
+    Err(Failure::new(StoreErrorKind::Unavailable, "the queue changed on every attempt").unknown())
 }

@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use leasehold_core::{Claim, Note, Owner, Token, words};
 
-use crate::session::Session;
-
 /// The data of a claim's node. The claim's id and lock mode are in the node's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Value {
+pub(crate) struct ClaimValue {
     /// The tenure count.
     pub(crate) tenure: u32,
     /// The token, if it can differ from the node's czxid, as it does after a move to another session.
@@ -18,17 +16,11 @@ pub(crate) struct Value {
     pub(crate) owner: Owner,
 }
 
-impl Value {
-    /// The value of a claim whose node belongs to this session.
-    pub(crate) fn of(claim: &Claim, session: &Session) -> Self {
-        let Claim { ttl, note, owner, .. } = claim;
-        Self {
-            tenure: 1,
-            token: None,
-            ttl: session.effective_ttl(*ttl),
-            note: note.clone(),
-            owner: Owner::clone(owner),
-        }
+impl ClaimValue {
+    /// Creates the value of a claim whose lease lasts `ttl`.
+    pub(crate) fn new(claim: &Claim, ttl: Duration) -> Self {
+        let Claim { note, owner, .. } = claim;
+        Self { tenure: 1, token: None, ttl, note: note.clone(), owner: Owner::clone(owner) }
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
@@ -43,8 +35,8 @@ impl Value {
 
     /// Parses a node's data. Returns `None` for third-party data, such as an empty value or an address.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
-        let told = <[String; 9]>::try_from(words::read(bytes)?).ok()?;
-        let [tenure, token, ttl, pid, host, user, program, tag, note] = told;
+        let fields = <[String; 9]>::try_from(words::read(bytes)?).ok()?;
+        let [tenure, token, ttl, pid, host, user, program, tag, note] = fields;
         let (tenure, ttl) = (tenure.parse().ok()?, Duration::from_millis(ttl.parse().ok()?));
         let token = if token.is_empty() { None } else { Some(Token::new(token.parse().ok()?)?) };
         let note = Note::parse(&note).ok()?;
@@ -58,17 +50,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_comes_back_as_it_was_and_nothing_else_is_one() {
-        let value = Value {
+    fn values_round_trip_and_foreign_data_is_rejected() {
+        let value = ClaimValue {
             tenure: 2,
             token: Token::new(77),
             ttl: Duration::from_millis(1500),
             note: Note::parse("50 % \"done\" Größe").unwrap(),
             owner: Owner { host: "h 1".to_owned(), user: String::new(), pid: 7, ..Owner::default() },
         };
-        assert_eq!(Value::parse(&value.to_bytes()), Some(value.clone()));
+        assert_eq!(ClaimValue::parse(&value.to_bytes()), Some(value.clone()));
         for foreign in [&b""[..], b"10.0.0.1", b"lh1", b"lh2 1", &value.to_bytes()[..20], b"\xff\xfe"] {
-            assert_eq!(Value::parse(foreign), None);
+            assert_eq!(ClaimValue::parse(foreign), None);
         }
     }
 }

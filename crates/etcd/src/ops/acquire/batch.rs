@@ -4,219 +4,231 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use leasehold_core::{
-    BatchResult, Claim, Error, Grant, Op, Rejection, Result as StoreResult, State, StoreErrorKind, Verdict,
-    Watch, admit, fault,
+    BatchResult, Claim, Grant, Op, Rejection, Result as StoreResult, State, StoreErrorKind, Verdict, Watch,
+    admit, fault,
 };
 
-use crate::after::still_open;
-use crate::claims::{Stating, remembered, stands};
-use crate::client::{Leased, absent, counts, created_at, none_since, puts};
-use crate::fail::{Fail, Result};
-use crate::line::{View, looks, token};
-use crate::proto::{Compare, TxnRequest};
-use crate::store::{EtcdStore, Shared};
-use crate::value::Value;
-use crate::wake::Turn;
+use crate::conn::Connection;
+use crate::conn::client::{EtcdLease, is_confirmed};
+use crate::conn::proto::{Compare, TxnRequest};
+use crate::conn::txn::{absent, created_at, none_created_after, put};
+use crate::error::{Failure, Result};
+use crate::ops::acquire::{ClaimRequest, claim_status, record_grant};
+use crate::ops::confirm::{confirmed_ttl, refresh_and_confirm};
+use crate::ops::cooldown::{no_new_cooldown, prepare_deferred_cooldowns, revoke_deferred_leases};
+use crate::schema::value::ClaimValue;
+use crate::state::Context;
+use crate::state::queue::{QueueView, active_cooldown, read_queue_ops, token_from_revision};
+use crate::state::tombstones::tombstone_ttl;
+use crate::state::waiters::Waiter;
 
-const ROUNDS: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 /// The maximum number of locks. Each needs two reads, two conditions and two writes, and by default etcd
 /// allows 128 of each.
-const MOST: usize = 64;
+const MAX_LOCKS: usize = 64;
 
 /// The state of one claim before the write.
-enum Stage {
+enum Plan {
     /// The claim already holds the lock.
-    Holds { created: i64, left: Duration },
+    Held { created: i64, left: Duration },
     /// The claim is queued and can be admitted.
-    Stands { created: i64 },
+    Queued { created: i64 },
     /// The claim is not queued and can be admitted.
     Free,
 }
 
-impl EtcdStore {
-    pub(crate) async fn stand_all(&self, claims: &[Claim]) -> StoreResult<BatchResult> {
-        let mut names = HashSet::new();
-        if let Some(twice) = claims.iter().find(|claim| !names.insert(&claim.name)) {
-            return Err(Rejection::NamedTwice.into_error(&self.0.settings.label, twice));
-        }
-        if claims.is_empty() {
-            return Ok(BatchResult::All(Vec::new()));
-        }
-        if claims.len() > MOST {
-            let what = format!("claiming more than {MOST} names in one step");
-            return Err(leasehold_core::Unsupported::new(what).help("claim fewer names at once").into());
-        }
-        let fails = self.failed(Op::Claim, None);
-        for _ in 0..ROUNDS {
-            if let Some(together) = self.round(claims).await? {
-                return Ok(together);
-            }
-        }
-        Err(fails(Fail::new(StoreErrorKind::Unavailable, "the queues changed on every attempt")))
+pub(crate) async fn submit_batch(cx: &Context, claims: &[Claim]) -> StoreResult<BatchResult> {
+    let mut names = HashSet::new();
+    if let Some(duplicate) = claims.iter().find(|claim| !names.insert(&claim.name)) {
+        return Err(Rejection::NamedTwice.into_error(&cx.settings.label, duplicate));
     }
-
-    /// Makes one attempt. Returns `None` if a queue changed concurrently.
-    async fn round(&self, claims: &[Claim]) -> StoreResult<Option<BatchResult>> {
-        let fails = self.failed(Op::Claim, None);
-        let ons: Vec<Stating<'_>> = claims.iter().map(|claim| Stating::new(self, claim)).collect();
-        let success = ons.iter().flat_map(|on| looks(&on.keys, &on.own.spent)).collect();
-        let read = self.0.link.txn(TxnRequest { success, ..TxnRequest::default() }).await;
-        let mut done = read.map_err(&fails)?;
-        let (mut stages, mut open) = (Vec::new(), Vec::new());
-        for (index, on) in ons.iter().enumerate() {
-            let view = View::parse(&on.keys, &mut done).map_err(&fails)?;
-            match self.stage(on, &view).await.map_err(&fails)? {
-                Ok(Ok(stage)) => {
-                    open.push(still_open(&on.keys, &view));
-                    stages.push((stage, view.revision));
-                }
-                Ok(Err(state)) => {
-                    let (watch, claim) = (Watch::Turn(on.claim.id), on.claim);
-                    let ahead = view.members.len();
-                    self.0.wakes.expect(&on.keys.line, claim.id, Turn::new(&view, None, ahead, claim.share));
-                    return Ok(Some(BatchResult::None { index, standing: stands(state, watch) }));
-                }
-                Err(overruled) => return Err(self.overrules(overruled, on.claim)),
-            }
-        }
-        self.write(&ons, &stages, &open).await.map_err(&fails)
+    if claims.is_empty() {
+        return Ok(BatchResult::All(Vec::new()));
     }
-
-    fn overrules(&self, overruled: Rejection, claim: &Claim) -> Error {
-        overruled.into_error(&self.0.settings.label, claim)
+    if claims.len() > MAX_LOCKS {
+        let feature = format!("claiming more than {MAX_LOCKS} names in one step");
+        return Err(leasehold_core::Unsupported::new(feature).help("claim fewer names at once").into());
     }
-
-    /// Returns the state of one claim, or the reason why it cannot be granted now.
-    async fn stage(&self, on: &Stating<'_>, view: &View) -> Result<Result<Result<Stage, State>, Rejection>> {
-        let Stating { claim, own, .. } = on;
-        let (ahead, stage) = match view.mine(own, claim.id)? {
-            Some((_, member, value)) if value.holds() => {
-                let known = self.0.holds.granted(claim.id).map(|granted| granted.until.since(on.asked));
-                let left = match known.filter(|left| !left.is_zero()) {
-                    None => self.remains(own, member.lease, member.created).await?,
-                    left => left,
-                };
-                let Some(left) = left else { return Ok(Ok(Err(State::Spent))) };
-                return Ok(Ok(Ok(Stage::Holds { created: member.created, left })));
-            }
-            Some((index, member, value)) => {
-                if value.share != claim.share {
-                    return Ok(Err(Rejection::OtherShare { stands: value.share }));
-                }
-                (index, Stage::Stands { created: member.created })
-            }
-            None if view.spent => return Ok(Ok(Err(State::Spent))),
-            None => (view.members.len(), Stage::Free),
-        };
-        if let Some(overruled) = view.disagrees(ahead, claim.share) {
-            return Ok(Err(overruled));
+    let to_error = cx.error_for(Op::Claim, None);
+    for _ in 0..MAX_ATTEMPTS {
+        if let Some(result) = try_batch(cx, claims).await? {
+            return Ok(result);
         }
-        if let Some(closure) = self.closure(view).await? {
-            return Ok(Ok(Err(State::Closed(closure))));
-        }
-        if admit(&view.shares(ahead), claim.share) != Verdict::Admit {
-            let ahead = u32::try_from(ahead).ok();
-            return Ok(Ok(Err(State::Waiting { ahead, retry_after: None })));
-        }
-        Ok(Ok(Ok(stage)))
     }
+    Err(to_error(Failure::new(StoreErrorKind::Unavailable, "the queues changed on every attempt")))
+}
 
-    async fn write(
-        &self,
-        ons: &[Stating<'_>],
-        stages: &[(Stage, i64)],
-        open: &[Vec<Compare>],
-    ) -> Result<Option<BatchResult>> {
-        let Shared { link, holds, spent, clock, .. } = &*self.0;
-        let fresh = |stage: &Stage| !matches!(stage, Stage::Holds { .. });
-        let grants = ons.iter().zip(stages).map(|(on, (stage, _))| async move {
-            if !fresh(stage) {
-                return Ok(None);
+/// Makes one attempt. Returns `None` if a queue changed concurrently.
+async fn try_batch(cx: &Context, claims: &[Claim]) -> StoreResult<Option<BatchResult>> {
+    let to_error = cx.error_for(Op::Claim, None);
+    let requests: Vec<ClaimRequest<'_>> = claims.iter().map(|claim| ClaimRequest::new(cx, claim)).collect();
+    let success =
+        requests.iter().flat_map(|request| read_queue_ops(&request.keys, &request.own.tombstone)).collect();
+    let read = cx.conn.txn(TxnRequest { success, ..TxnRequest::default() }).await;
+    let mut result = read.map_err(&to_error)?;
+    let (mut plans, mut guards) = (Vec::new(), Vec::new());
+    for (index, request) in requests.iter().enumerate() {
+        let view = QueueView::parse(&request.keys, &mut result).map_err(&to_error)?;
+        match plan_claim(cx, request, &view).await.map_err(&to_error)? {
+            Ok(Ok(plan)) => {
+                guards.push(no_new_cooldown(&request.keys, &view));
+                plans.push((plan, view.revision));
             }
-            holds.note(on.claim.id, |hold| hold.lease = true);
-            link.grant(on.own.lease, on.claim.ttl).await.map(Some)
-        });
-        let grants = futures_util::future::join_all(grants).await.into_iter().collect::<Result<Vec<_>>>()?;
-        let longest = ons.iter().map(|on| on.claim.ttl).max().unwrap_or_default();
-        let mark = spent.lease(link, clock, remembered(longest)).await?;
-        let (mut compare, mut success) = (Vec::new(), Vec::new());
-        for (((on, (stage, revision)), granted), open) in ons.iter().zip(stages).zip(&grants).zip(open) {
-            let Stating { claim, keys, own, .. } = on;
-            match stage {
-                Stage::Holds { created, .. } => {
-                    compare.push(created_at(&own.key, *created));
-                    continue;
-                }
-                Stage::Stands { created } => {
-                    compare.extend([created_at(&own.key, *created), absent(&own.spent)]);
-                    compare.extend(open.clone());
-                }
-                // The view had neither this claim's key nor a cooldown, and no key has been created since.
-                Stage::Free => {
-                    compare.extend([absent(&own.spent), none_since(&keys.line, &keys.end, *revision)]);
-                    // The condition above already covers the first one in `open`.
-                    compare.extend(open.iter().skip(1).cloned());
-                }
+            Ok(Err(state)) => {
+                let (watch, claim) = (Watch::Turn(request.claim.id), request.claim);
+                let ahead = view.entries.len();
+                cx.waiters.register(
+                    &request.keys.queue,
+                    claim.id,
+                    Waiter::new(&view, None, ahead, claim.share),
+                );
+                return Ok(Some(BatchResult::None { index, standing: claim_status(state, watch) }));
             }
-            let value = Value::waiting(claim).granted().to_bytes();
-            success.extend([puts(&own.key, value, own.lease), puts(&own.spent, Vec::new(), mark)]);
-            let ttl = granted.map_or(claim.ttl, |leased: Leased| leased.ttl);
-            success.extend(self.leaves(claim, keys, own, own.lease, ttl).await?.puts);
+            Err(rejection) => return Err(rejection.into_error(&cx.settings.label, request.claim)),
         }
-        let txn = TxnRequest { compare, success, ..TxnRequest::default() };
-        let Some(done) = spent.txn(link, txn).await? else { return Ok(None) };
-        if !done.succeeded {
-            for (on, (stage, _)) in ons.iter().zip(stages) {
-                if fresh(stage) && !fault!("etcd_lease_stays") {
-                    link.revoke(on.own.lease).await?;
-                    self.revoke_after(&on.own, on.claim.id).await?;
-                }
+    }
+    commit_batch(cx, &requests, &plans, &guards).await.map_err(&to_error)
+}
+
+/// Returns the state of one claim, or the reason why it cannot be granted now.
+async fn plan_claim(
+    cx: &Context,
+    request: &ClaimRequest<'_>,
+    view: &QueueView,
+) -> Result<Result<Result<Plan, State>, Rejection>> {
+    let ClaimRequest { claim, own, .. } = request;
+    let (ahead, plan) = match view.find_claim(own, claim.id)? {
+        Some((_, entry, value)) if value.is_granted() => {
+            let known = cx.claims.granted(claim.id).map(|granted| granted.until.since(request.started));
+            let left = match known.filter(|left| !left.is_zero()) {
+                None => confirmed_ttl(&cx.conn, own, entry.lease, entry.created).await?,
+                left => left,
+            };
+            let Some(left) = left else { return Ok(Ok(Err(State::Spent))) };
+            return Ok(Ok(Ok(Plan::Held { created: entry.created, left })));
+        }
+        Some((index, entry, value)) => {
+            if value.mode != claim.share {
+                return Ok(Err(Rejection::OtherShare { stands: value.mode }));
             }
+            (index, Plan::Queued { created: entry.created })
+        }
+        None if view.has_tombstone => return Ok(Ok(Err(State::Spent))),
+        None => (view.entries.len(), Plan::Free),
+    };
+    if let Some(rejection) = view.mode_conflict(ahead, claim.share) {
+        return Ok(Err(rejection));
+    }
+    if let Some(cooldown) = active_cooldown(&cx.conn, view).await? {
+        return Ok(Ok(Err(State::Closed(cooldown))));
+    }
+    if admit(&view.modes(ahead), claim.share) != Verdict::Admit {
+        let ahead = u32::try_from(ahead).ok();
+        return Ok(Ok(Err(State::Waiting { ahead, retry_after: None })));
+    }
+    Ok(Ok(Ok(plan)))
+}
+
+async fn commit_batch(
+    cx: &Context,
+    requests: &[ClaimRequest<'_>],
+    plans: &[(Plan, i64)],
+    guards: &[Vec<Compare>],
+) -> Result<Option<BatchResult>> {
+    let Context { conn, claims, tombstones, clock, .. } = cx;
+    let is_new = |plan: &Plan| !matches!(plan, Plan::Held { .. });
+    let grants = requests.iter().zip(plans).map(|(request, (plan, _))| async move {
+        if !is_new(plan) {
             return Ok(None);
         }
-        let mut standings = Vec::new();
-        for ((on, (stage, _)), granted) in ons.iter().zip(stages).zip(grants) {
-            let claim = on.claim;
-            let grant = match (stage, granted) {
-                (Stage::Holds { created, left }, _) => {
-                    let Some(token) = token(*created) else {
-                        return Err(Fail::garbled("a revision is not a valid token"));
-                    };
-                    Grant { token, tokens: 1, ttl: *left }
-                }
-                (Stage::Stands { created }, Some(leased)) => {
-                    let Some(ttl) = self.lasts(on, leased, *created, done.term).await? else {
-                        return Ok(None);
-                    };
-                    link.revoke(on.own.place).await?;
-                    let grant = self.granted(on, *created, ttl, true, Value::waiting(claim).granted())?;
-                    // The grant already has a lease with the full TTL.
-                    holds.note(claim.id, |hold| hold.granted.iter_mut().for_each(|got| got.short = false));
-                    grant
-                }
-                (_, Some(leased)) => {
-                    let lasts = self.lasts(on, leased, done.revision, done.term).await?;
-                    let Some(ttl) = lasts else { return Ok(None) };
-                    self.granted(on, done.revision, ttl, false, Value::waiting(claim).granted())?
-                }
-                (_, None) => return Err(Fail::garbled("a lease was not granted")),
-            };
-            standings.push(stands(State::Granted(grant), Watch::Hold(claim.id)));
+        claims.update(request.claim.id, |local| local.has_lease = true);
+        conn.grant(request.own.lease, request.claim.ttl).await.map(Some)
+    });
+    let grants = futures_util::future::join_all(grants).await.into_iter().collect::<Result<Vec<_>>>()?;
+    let longest = requests.iter().map(|request| request.claim.ttl).max().unwrap_or_default();
+    let tombstone_lease = tombstones.lease(conn, clock, tombstone_ttl(longest)).await?;
+    let (mut compare, mut success) = (Vec::new(), Vec::new());
+    for (((request, (plan, revision)), granted), guards) in
+        requests.iter().zip(plans).zip(&grants).zip(guards)
+    {
+        let ClaimRequest { claim, keys, own, .. } = request;
+        match plan {
+            Plan::Held { created, .. } => {
+                compare.push(created_at(&own.key, *created));
+                continue;
+            }
+            Plan::Queued { created } => {
+                compare.extend([created_at(&own.key, *created), absent(&own.tombstone)]);
+                compare.extend(guards.clone());
+            }
+            // The view had neither this claim's key nor a cooldown, and no key has been created since.
+            Plan::Free => {
+                compare
+                    .extend([absent(&own.tombstone), none_created_after(&keys.queue, &keys.end, *revision)]);
+                // The condition above already covers the first one in `guards`.
+                compare.extend(guards.iter().skip(1).cloned());
+            }
         }
-        Ok(Some(BatchResult::All(standings)))
+        let value = ClaimValue::waiting(claim).granted().to_bytes();
+        success.extend([put(&own.key, value, own.lease), put(&own.tombstone, Vec::new(), tombstone_lease)]);
+        let ttl = granted.map_or(claim.ttl, |etcd_lease: EtcdLease| etcd_lease.ttl);
+        success.extend(prepare_deferred_cooldowns(cx, claim, keys, own, own.lease, ttl).await?.puts);
     }
+    let txn = TxnRequest { compare, success, ..TxnRequest::default() };
+    let Some(result) = tombstones.txn(conn, txn).await? else { return Ok(None) };
+    if !result.succeeded {
+        for (request, (plan, _)) in requests.iter().zip(plans) {
+            if is_new(plan) && !fault!("etcd_lease_stays") {
+                conn.revoke(request.own.lease).await?;
+                revoke_deferred_leases(cx, &request.own, request.claim.id).await?;
+            }
+        }
+        return Ok(None);
+    }
+    let mut statuses = Vec::new();
+    for ((request, (plan, _)), granted) in requests.iter().zip(plans).zip(grants) {
+        let claim = request.claim;
+        let grant = match (plan, granted) {
+            (Plan::Held { created, left }, _) => {
+                let Some(token) = token_from_revision(*created) else {
+                    return Err(Failure::malformed("a revision is not a valid token"));
+                };
+                Grant { token, tokens: 1, ttl: *left }
+            }
+            (Plan::Queued { created }, Some(etcd_lease)) => {
+                let Some(ttl) = granted_ttl(conn, request, etcd_lease, *created, result.term).await? else {
+                    return Ok(None);
+                };
+                conn.revoke(request.own.waiter_lease).await?;
+                let grant =
+                    record_grant(cx, request, *created, ttl, true, ClaimValue::waiting(claim).granted())?;
+                // The grant already has a lease with the full TTL.
+                claims
+                    .update(claim.id, |local| local.granted.iter_mut().for_each(|grant| grant.short = false));
+                grant
+            }
+            (_, Some(etcd_lease)) => {
+                let confirmed = granted_ttl(conn, request, etcd_lease, result.revision, result.term).await?;
+                let Some(ttl) = confirmed else { return Ok(None) };
+                record_grant(cx, request, result.revision, ttl, false, ClaimValue::waiting(claim).granted())?
+            }
+            (_, None) => return Err(Failure::malformed("a lease was not granted")),
+        };
+        statuses.push(claim_status(State::Granted(grant), Watch::Hold(claim.id)));
+    }
+    Ok(Some(BatchResult::All(statuses)))
+}
 
-    /// Returns the TTL of a new grant, confirming its lease first if necessary.
-    async fn lasts(
-        &self,
-        on: &Stating<'_>,
-        leased: Leased,
-        created: i64,
-        term: u64,
-    ) -> Result<Option<Duration>> {
-        if counts(leased.term, term) {
-            return Ok(Some(leased.ttl));
-        }
-        self.prove(&on.own, on.own.lease, created).await
+/// Returns the TTL of a new grant, confirming its lease first if necessary.
+async fn granted_ttl(
+    conn: &Connection,
+    request: &ClaimRequest<'_>,
+    etcd_lease: EtcdLease,
+    created: i64,
+    term: u64,
+) -> Result<Option<Duration>> {
+    if is_confirmed(etcd_lease.term, term) {
+        return Ok(Some(etcd_lease.ttl));
     }
+    refresh_and_confirm(conn, &request.own, request.own.lease, created).await
 }

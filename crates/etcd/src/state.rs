@@ -1,0 +1,55 @@
+//! Lock state: the queue as read from the cluster, and this client's own claims and waiters.
+
+pub(crate) mod claims;
+pub(crate) mod queue;
+pub(crate) mod tombstones;
+pub(crate) mod waiters;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+use leasehold_core::{Clock, Error, LockName, Op, Result as StoreResult};
+
+use crate::config::Settings;
+use crate::conn::Connection;
+use crate::error::Failure;
+use crate::schema::keys::LockKeys;
+use crate::state::claims::LocalClaims;
+use crate::state::tombstones::TombstoneLeases;
+use crate::state::waiters::Waiters;
+
+/// What the operations of one store share.
+pub(crate) struct Context {
+    pub(crate) settings: Settings,
+    pub(crate) conn: Arc<Connection>,
+    pub(crate) waiters: Arc<Waiters>,
+    pub(crate) claims: LocalClaims,
+    pub(crate) tombstones: TombstoneLeases,
+    /// The number of consecutive claims that found an empty queue.
+    pub(crate) empty_streak: AtomicUsize,
+    pub(crate) clock: Clock,
+}
+
+impl Context {
+    pub(crate) fn new(settings: Settings, clock: Clock) -> StoreResult<Self> {
+        let conn = Arc::new(Connection::new(&settings)?);
+        let waiters = Arc::new(Waiters::new(&settings.prefix));
+        let (claims, tombstones) = (LocalClaims::default(), TombstoneLeases::default());
+        Ok(Self { settings, conn, waiters, claims, tombstones, empty_streak: AtomicUsize::new(0), clock })
+    }
+
+    pub(crate) fn keys(&self, name: &LockName) -> LockKeys {
+        LockKeys::new(&self.settings.prefix, name)
+    }
+
+    /// Returns a function that converts an internal failure to the public error for this operation.
+    pub(crate) fn error_for(&self, op: Op, name: Option<&LockName>) -> impl Fn(Failure) -> Error {
+        move |failure| failure.into_error(op, name, &self.settings.label)
+    }
+}
+
+impl Drop for Context {
+    fn drop(&mut self) {
+        self.waiters.close();
+    }
+}

@@ -1,0 +1,9 @@
+//! The lock operations: acquire, renew, release, inspect and list.
+
+pub(crate) mod acquire;
+mod cooldown;
+mod expire;
+pub(crate) mod inspect;
+pub(crate) mod list;
+pub(crate) mod release;
+pub(crate) mod renew;
