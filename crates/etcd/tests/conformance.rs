@@ -33,21 +33,21 @@ impl Cluster {
 }
 
 /// Started by the first case that needs it. `main` stops it, because statics are never dropped.
-type Shared = Arc<Mutex<Option<Cluster>>>;
+type SharedCluster = Arc<Mutex<Option<Cluster>>>;
 
 fn main() -> ExitCode {
-    let all: [Shared; 2] = std::array::from_fn(|_| Shared::default());
-    let ended = Suite::all([
+    let all: [SharedCluster; 2] = std::array::from_fn(|_| SharedCluster::default());
+    let exit_code = Suite::all([
         suite("etcd", &all[0], || Cluster::one(Etcd::default())),
         suite("three members of etcd", &all[1], Cluster::three).called("members").a_tenth(),
     ]);
     for shared in all {
         shared.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
-    ended
+    exit_code
 }
 
-fn suite(name: &str, shared: &Shared, start: fn() -> Result<Cluster, NoServer>) -> Suite {
+fn suite(name: &str, shared: &SharedCluster, start: fn() -> Result<Cluster, NoServer>) -> Suite {
     let missing = require("etcd").err().map(|missing| missing.to_string());
     let shared = shared.clone();
     let subject = move || {
@@ -58,7 +58,7 @@ fn suite(name: &str, shared: &Shared, start: fn() -> Result<Cluster, NoServer>) 
 }
 
 /// Creates two clients that share a fresh key prefix.
-fn fixture(shared: &Shared, start: fn() -> Result<Cluster, NoServer>) -> Check<Fixture> {
+fn fixture(shared: &SharedCluster, start: fn() -> Result<Cluster, NoServer>) -> Check<Fixture> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
     let cluster = match &mut *shared {

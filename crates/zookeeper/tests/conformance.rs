@@ -12,21 +12,21 @@ use leasehold_harness::servers::{NoServer, require};
 use leasehold_zookeeper::ZooKeeperStore;
 
 /// Started by the first case that needs it. `main` stops it, because statics are never dropped.
-type Shared = Arc<Mutex<Option<Ensemble>>>;
+type SharedCluster = Arc<Mutex<Option<Ensemble>>>;
 
 fn main() -> ExitCode {
-    let (one, three) = (Shared::default(), Shared::default());
-    let ended = Suite::all([
+    let (one, three) = (SharedCluster::default(), SharedCluster::default());
+    let exit_code = Suite::all([
         suite("zookeeper", 1, &one).as_one(),
         suite("three members of zookeeper", 3, &three).called("members").a_tenth().as_one(),
     ]);
     for shared in [one, three] {
         shared.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
-    ended
+    exit_code
 }
 
-fn suite(name: &str, members: usize, shared: &Shared) -> Suite {
+fn suite(name: &str, members: usize, shared: &SharedCluster) -> Suite {
     let missing = require(TOOL).err().map(|missing| missing.to_string());
     let shared = shared.clone();
     let subject = move || {
@@ -37,7 +37,7 @@ fn suite(name: &str, members: usize, shared: &Shared) -> Suite {
 }
 
 /// Creates two clients that share a fresh root path.
-fn fixture(shared: &Shared, members: usize) -> Check<Fixture> {
+fn fixture(shared: &SharedCluster, members: usize) -> Check<Fixture> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
     let servers = match &mut *shared {

@@ -23,8 +23,8 @@ fn open(url: &str) -> EtcdStore {
 
 /// Returns the IDs of all etcd leases.
 fn leases(server: &Server) -> Vec<String> {
-    let told = ask(server, "/v3/lease/leases", "{}").unwrap();
-    told.split("\"ID\":\"").skip(1).filter_map(|rest| Some(rest.split_once('"')?.0.to_owned())).collect()
+    let response = ask(server, "/v3/lease/leases", "{}").unwrap();
+    response.split("\"ID\":\"").skip(1).filter_map(|rest| Some(rest.split_once('"')?.0.to_owned())).collect()
 }
 
 /// Returns the server's response for all keys from `start` up to `end`.
@@ -36,15 +36,15 @@ fn keys(server: &Server, start: &str, end: &str) -> String {
 /// Revokes a lease directly in etcd, bypassing its holder.
 fn revoke(server: &Server, name: &str, token: Token) {
     // This range covers holder and waiter keys, but not cooldown keys.
-    let stands = keys(server, &format!("lock/{name}/0"), &format!("lock/{name}/g"));
+    let stored = keys(server, &format!("lock/{name}/0"), &format!("lock/{name}/g"));
     let created = format!("\"create_revision\":\"{token}\"");
-    let key = stands.split("{\"key\"").find(|key| key.contains(&created)).unwrap();
+    let key = stored.split("{\"key\"").find(|key| key.contains(&created)).unwrap();
     let lease = key.split("\"lease\":\"").nth(1).unwrap().split_once('"').unwrap().0.to_owned();
     ask(server, "/v3/lease/revoke", &format!(r#"{{"ID":"{lease}"}}"#)).unwrap();
 }
 
 #[tokio::test]
-async fn a_lease_that_is_revoked_by_hand_is_doubted_at_once_and_lost() {
+async fn externally_revoked_lease_is_suspected_at_once_and_lost() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
     let held = claim("job");
@@ -57,15 +57,15 @@ async fn a_lease_that_is_revoked_by_hand_is_doubted_at_once_and_lost() {
     let cursor = store.inspect(&held.name).await.unwrap().cursor;
     let change = store.changed(&held.name, &cursor);
     let revoke = async { revoke(&server, "job", token) };
-    let (heard, ()) = soon("word of the end", async { tokio::join!(change, revoke) }).await;
-    heard.unwrap();
-    assert_eq!(soon("doubt", store.doubt()).await, SuspectedLoss::Cut);
+    let (changed, ()) = soon("the revocation is seen", async { tokio::join!(change, revoke) }).await;
+    changed.unwrap();
+    assert_eq!(soon("a suspected loss", store.doubt()).await, SuspectedLoss::Cut);
     assert_eq!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost);
     end(&store, &waiting).await;
 }
 
 #[tokio::test]
-async fn a_key_that_is_deleted_by_hand_is_lost_although_its_lease_lives() {
+async fn lease_is_lost_when_its_key_is_deleted() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
     let held = claim("job");
@@ -81,28 +81,28 @@ async fn a_key_that_is_deleted_by_hand_is_lost_although_its_lease_lives() {
 }
 
 #[tokio::test]
-async fn an_unclean_end_leaves_the_name_shut_for_as_long_as_was_asked() {
+async fn unreleased_lease_starts_its_cooldown() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
     let (hour, minute) = (Duration::from_secs(3600), Duration::from_secs(60));
     let at_least = LockDelay { at_least: hour, ..LockDelay::NONE };
     let delay = LockDelay { delay: hour, ..LockDelay::NONE };
-    for (name, aftermath) in [("least", at_least), ("delay", delay)] {
-        let held = Claim { aftermath, ..claim(name) };
+    for (name, lock_delay) in [("least", at_least), ("delay", delay)] {
+        let held = Claim { aftermath: lock_delay, ..claim(name) };
         let token = granted(&store, &held).await;
         assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
         revoke(&server, name, token);
         let state = store.claim(&Claim { turn: QueuePolicy::Now, ..claim(name) }).await.unwrap().state;
-        let State::Closed(closure) = state else {
+        let State::Closed(cooldown) = state else {
             panic!("{name}: no cooldown after an unclean end: {state:?}")
         };
-        assert!(closure.left <= hour && closure.left > hour - minute, "{name}: {closure:?}");
-        assert_eq!(closure.by, *held.owner, "{name}");
+        assert!(cooldown.left <= hour && cooldown.left > hour - minute, "{name}: {cooldown:?}");
+        assert_eq!(cooldown.by, *held.owner, "{name}");
     }
 }
 
 #[tokio::test]
-async fn a_place_that_was_taken_away_is_not_granted() {
+async fn waiter_whose_key_was_deleted_is_not_granted() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
     let (held, waiting) = (claim("job"), claim("job"));
@@ -121,7 +121,7 @@ async fn a_place_that_was_taken_away_is_not_granted() {
 }
 
 #[tokio::test]
-async fn a_turn_is_taken_by_a_step_that_writes() {
+async fn queued_grant_is_confirmed_by_a_write() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
     let (held, waiting) = (claim("job"), claim("job"));
@@ -130,14 +130,14 @@ async fn a_turn_is_taken_by_a_step_that_writes() {
     end(&store, &held).await;
     let token = granted(&store, &waiting).await;
     // A read-only request may return stale data.
-    let stands = keys(&server, "lock/job/", "lock/job0");
-    assert!(stands.contains(&format!("\"create_revision\":\"{token}\"")), "{stands}");
-    assert!(stands.contains("\"version\":\"2\""), "a grant must be confirmed by a write: {stands}");
+    let stored = keys(&server, "lock/job/", "lock/job0");
+    assert!(stored.contains(&format!("\"create_revision\":\"{token}\"")), "{stored}");
+    assert!(stored.contains("\"version\":\"2\""), "a grant must be confirmed by a write: {stored}");
     end(&store, &waiting).await;
 }
 
 #[tokio::test]
-async fn a_claim_that_comes_after_its_release_is_never_granted() {
+async fn claim_after_its_release_is_never_granted() {
     let Some(server) = start(Etcd::default()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let late = claim("job");
@@ -151,7 +151,7 @@ async fn a_claim_that_comes_after_its_release_is_never_granted() {
 }
 
 #[tokio::test]
-async fn names_that_start_alike_are_locks_of_their_own() {
+async fn names_with_a_common_prefix_are_separate_locks() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
     for name in ["ab", "a", "a/b", "a:b", "a%2Fb"] {
@@ -164,53 +164,58 @@ async fn names_that_start_alike_are_locks_of_their_own() {
 }
 
 #[tokio::test]
-async fn a_closure_keeps_out_whoever_knows_the_line_only() {
+async fn cooldown_blocks_third_party_clients() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
     let held = claim("job");
     granted(&store, &held).await;
-    let leave = ReleaseMode::Closed { lasting: Duration::from_secs(30), note: Note::NONE };
-    store.release(&held.name, held.id, leave).await.unwrap();
+    let release_mode = ReleaseMode::Closed { lasting: Duration::from_secs(30), note: Note::NONE };
+    store.release(&held.name, held.id, release_mode).await.unwrap();
     // Third-party mutexes wait for every key that precedes theirs.
     assert!(keys(&server, "lock/job/", "lock/job0").contains(&base64("lock/job/+shut")));
     assert!(matches!(store.claim(&claim("job")).await.unwrap().state, State::Closed(_)));
 }
 
 #[tokio::test]
-async fn what_is_given_up_leaves_no_key_and_no_lease() {
+async fn release_leaves_no_key_and_no_lease() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
     let first = claim("job");
     granted(&store, &first).await;
     end(&store, &first).await;
     // Only the lease that records spent claim IDs remains.
-    let few = leases(&server).len();
+    let baseline = leases(&server).len();
     for round in 0..3 {
         let hour = Duration::from_secs(3600);
-        let aftermath = LockDelay { delay: hour, at_least: hour };
-        let (held, waiting, tried) = (Claim { aftermath, ..claim("job") }, claim("job"), claim("job"));
+        let lock_delay = LockDelay { delay: hour, at_least: hour };
+        let (held, waiting, tried) =
+            (Claim { aftermath: lock_delay, ..claim("job") }, claim("job"), claim("job"));
         let token = granted(&store, &held).await;
         waits(&store, &waiting).await;
         waits(&store, &Claim { turn: QueuePolicy::Now, ..tried }).await;
         renewed(&store, &held, token).await.unwrap();
         assert_eq!(end(&store, &waiting).await, Release::Withdrawn);
         assert_eq!(end(&store, &held).await, Release::Released);
-        assert!(leases(&server).len() <= few + 2, "etcd leases leak in round {round}: {:?}", leases(&server));
+        assert!(
+            leases(&server).len() <= baseline + 2,
+            "etcd leases leak in round {round}: {:?}",
+            leases(&server)
+        );
     }
     assert!(!keys(&server, "lock/", "lock/~").contains("kvs"));
 }
 
 #[tokio::test]
-async fn a_wait_goes_on_when_the_link_freezes_and_the_past_is_compacted() {
+async fn wait_survives_a_frozen_connection_and_compaction() {
     let Some(server) = start(Etcd::default()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, far) = (open(&url(&server)), open(&format!("etcd://{}?timeout=2s", proxy.address())));
+    let (store, proxied) = (open(&url(&server)), open(&format!("etcd://{}?timeout=2s", proxy.address())));
     let (held, waiting) = (claim("job"), claim("job"));
-    let before = far.inspect(&held.name).await.unwrap().cursor;
+    let before = proxied.inspect(&held.name).await.unwrap().cursor;
     granted(&store, &held).await;
-    waits(&far, &waiting).await;
+    waits(&proxied, &waiting).await;
     // Receiving a change proves that the watch is open.
-    soon("a change", far.changed(&held.name, &before)).await.unwrap();
+    soon("a change", proxied.changed(&held.name, &before)).await.unwrap();
     proxy.set(Mode::Freeze);
     end(&store, &held).await;
     // Compact away the events that the watch missed before it can request them.
@@ -219,48 +224,48 @@ async fn a_wait_goes_on_when_the_link_freezes_and_the_past_is_compacted() {
         granted(&store, &other).await;
         end(&store, &other).await;
     }
-    let told = ask(&server, "/v3/kv/range", r#"{"key":"YQ=="}"#).unwrap();
-    let revision = told.split("\"revision\":\"").nth(1).unwrap().split_once('"').unwrap().0.to_owned();
+    let response = ask(&server, "/v3/kv/range", r#"{"key":"YQ=="}"#).unwrap();
+    let revision = response.split("\"revision\":\"").nth(1).unwrap().split_once('"').unwrap().0.to_owned();
     ask(&server, "/v3/kv/compaction", &format!(r#"{{"revision":"{revision}"}}"#)).unwrap();
-    assert_eq!(soon("doubt", far.doubt()).await, SuspectedLoss::Cut);
+    assert_eq!(soon("a suspected loss", proxied.doubt()).await, SuspectedLoss::Cut);
     proxy.set(Mode::Pass);
     let clock = Clock::system();
     let limit = clock.now().after(PATIENCE);
     loop {
-        assert!(clock.now() < limit, "its turn never came");
-        match far.claim(&waiting).await.map(|standing| (standing.state, standing.cursor)) {
+        assert!(clock.now() < limit, "the waiter was never granted");
+        match proxied.claim(&waiting).await.map(|status| (status.state, status.cursor)) {
             Ok((State::Granted(_), _)) => break,
-            Ok((State::Waiting { .. }, cursor)) => drop(far.changed(&waiting.name, &cursor).await),
+            Ok((State::Waiting { .. }, cursor)) => drop(proxied.changed(&waiting.name, &cursor).await),
             Ok(other) => panic!("{other:?}"),
             Err(error) => assert!(error.outcome_unknown() || error.is_retryable(), "{error}"),
         }
     }
-    end(&far, &waiting).await;
+    end(&proxied, &waiting).await;
 }
 
 #[tokio::test]
-async fn a_frozen_link_ends_each_call_in_time_with_an_unknown_outcome() {
+async fn frozen_connection_times_out_with_an_unknown_outcome() {
     let Some(server) = start(Etcd::default()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let far = open(&format!("etcd://{}?timeout=2s", proxy.address()));
+    let proxied = open(&format!("etcd://{}?timeout=2s", proxy.address()));
     let held = claim("job");
-    let token = granted(&far, &held).await;
+    let token = granted(&proxied, &held).await;
     proxy.set(Mode::Freeze);
-    let error = soon("an answer", far.claim(&claim("other"))).await.unwrap_err();
+    let error = soon("a response", proxied.claim(&claim("other"))).await.unwrap_err();
     assert!(error.help().is_some(), "{error}");
-    let error = soon("an answer", renewed(&far, &held, token)).await.unwrap_err();
+    let error = soon("a response", renewed(&proxied, &held, token)).await.unwrap_err();
     assert!(error.outcome_unknown(), "{error}");
     proxy.set(Mode::Pass);
     let clock = Clock::system();
     let limit = clock.now().after(PATIENCE);
-    while !matches!(renewed(&far, &held, token).await, Ok(Renewal::Kept { .. })) {
-        assert!(clock.now() < limit, "it was never kept");
+    while !matches!(renewed(&proxied, &held, token).await, Ok(Renewal::Kept { .. })) {
+        assert!(clock.now() < limit, "no renewal succeeded");
     }
-    assert_eq!(end(&far, &held).await, Release::Released);
+    assert_eq!(end(&proxied, &held).await, Release::Released);
 }
 
 #[tokio::test]
-async fn a_cluster_that_forgot_is_noticed_and_grants_no_lower_token() {
+async fn wiped_cluster_is_detected_and_grants_no_lower_token() {
     let Some(mut server) = start(Etcd::default()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     for _ in 0..5 {
@@ -275,7 +280,7 @@ async fn a_cluster_that_forgot_is_noticed_and_grants_no_lower_token() {
     server.go_on().unwrap();
     // A client that has seen no token yet gets the new cluster's low tokens.
     assert!(granted(&other, &claim("other")).await < token);
-    soon("doubt", async { while store.doubt().await != SuspectedLoss::Replaced {} }).await;
+    soon("a suspected loss", async { while store.doubt().await != SuspectedLoss::Replaced {} }).await;
     let lost = async {
         loop {
             if let Ok(renewed) = renewed(&store, &held, token).await {
@@ -283,36 +288,36 @@ async fn a_cluster_that_forgot_is_noticed_and_grants_no_lower_token() {
             }
         }
     };
-    assert_eq!(soon("an answer", lost).await, Renewal::Lost);
+    assert_eq!(soon("a response", lost).await, Renewal::Lost);
     let next = claim("job");
     let refused = async {
         loop {
             match store.claim(&next).await {
                 Err(error) if error.code() == leasehold_core::Code::FOREIGN => break error,
                 Err(error) => assert!(error.is_retryable(), "{error}"),
-                Ok(standing) => panic!("a token below {token}: {standing:?}"),
+                Ok(status) => panic!("a token below {token}: {status:?}"),
             }
         }
     };
-    let error = soon("a refusal", refused).await;
+    let error = soon("the claim is rejected", refused).await;
     assert!(error.help().is_some(), "{error}");
     end(&store, &next).await;
     // Requests and the watch report the replacement when they detect it, not with every later response.
     for _ in 0..20 {
         store.inspect(&next.name).await.unwrap();
     }
-    let mut told = 0;
+    let mut reports = 0;
     let again = async {
         loop {
-            told += i32::from(store.doubt().await == SuspectedLoss::Replaced);
+            reports += i32::from(store.doubt().await == SuspectedLoss::Replaced);
         }
     };
     tokio::time::timeout(Duration::from_millis(500), again).await.unwrap_err();
-    assert!(told <= 2, "{told} times");
+    assert!(reports <= 2, "{reports} times");
 }
 
 #[tokio::test]
-async fn a_cluster_without_space_says_so_and_takes_back_what_is_held() {
+async fn full_cluster_rejects_claims_but_renews_and_releases() {
     let Some(server) = start(Etcd::default().word("--quota-backend-bytes=100000")) else { return };
     let store = open(&url(&server));
     let held = claim("job");
@@ -320,10 +325,10 @@ async fn a_cluster_without_space_says_so_and_takes_back_what_is_held() {
     let big = base64(&"x".repeat(50_000));
     let full = (0..100).any(|number| {
         let put = format!(r#"{{"key":"{}","value":"{big}"}}"#, base64(&format!("fill{number}")));
-        let told = ask(&server, "/v3/kv/put", &put);
-        !told.is_ok_and(|told| told.contains("revision"))
+        let response = ask(&server, "/v3/kv/put", &put);
+        !response.is_ok_and(|response| response.contains("revision"))
     });
-    assert!(full, "it never filled");
+    assert!(full, "the cluster never ran out of space");
     let error = store.claim(&claim("other")).await.unwrap_err();
     assert_eq!(error.code(), leasehold_core::Code::FULL, "{error}");
     assert!(!error.outcome_unknown() && error.help().is_some(), "{error}");
@@ -337,7 +342,7 @@ async fn a_cluster_without_space_says_so_and_takes_back_what_is_held() {
 }
 
 #[tokio::test]
-async fn the_doctor_tells_what_it_found_and_leaves_nothing() {
+async fn doctor_reports_its_checks_and_leaves_no_key() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
     let greeting = store.greet().await.unwrap();
@@ -361,26 +366,29 @@ async fn the_doctor_tells_what_it_found_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_release_whose_reply_is_lost_is_not_reported_as_a_loss_and_keeps_its_cooldown() {
+async fn release_with_a_lost_reply_is_not_a_loss_and_keeps_its_cooldown() {
     let Some(server) = start(Etcd::default()) else { return };
     let observer = open(&url(&server));
     let cooldown = ReleaseMode::Closed { lasting: Duration::from_secs(600), note: Note::NONE };
-    for (kind, leave) in [("open", ReleaseMode::Open), ("cooldown", cooldown)] {
+    for (kind, release_mode) in [("open", ReleaseMode::Open), ("cooldown", cooldown)] {
         for request in 0.. {
             let proxy = Proxy::start(server.address(), 1).unwrap();
             let store = open(&format!("etcd://{}?timeout=10s", proxy.address()));
             let held = claim(&format!("{kind}{request}"));
             granted(&store, &held).await;
             proxy.fail_at_request(request, Fault::LostReply);
-            match store.release(&held.name, held.id, leave.clone()).await {
+            match store.release(&held.name, held.id, release_mode.clone()).await {
                 Ok(released) => assert_eq!(released, Release::Released, "{}", held.name),
                 Err(error) => {
                     assert!(error.outcome_unknown(), "{error}");
-                    store.release(&held.name, held.id, leave.clone()).await.unwrap();
+                    store.release(&held.name, held.id, release_mode.clone()).await.unwrap();
                 }
             }
-            let seen = observer.inspect(&held.name).await.unwrap();
-            assert!(seen.holders.is_empty() && seen.closed.is_some() == (kind == "cooldown"), "{seen:?}");
+            let snapshot = observer.inspect(&held.name).await.unwrap();
+            assert!(
+                snapshot.holders.is_empty() && snapshot.closed.is_some() == (kind == "cooldown"),
+                "{snapshot:?}"
+            );
             if proxy.has_pending_fault() {
                 break;
             }

@@ -1,7 +1,7 @@
-//! Integration tests of the etcd store against real and scripted servers.
+//! Integration tests of the etcd store against real and mock servers.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod counts;
-mod scripted;
-mod secure;
-mod trouble;
+mod faults;
+mod mock;
+mod round_trips;
+mod tls;

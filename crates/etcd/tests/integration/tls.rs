@@ -13,30 +13,30 @@ use rcgen::{CertificateParams, KeyPair};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-async fn look(url: &str) -> Result<(), Error> {
+async fn inspect_lock(url: &str) -> Result<(), Error> {
     let store = EtcdStore::open(&url.parse()?)?;
     store.inspect(&LockName::parse("secret")?).await.map(|_| ())
 }
 
 /// Expects the URL to be denied and returns the error, which must not contain the password.
 async fn refused(url: &str) -> Error {
-    let error = look(url).await.unwrap_err();
-    let told = format!("{error} {error:?} {:?}", error.help());
-    assert!(!told.contains("hunter2"), "{told}");
-    assert!(error.help().is_some() && !error.outcome_unknown(), "{told}");
-    assert_eq!(error.code(), Code::DENIED, "{told}");
+    let error = inspect_lock(url).await.unwrap_err();
+    let text = format!("{error} {error:?} {:?}", error.help());
+    assert!(!text.contains("hunter2"), "{text}");
+    assert!(error.help().is_some() && !error.outcome_unknown(), "{text}");
+    assert_eq!(error.code(), Code::DENIED, "{text}");
     error
 }
 
 /// An etcd server that requires TLS and a client certificate from its own CA. It is killed on drop.
-struct Encrypted {
+struct TlsServer {
     child: Child,
     /// The client port and the peer port.
     ports: [Port; 2],
     folder: tempfile::TempDir,
 }
 
-impl Encrypted {
+impl TlsServer {
     fn start(program: &Path) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let authority = authority().unwrap();
@@ -44,12 +44,12 @@ impl Encrypted {
         std::fs::write(at("ca.pem"), authority.pem()).unwrap();
         std::fs::write(at("other.pem"), leasehold_harness::servers::certificates::authority().unwrap().pem())
             .unwrap();
-        for who in ["server", "client"] {
+        for role in ["server", "client"] {
             let key = KeyPair::generate().unwrap();
             let params = CertificateParams::new([HOST.to_owned()]).unwrap();
-            std::fs::write(at(&format!("{who}.pem")), params.signed_by(&key, &authority).unwrap().pem())
+            std::fs::write(at(&format!("{role}.pem")), params.signed_by(&key, &authority).unwrap().pem())
                 .unwrap();
-            std::fs::write(at(&format!("{who}.key")), key.serialize_pem()).unwrap();
+            std::fs::write(at(&format!("{role}.key")), key.serialize_pem()).unwrap();
         }
         let ports = [Port::reserve().unwrap(), Port::reserve().unwrap()];
         let (port, peers) = (ports[0].number(), ports[1].number());
@@ -82,7 +82,7 @@ impl Encrypted {
     }
 }
 
-impl Drop for Encrypted {
+impl Drop for TlsServer {
     fn drop(&mut self) {
         drop(self.child.kill());
         drop(self.child.wait());
@@ -90,12 +90,12 @@ impl Drop for Encrypted {
 }
 
 #[tokio::test]
-async fn whoever_is_signed_by_the_named_authority_is_trusted_and_nobody_else() {
+async fn only_the_configured_ca_is_trusted() {
     let Some(program) = there(require("etcd")) else { return };
-    let mut server = Encrypted::start(&program);
+    let mut server = TlsServer::start(&program);
     let (url, clock) = (server.url("ca.pem", "&cert=CERT&key=KEY"), Clock::system());
     let limit = clock.now().after(PATIENCE);
-    while let Err(error) = look(&url).await {
+    while let Err(error) = inspect_lock(&url).await {
         assert!(clock.now() < limit, "{error}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -111,7 +111,7 @@ async fn whoever_is_signed_by_the_named_authority_is_trusted_and_nobody_else() {
     // A server that is down is an outage.
     drop(server.child.kill());
     drop(server.child.wait());
-    assert_eq!(look(&url).await.unwrap_err().code(), Code::UNREACHABLE);
+    assert_eq!(inspect_lock(&url).await.unwrap_err().code(), Code::UNREACHABLE);
 }
 
 #[tokio::test]
@@ -133,7 +133,7 @@ fn base64(text: &str) -> &'static str {
 }
 
 #[tokio::test]
-async fn the_least_rights_are_enough_and_a_forgotten_login_is_made_anew() {
+async fn minimal_permissions_suffice_and_login_is_repeated_after_a_restart() {
     let Some(mut server) = there(Etcd::default().start()) else { return };
     let permission = format!(
         r#"{{"name":"locks","perm":{{"permType":"READWRITE","key":"{}","range_end":"{}"}}}}"#,
@@ -153,11 +153,11 @@ async fn the_least_rights_are_enough_and_a_forgotten_login_is_made_anew() {
         ask(&server, path, body).unwrap();
     }
     // A login costs the server a bcrypt hash, which is slow on a busy machine.
-    let (at, patient) = (server.address(), "?timeout=20s");
+    let (at, long_timeout) = (server.address(), "?timeout=20s");
     assert_eq!(refused(&format!("etcd://{at}")).await.code(), Code::DENIED);
-    assert_eq!(refused(&format!("etcd://me:hunter2-not@{at}{patient}")).await.code(), Code::DENIED);
-    assert_eq!(refused(&format!("etcd://me:hunter2@{at}/other{patient}")).await.code(), Code::DENIED);
-    let store = EtcdStore::open(&format!("etcd://me:hunter2@{at}{patient}").parse().unwrap()).unwrap();
+    assert_eq!(refused(&format!("etcd://me:hunter2-not@{at}{long_timeout}")).await.code(), Code::DENIED);
+    assert_eq!(refused(&format!("etcd://me:hunter2@{at}/other{long_timeout}")).await.code(), Code::DENIED);
+    let store = EtcdStore::open(&format!("etcd://me:hunter2@{at}{long_timeout}").parse().unwrap()).unwrap();
     // Runs every operation that a lock needs and leaves no key behind.
     let name = LockName::parse("job").unwrap();
     assert!(store.bare(&name).await.unwrap().is_some());

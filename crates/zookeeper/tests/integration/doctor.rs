@@ -14,7 +14,7 @@ fn open(url: &str) -> ZooKeeperStore {
 }
 
 #[tokio::test]
-async fn it_tells_what_it_found_and_leaves_nothing() {
+async fn doctor_reports_its_checks_and_leaves_no_node() {
     let Some(server) = start() else { return };
     let store = open(&format!("{}?timeout=20s", url(&server)));
     let greeting = store.greet().await.unwrap();
@@ -34,25 +34,25 @@ async fn it_tells_what_it_found_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_member_that_is_away_is_named_and_one_alone_in_the_url_is_not_enough() {
-    let Some(mut three) = there(Ensemble::start(3, &ZooKeeper::default())) else { return };
-    three.settled().unwrap();
+async fn doctor_warns_about_a_down_member_and_a_single_address() {
+    let Some(mut ensemble) = there(Ensemble::start(3, &ZooKeeper::default())) else { return };
+    ensemble.settled().unwrap();
     let servers = async |url: &str| {
         let checks = open(url).checkup().await;
         checks.into_iter().find(|check| check.name == "servers").unwrap()
     };
-    let all = three.url("");
+    let all = ensemble.url("");
     assert_eq!(servers(&all).await.health, Health::Ok);
-    assert!(servers(&url(&three.servers[0])).await.says.contains("one member"));
-    let follower = three.followers().unwrap()[0];
-    three.servers[follower].kill();
-    let told = servers(&all).await;
-    assert_eq!(told.health, Health::Warning);
-    assert!(told.says.contains(&three.servers[follower].address().to_string()), "{told:?}");
+    assert!(servers(&url(&ensemble.servers[0])).await.says.contains("one member"));
+    let follower = ensemble.followers().unwrap()[0];
+    ensemble.servers[follower].kill();
+    let check = servers(&all).await;
+    assert_eq!(check.health, Health::Warning);
+    assert!(check.says.contains(&ensemble.servers[follower].address().to_string()), "{check:?}");
 }
 
 #[tokio::test]
-async fn without_the_login_what_was_made_with_one_cannot_be_touched() {
+async fn nodes_created_with_a_login_are_denied_without_it() {
     let Some(server) = start() else { return };
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("login");

@@ -1,11 +1,11 @@
 //! Faults that the conformance suite does not cover: manually deleted nodes, lost responses, sessions that
 //! expire during a partition, and isolated servers.
 
-mod foreign_shares;
-mod left;
+mod foreign_rwlock;
+mod lock_delay;
 mod lost_watch;
-mod places;
-mod taken_over;
+mod takeover;
+mod waiter_session;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use leasehold_zookeeper::ZooKeeperStore;
 use rustix::process::Signal;
 use zookeeper_client::{Acls, Client, CreateMode};
 
-fn usual() -> ZooKeeper {
+fn server_config() -> ZooKeeper {
     ZooKeeper::default().line("maxSessionTimeout=60000")
 }
 
@@ -30,7 +30,7 @@ fn open(url: &str) -> ZooKeeperStore {
     ZooKeeperStore::open(&url.parse().unwrap()).unwrap()
 }
 
-fn at(address: SocketAddr) -> String {
+fn url_of(address: SocketAddr) -> String {
     format!("zookeeper://{address}")
 }
 
@@ -40,17 +40,17 @@ async fn nodes(client: &Client, name: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_lease_whose_node_is_deleted_by_hand_is_lost() {
-    let Some(server) = there(usual().start()) else { return };
+async fn lease_is_lost_when_its_node_is_deleted() {
+    let Some(server) = there(server_config().start()) else { return };
     let store = open(&url(&server));
     let held = claim("job");
     let token = granted(&store, &held).await;
-    let standing = store.claim(&held).await.unwrap();
+    let status = store.claim(&held).await.unwrap();
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
-    let [node] = &nodes(&client, "job").await[..] else { panic!("one node") };
+    let [node] = &nodes(&client, "job").await[..] else { panic!("expected one node") };
     client.delete(&format!("/leasehold/job/{node}"), None).await.unwrap();
-    soon("the end is heard", store.changed(&held.name, &standing.cursor)).await.unwrap();
+    soon("the deletion is seen", store.changed(&held.name, &status.cursor)).await.unwrap();
     assert!(
         matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost),
         "a lease whose node was deleted must be lost"
@@ -60,10 +60,10 @@ async fn a_lease_whose_node_is_deleted_by_hand_is_lost() {
 }
 
 #[tokio::test]
-async fn a_node_whose_answer_was_lost_is_found_and_is_the_only_one() {
-    let Some(server) = there(usual().start()) else { return };
+async fn node_is_adopted_after_a_lost_response() {
+    let Some(server) = there(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let store = open(&at(proxy.address()));
+    let store = open(&url_of(proxy.address()));
     // Create the session and the directory first.
     let first = claim("job");
     granted(&store, &first).await;
@@ -73,10 +73,10 @@ async fn a_node_whose_answer_was_lost_is_found_and_is_the_only_one() {
     proxy.eat_next_replies(1);
     let error = store.claim(&held).await.unwrap_err();
     assert!(error.outcome_unknown(), "{error}");
-    let token = soon("it is granted", async {
+    let token = soon("the claim is granted", async {
         loop {
             match store.claim(&held).await {
-                Ok(standing) => match standing.state {
+                Ok(status) => match status.state {
                     State::Granted(grant) => break grant.token,
                     other => panic!("{other:?}"),
                 },
@@ -93,17 +93,17 @@ async fn a_node_whose_answer_was_lost_is_found_and_is_the_only_one() {
 }
 
 #[tokio::test]
-async fn what_was_given_up_after_a_lost_answer_leaves_no_node() {
-    let Some(server) = there(usual().start()) else { return };
+async fn release_after_a_lost_response_leaves_no_node() {
+    let Some(server) = there(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let store = open(&at(proxy.address()));
+    let store = open(&url_of(proxy.address()));
     let first = claim("job");
     granted(&store, &first).await;
     end(&store, &first).await;
     let held = claim("job");
     proxy.eat_next_replies(1);
     store.claim(&held).await.unwrap_err();
-    soon("it is given up", async {
+    soon("the claim is released", async {
         while let Err(error) = store.release(&held.name, held.id, ReleaseMode::Open).await {
             assert!(error.is_retryable(), "{error}");
         }
@@ -115,13 +115,15 @@ async fn what_was_given_up_after_a_lost_answer_leaves_no_node() {
 }
 
 #[tokio::test]
-async fn a_place_that_another_session_left_is_never_taken_over() {
-    let Some(server) = there(usual().start()) else { return };
+async fn node_of_another_session_is_never_adopted() {
+    let Some(server) = there(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let held = claim("job");
     let token = granted(&store, &held).await;
     // Another client with the same claim ID sees the grant, but with a TTL of zero.
-    let State::Granted(grant) = other.claim(&held).await.unwrap().state else { panic!("it holds") };
+    let State::Granted(grant) = other.claim(&held).await.unwrap().state else {
+        panic!("the claim must be reported as granted")
+    };
     assert_eq!(
         (grant.token, grant.ttl),
         (token, Duration::ZERO),
@@ -131,8 +133,8 @@ async fn a_place_that_another_session_left_is_never_taken_over() {
 }
 
 #[tokio::test]
-async fn a_claim_that_comes_after_its_release_is_never_granted() {
-    let Some(server) = there(usual().start()) else { return };
+async fn claim_after_its_release_is_never_granted() {
+    let Some(server) = there(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let late = claim("job");
     assert_eq!(end(&other, &late).await, Release::NotHeld);
@@ -145,10 +147,10 @@ async fn a_claim_that_comes_after_its_release_is_never_granted() {
 }
 
 #[tokio::test]
-async fn a_session_that_runs_out_behind_a_cut_loses_all_its_leases_and_says_so_before() {
-    let Some(server) = there(usual().start()) else { return };
+async fn partitioned_session_warns_and_then_loses_all_its_leases() {
+    let Some(server) = there(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, other) = (open(&at(proxy.address())), open(&url(&server)));
+    let (store, other) = (open(&url_of(proxy.address())), open(&url(&server)));
     let clock = Clock::system();
     let held = ["a", "b"].map(|name| Claim { ttl: Duration::from_secs(2), ..claim(name) });
     let mut tokens = Vec::new();
@@ -163,25 +165,27 @@ async fn a_session_that_runs_out_behind_a_cut_loses_all_its_leases_and_says_so_b
     let mut ends = Vec::new();
     for (claim, token) in held.iter().zip(&tokens) {
         let asked = clock.now();
-        let Renewal::Kept { ttl, .. } = renewed(&store, claim, *token).await.unwrap() else { panic!("kept") };
+        let Renewal::Kept { ttl, .. } = renewed(&store, claim, *token).await.unwrap() else {
+            panic!("the renewal must succeed")
+        };
         ends.push(asked.after(ttl));
     }
     proxy.set(Mode::Refuse);
-    let cut = clock.now();
-    let told = async {
-        assert_eq!(soon("the cut is told", store.doubt()).await, SuspectedLoss::Replaced);
-        println!("told after {:?}", clock.now().since(cut));
+    let disconnected_at = clock.now();
+    let warned = async {
+        assert_eq!(soon("the disconnect is reported", store.doubt()).await, SuspectedLoss::Replaced);
+        println!("reported after {:?}", clock.now().since(disconnected_at));
         assert!(ends.iter().all(|end| clock.now() < *end), "holders are warned in time");
     };
-    let goes_on = ends.iter().zip(&waiting).map(async |(end, (cursor, waiter))| {
-        soon("the others go on", other.changed(&waiter.name, cursor)).await.unwrap();
-        assert!(clock.now() >= *end, "the holder knew before");
+    let waiters_granted = ends.iter().zip(&waiting).map(async |(end, (cursor, waiter))| {
+        soon("the waiters are woken", other.changed(&waiter.name, cursor)).await.unwrap();
+        assert!(clock.now() >= *end, "the holder's lease must end before the next grant");
         granted(&other, waiter).await;
     });
-    tokio::join!(told, futures_util::future::join_all(goes_on));
+    tokio::join!(warned, futures_util::future::join_all(waiters_granted));
     proxy.set(Mode::Pass);
     for (claim, token) in held.iter().zip(tokens) {
-        soon("it is lost", async {
+        soon("the lease is lost", async {
             while !matches!(renewed(&store, claim, token).await, Ok(Renewal::Lost)) {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
@@ -192,13 +196,13 @@ async fn a_session_that_runs_out_behind_a_cut_loses_all_its_leases_and_says_so_b
 }
 
 #[tokio::test]
-async fn what_nobody_asks_for_any_more_ends_although_the_session_lives_on() {
-    let Some(server) = there(usual().start()) else { return };
+async fn abandoned_claims_expire_in_a_live_session() {
+    let Some(server) = there(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
-    let brief = || Claim { ttl: Duration::from_secs(2), ..claim("job") };
-    let (held, left, kept) = (brief(), brief(), brief());
+    let short_claim = || Claim { ttl: Duration::from_secs(2), ..claim("job") };
+    let (held, abandoned, kept) = (short_claim(), short_claim(), short_claim());
     granted(&store, &held).await;
-    waits(&store, &left).await;
+    waits(&store, &abandoned).await;
     let cursor = waits(&other, &kept).await;
     soon("the abandoned lease and queue position expire", other.changed(&kept.name, &cursor)).await.unwrap();
     let token = granted(&other, &kept).await;
@@ -208,8 +212,8 @@ async fn what_nobody_asks_for_any_more_ends_although_the_session_lives_on() {
 
 /// A client that missed the grant repeats its claim just as the lease expires.
 #[tokio::test]
-async fn a_lease_whose_end_is_noticed_by_its_claim_leaves_no_node() {
-    let Some(server) = there(usual().start()) else { return };
+async fn repeated_claim_of_an_expired_lease_leaves_no_node() {
+    let Some(server) = there(server_config().start()) else { return };
     let clock = Clock::frozen();
     let store = ZooKeeperStore::open_with(&url(&server).parse().unwrap(), clock.clone()).unwrap();
     let held = claim("job");
@@ -217,7 +221,7 @@ async fn a_lease_whose_end_is_noticed_by_its_claim_leaves_no_node() {
     clock.advance(held.ttl);
     assert_eq!(store.claim(&held).await.unwrap().state, State::Spent);
     let client = Client::connect(&server.address().to_string()).await.unwrap();
-    soon("its node goes, though the session lives on", async {
+    soon("the node is deleted although its session is alive", async {
         while !nodes(&client, "job").await.is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -226,16 +230,16 @@ async fn a_lease_whose_end_is_noticed_by_its_claim_leaves_no_node() {
 }
 
 #[tokio::test]
-async fn a_server_that_refuses_is_not_besieged() {
-    let Some(server) = there(usual().start()) else { return };
+async fn reconnects_are_rate_limited() {
+    let Some(server) = there(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let store = open(&at(proxy.address()));
+    let store = open(&url_of(proxy.address()));
     let held = Claim { ttl: Duration::from_secs(2), ..claim("job") };
     granted(&store, &held).await;
     // The proxy closes each connection on its first request.
     proxy.set(Mode::EatRequests);
     let before = proxy.counts().connections;
-    soon("the cut is told", store.doubt()).await;
+    soon("the disconnect is reported", store.doubt()).await;
     let until = Clock::system().now().after(Duration::from_secs(1));
     while Clock::system().now() < until {
         drop(store.claim(&claim("job")).await);
@@ -246,21 +250,21 @@ async fn a_server_that_refuses_is_not_besieged() {
 }
 
 /// An ensemble in which one follower can be isolated by signalling the other members.
-struct Lonely {
-    three: Ensemble,
+struct IsolatableFollower {
+    ensemble: Ensemble,
     follower: usize,
 }
 
-impl Lonely {
+impl IsolatableFollower {
     fn start() -> Option<Self> {
-        let three = there(Ensemble::start(3, &usual()))?;
-        three.settled().unwrap();
-        let follower = three.followers().unwrap()[0];
-        Some(Self { three, follower })
+        let ensemble = there(Ensemble::start(3, &server_config()))?;
+        ensemble.settled().unwrap();
+        let follower = ensemble.followers().unwrap()[0];
+        Some(Self { ensemble, follower })
     }
 
-    fn others(&self, signal: Signal) {
-        for (member, server) in self.three.servers.iter().enumerate() {
+    fn signal_others(&self, signal: Signal) {
+        for (member, server) in self.ensemble.servers.iter().enumerate() {
             if member != self.follower {
                 server.signal(signal).unwrap();
             }
@@ -270,8 +274,8 @@ impl Lonely {
     /// Stops the other members and waits until all their threads have stopped, which lags the signal
     /// slightly. The remaining member notices after two seconds and disconnects. The tests check its
     /// responses before then.
-    fn cut_off(&self) {
-        self.others(Signal::STOP);
+    fn isolate(&self) {
+        self.signal_others(Signal::STOP);
         let until = Clock::system().now().after(PATIENCE);
         let stopped = |server: &Server| {
             let pid = server.pid().unwrap().as_raw_nonzero();
@@ -280,59 +284,60 @@ impl Lonely {
                 threads.map(|one| std::fs::read_to_string(one.unwrap().path().join("stat")).unwrap());
             stats.all(|stat| stat.contains(") T "))
         };
-        let mut others = self.three.servers.iter().enumerate().filter(|(member, _)| *member != self.follower);
+        let mut others =
+            self.ensemble.servers.iter().enumerate().filter(|(member, _)| *member != self.follower);
         while !others.clone().all(|(_, server)| stopped(server)) {
-            assert!(Clock::system().now() < until, "{:?} goes on", others.next());
+            assert!(Clock::system().now() < until, "{:?} is still running", others.next());
         }
     }
 
     fn url(&self) -> String {
-        at(self.three.servers[self.follower].address())
+        url_of(self.ensemble.servers[self.follower].address())
     }
 }
 
 #[tokio::test]
-async fn a_member_that_is_cut_off_prolongs_nothing() {
-    let Some(lonely) = Lonely::start() else { return };
-    let store = open(&lonely.url());
+async fn isolated_member_does_not_renew() {
+    let Some(cluster) = IsolatableFollower::start() else { return };
+    let store = open(&cluster.url());
     let held = claim("job");
     let token = granted(&store, &held).await;
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
     // The isolated member still serves reads.
-    lonely.cut_off();
+    cluster.isolate();
     let error = renewed(&store, &held, token).await.expect_err("an isolated member must not renew");
     assert!(error.outcome_unknown(), "{error}");
-    lonely.others(Signal::CONT);
+    cluster.signal_others(Signal::CONT);
 }
 
 #[tokio::test]
-async fn a_member_that_is_cut_off_grants_nothing() {
-    let Some(lonely) = Lonely::start() else { return };
-    let leader = lonely.three.leader().unwrap();
-    let (store, other) = (open(&lonely.url()), open(&at(lonely.three.servers[leader].address())));
+async fn isolated_member_does_not_grant() {
+    let Some(cluster) = IsolatableFollower::start() else { return };
+    let leader = cluster.ensemble.leader().unwrap();
+    let (store, other) = (open(&cluster.url()), open(&url_of(cluster.ensemble.servers[leader].address())));
     let (held, waiter) = (claim("job"), claim("job"));
     granted(&other, &held).await;
     let cursor = waits(&store, &waiter).await;
     assert_eq!(end(&other, &held).await, Release::Released);
     // Wait until the follower has seen the release.
-    soon("its turn", store.changed(&waiter.name, &cursor)).await.unwrap();
-    lonely.cut_off();
+    soon("the waiter is woken", store.changed(&waiter.name, &cursor)).await.unwrap();
+    cluster.isolate();
     let error = store.claim(&waiter).await.expect_err("an isolated member must not grant");
     assert!(error.outcome_unknown(), "{error}");
-    lonely.others(Signal::CONT);
+    cluster.signal_others(Signal::CONT);
 }
 
 #[tokio::test]
-async fn of_many_who_try_at_once_only_the_winner_ever_has_a_node() {
-    let Some(server) = there(usual().start()) else { return };
+async fn failed_try_creates_no_node() {
+    let Some(server) = there(server_config().start()) else { return };
     let store = open(&url(&server));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     // A persistent directory survives being empty, so its `cversion` keeps counting.
     client.mkdir("/leasehold/job", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
     for round in 0..5 {
         let tries: Vec<_> = (0..8).map(|_| Claim { turn: QueuePolicy::Now, ..claim("job") }).collect();
-        let answers = try_join_all(tries.iter().map(|one| store.claim(one))).await.unwrap();
-        assert_eq!(answers.iter().filter(|answer| matches!(answer.state, State::Granted(_))).count(), 1);
+        let statuses = try_join_all(tries.iter().map(|one| store.claim(one))).await.unwrap();
+        assert_eq!(statuses.iter().filter(|status| matches!(status.state, State::Granted(_))).count(), 1);
         let changes = client.check_stat("/leasehold/job").await.unwrap().unwrap().cversion;
         assert_eq!(changes, 2 * round + 1, "a failed try must not create a node");
         for one in &tries {

@@ -11,39 +11,39 @@ const WAITERS: usize = 32;
 
 /// Returns the number of requests that the server has received.
 fn received(server: &Server) -> usize {
-    let told = ask(server, "srvr").unwrap();
-    told.lines().find_map(|line| line.strip_prefix("Received: ")).unwrap().parse().unwrap()
+    let response = ask(server, "srvr").unwrap();
+    response.lines().find_map(|queue| queue.strip_prefix("Received: ")).unwrap().parse().unwrap()
 }
 
 /// The maximum number of server requests per acquisition. A thundering herd would cause about fifty.
-const REQUESTS: usize = 20;
+const MAX_REQUESTS_PER_GRANT: usize = 20;
 /// The server requests allowed per position refresh: reads for the claim and the following wait, and a watch.
-const REFRESHING: usize = 8;
+const MAX_REQUESTS_PER_REFRESH: usize = 8;
 
-async fn two_for_each(share: LockMode, no_herd: bool) {
+async fn assert_two_claims_per_waiter(mode: LockMode, no_herd: bool) {
     let Some(server) = there(ZooKeeper::default().line("maxSessionTimeout=60000").start()) else { return };
     let stores: Vec<_> =
         (0..2).map(|_| ZooKeeperStore::open(&url(&server).parse().unwrap()).unwrap()).collect();
-    let (mut before, began) = (0, Clock::system().now());
-    let begins = || before = received(&server);
-    let Asked { turns, refreshes } = asked_by_a_line([&stores[0], &stores[1]], WAITERS, share, begins).await;
-    let (asked, refreshes) = (turns.into_inner(), refreshes.into_inner());
-    println!("{asked} claims for {WAITERS} tenures of {share}");
+    let (mut before, started) = (0, Clock::system().now());
+    let on_start = || before = received(&server);
+    let Asked { turns, refreshes } = asked_by_a_line([&stores[0], &stores[1]], WAITERS, mode, on_start).await;
+    let (claims, refreshes) = (turns.into_inner(), refreshes.into_inner());
+    println!("{claims} claims for {WAITERS} grants of {mode}");
     // On a busy machine each waiter may lose its position once per `WAITER_TTL`, and then asks again.
-    let lapses = Clock::system().now().since(began).div_duration_f64(WAITER_TTL) as usize;
-    assert!(asked <= (2 + lapses) * WAITERS, "{asked} claims for {WAITERS} tenures of {share}");
+    let expiries = Clock::system().now().since(started).div_duration_f64(WAITER_TTL) as usize;
+    assert!(claims <= (2 + expiries) * WAITERS, "{claims} claims for {WAITERS} grants of {mode}");
     let requests = received(&server) - before;
-    println!("{requests} requests, and {refreshes} places refreshed");
-    let most = REQUESTS * WAITERS + REFRESHING * refreshes;
-    assert!(!no_herd || requests <= most, "waiters wake as a herd: {requests} requests, limit {most}");
+    println!("{requests} requests, and {refreshes} positions refreshed");
+    let max = MAX_REQUESTS_PER_GRANT * WAITERS + MAX_REQUESTS_PER_REFRESH * refreshes;
+    assert!(!no_herd || requests <= max, "waiters wake as a herd: {requests} requests, limit {max}");
 }
 
 #[tokio::test]
-async fn whoever_waits_for_a_mutex_asks_twice() {
-    two_for_each(LockMode::EXCLUSIVE, true).await;
+async fn mutex_waiter_claims_twice() {
+    assert_two_claims_per_waiter(LockMode::EXCLUSIVE, true).await;
 }
 
 #[tokio::test]
-async fn whoever_waits_for_a_permit_asks_twice() {
-    two_for_each(LockMode::permits(1, 3).unwrap(), false).await;
+async fn semaphore_waiter_claims_twice() {
+    assert_two_claims_per_waiter(LockMode::permits(1, 3).unwrap(), false).await;
 }

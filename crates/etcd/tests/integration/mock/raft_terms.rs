@@ -10,11 +10,11 @@ use leasehold_core::{
 };
 use leasehold_etcd::EtcdStore;
 
-use crate::scripted::server::{Said, Scripted};
+use crate::mock::server::{Handled, MockServer};
 
 const TTL: Duration = Duration::from_secs(30);
 /// More elections than any test sends keep-alives.
-const EACH_TIME: usize = 1000;
+const ALWAYS: usize = 1000;
 
 fn claim() -> Claim {
     Claim {
@@ -37,8 +37,8 @@ fn claim() -> Claim {
 }
 
 /// Starts a server and a store with a frozen clock, so that remaining TTLs are exact.
-async fn start() -> (Scripted, EtcdStore, Clock) {
-    let (server, clock) = (Scripted::start().await, Clock::frozen());
+async fn start() -> (MockServer, EtcdStore, Clock) {
+    let (server, clock) = (MockServer::start().await, Clock::frozen());
     let store = EtcdStore::open_with(&server.url().parse().unwrap(), clock.clone()).unwrap();
     (server, store, clock)
 }
@@ -56,30 +56,30 @@ async fn renewed(store: &EtcdStore, claim: &Claim, token: Token) -> Result<Renew
 }
 
 /// Returns whether each keep-alive is followed by a transaction in the next term.
-fn a_leader_each(said: &[Said]) -> bool {
-    said.chunks(2).enumerate().all(|(term, said)| {
+fn term_changes_after_each_keep_alive(handled: &[Handled]) -> bool {
+    handled.chunks(2).enumerate().all(|(term, handled)| {
         let term = u64::try_from(term).unwrap();
-        said == [Said::KeptAlive(term), Said::Wrote(term + 1)]
+        handled == [Handled::KeepAlive(term), Handled::Txn(term + 1)]
     })
 }
 
 #[tokio::test]
-async fn a_keep_alive_of_one_term_and_a_step_of_the_next_prolong_nothing() {
+async fn renewal_across_two_terms_fails() {
     let (server, store, clock) = start().await;
     let held = claim();
     let (token, ttl) = granted(&store, &held).await;
     assert_eq!(ttl, TTL);
     clock.advance(Duration::from_secs(10));
-    server.said();
-    server.elects_after_keep_alives(EACH_TIME);
+    server.handled();
+    server.elect_after_keep_alives(ALWAYS);
     let error = renewed(&store, &held, token).await.expect_err("a renewal across two leader terms must fail");
     assert!(error.outcome_unknown() && error.is_retryable(), "{error}");
-    let said = server.said();
-    assert!(said.len() == 6 && a_leader_each(&said), "{said:?}");
+    let handled = server.handled();
+    assert!(handled.len() == 6 && term_changes_after_each_keep_alive(&handled), "{handled:?}");
     // The expiry is unchanged.
     assert_eq!(granted(&store, &held).await, (token, TTL - Duration::from_secs(10)));
     // Renewal succeeds again once the leader is stable.
-    server.elects_after_keep_alives(0);
+    server.elect_after_keep_alives(0);
     assert_eq!(renewed(&store, &held, token).await.unwrap(), kept());
     assert_eq!(granted(&store, &held).await, (token, TTL));
 }
@@ -89,44 +89,44 @@ fn kept() -> Renewal {
 }
 
 #[tokio::test]
-async fn after_an_election_both_are_asked_again() {
+async fn keep_alive_and_txn_are_retried_after_an_election() {
     let (server, store, _) = start().await;
     let held = claim();
     let (token, _) = granted(&store, &held).await;
-    server.said();
-    server.elects_after_keep_alives(1);
+    server.handled();
+    server.elect_after_keep_alives(1);
     assert_eq!(renewed(&store, &held, token).await.unwrap(), kept());
-    let again = [Said::KeptAlive(0), Said::Wrote(1), Said::KeptAlive(1), Said::Wrote(1)];
-    assert_eq!(server.said(), again, "and the step after the answer, not beside it");
+    let again = [Handled::KeepAlive(0), Handled::Txn(1), Handled::KeepAlive(1), Handled::Txn(1)];
+    assert_eq!(server.handled(), again, "the transaction must follow the keep-alive response");
 }
 
 #[tokio::test]
-async fn what_is_left_behind_is_prolonged_in_that_term_too() {
+async fn lock_delay_is_extended_in_the_same_term() {
     let (server, store, _) = start().await;
-    let aftermath = LockDelay { delay: Duration::from_secs(5), ..LockDelay::NONE };
-    let held = Claim { aftermath, ..claim() };
+    let lock_delay = LockDelay { delay: Duration::from_secs(5), ..LockDelay::NONE };
+    let held = Claim { aftermath: lock_delay, ..claim() };
     let (token, _) = granted(&store, &held).await;
-    server.said();
+    server.handled();
     // The cooldown's etcd lease exists now, and is kept alive before the key's lease.
-    server.elects_after_keep_alives(1);
+    server.elect_after_keep_alives(1);
     assert_eq!(renewed(&store, &held, token).await.unwrap(), kept());
-    let said = server.said();
-    assert_eq!(said.first(), Some(&Said::KeptAlive(0)));
-    assert_eq!(said[1..3], [Said::KeptAlive(1), Said::Wrote(1)]);
-    assert_eq!(said[3..], [Said::KeptAlive(1), Said::KeptAlive(1), Said::Wrote(1)]);
+    let handled = server.handled();
+    assert_eq!(handled.first(), Some(&Handled::KeepAlive(0)));
+    assert_eq!(handled[1..3], [Handled::KeepAlive(1), Handled::Txn(1)]);
+    assert_eq!(handled[3..], [Handled::KeepAlive(1), Handled::KeepAlive(1), Handled::Txn(1)]);
 }
 
 #[tokio::test]
-async fn a_place_that_was_refreshed_in_another_term_is_refreshed_again_before_its_turn_counts() {
+async fn position_refreshed_in_another_term_is_not_granted() {
     let (server, store, _) = start().await;
     let (held, waiter) = (claim(), claim());
     granted(&store, &held).await;
     assert!(matches!(store.claim(&waiter).await.unwrap().state, State::Waiting { .. }));
     store.release(&held.name, held.id, ReleaseMode::Open).await.unwrap();
-    server.said();
-    server.elects_after_keep_alives(EACH_TIME);
+    server.handled();
+    server.elect_after_keep_alives(ALWAYS);
     let error = store.claim(&waiter).await.unwrap_err();
     assert!(error.outcome_unknown() && error.is_retryable(), "{error}");
-    let said = server.said();
-    assert!(said.len() == 8 && a_leader_each(&said), "{said:?}");
+    let handled = server.handled();
+    assert!(handled.len() == 8 && term_changes_after_each_keep_alive(&handled), "{handled:?}");
 }

@@ -20,7 +20,7 @@ use proto::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::kv_server::{Kv, KvServer};
 use proto::lease_server::{Lease, LeaseServer};
 use proto::request_op::Request as Op;
-use proto::response_op::Response as Did;
+use proto::response_op::Response as OpResponse;
 use proto::watch_server::{Watch, WatchServer};
 use proto::{
     Compare, DeleteRangeResponse, KeyValue, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
@@ -44,20 +44,20 @@ mod proto {
 
 /// A request that the server handled, with the Raft term of its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Said {
-    KeptAlive(u64),
+pub(crate) enum Handled {
+    KeepAlive(u64),
     /// A conditional transaction that succeeded. Read-only transactions are not recorded.
-    Wrote(u64),
+    Txn(u64),
 }
 
 /// A mock server that listens on its own port until it is dropped.
-pub(crate) struct Scripted {
+pub(crate) struct MockServer {
     address: SocketAddr,
     cluster: Cluster,
     task: JoinHandle<()>,
 }
 
-impl Scripted {
+impl MockServer {
     pub(crate) async fn start() -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -81,17 +81,17 @@ impl Scripted {
     }
 
     /// Elects a new leader after each of the next `times` keep-alives.
-    pub(crate) fn elects_after_keep_alives(&self, times: usize) {
+    pub(crate) fn elect_after_keep_alives(&self, times: usize) {
         self.cluster.lock().elections = times;
     }
 
     /// Returns the requests recorded since the last call.
-    pub(crate) fn said(&self) -> Vec<Said> {
-        std::mem::take(&mut self.cluster.lock().said)
+    pub(crate) fn handled(&self) -> Vec<Handled> {
+        std::mem::take(&mut self.cluster.lock().handled)
     }
 }
 
-impl Drop for Scripted {
+impl Drop for MockServer {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -104,12 +104,12 @@ struct Cluster(Arc<Mutex<Inner>>);
 struct Inner {
     term: u64,
     elections: usize,
-    said: Vec<Said>,
+    handled: Vec<Handled>,
     revision: i64,
     keys: BTreeMap<Vec<u8>, KeyValue>,
     leases: BTreeMap<i64, i64>,
     /// The counter for lease IDs that the server assigns.
-    chosen: i64,
+    last_lease_id: i64,
 }
 
 impl Cluster {
@@ -135,11 +135,11 @@ impl Inner {
     }
 
     /// Evaluates a comparison. Supports only revisions and existence, which is all that the store uses.
-    fn holds(&self, compare: &Compare) -> bool {
+    fn evaluate(&self, compare: &Compare) -> bool {
         let Compare { key, range_end, target_union, .. } = compare;
         let found: Vec<_> = self.in_range(key, range_end).collect();
         let meets = |kv: Option<&KeyValue>| {
-            let (is, wanted) = match (compare.target(), target_union) {
+            let (actual, wanted) = match (compare.target(), target_union) {
                 (CompareTarget::Create, Some(TargetUnion::CreateRevision(wanted))) => {
                     (kv.map_or(0, |kv| kv.create_revision), *wanted)
                 }
@@ -149,10 +149,10 @@ impl Inner {
                 other => panic!("{other:?}"),
             };
             match compare.result() {
-                CompareResult::Equal => is == wanted,
-                CompareResult::Greater => is > wanted,
-                CompareResult::Less => is < wanted,
-                CompareResult::NotEqual => is != wanted,
+                CompareResult::Equal => actual == wanted,
+                CompareResult::Greater => actual > wanted,
+                CompareResult::Less => actual < wanted,
+                CompareResult::NotEqual => actual != wanted,
             }
         };
         if found.is_empty() { meets(None) } else { found.into_iter().all(|kv| meets(Some(kv))) }
@@ -167,38 +167,38 @@ impl Inner {
 
     fn put(&mut self, key: Vec<u8>, value: Vec<u8>, lease: i64) {
         let revision = self.revision;
-        let stands = self.keys.entry(key.clone()).or_insert_with(|| KeyValue {
+        let stored = self.keys.entry(key.clone()).or_insert_with(|| KeyValue {
             key,
             create_revision: revision,
             ..KeyValue::default()
         });
-        *stands =
-            KeyValue { mod_revision: revision, version: stands.version + 1, value, lease, ..stands.clone() };
+        *stored =
+            KeyValue { mod_revision: revision, version: stored.version + 1, value, lease, ..stored.clone() };
     }
 
     fn delete(&mut self, key: &[u8], end: &[u8]) -> Vec<KeyValue> {
-        let gone: Vec<_> = self.in_range(key, end).cloned().collect();
-        for kv in &gone {
+        let removed: Vec<_> = self.in_range(key, end).cloned().collect();
+        for kv in &removed {
             self.keys.remove(&kv.key);
         }
-        gone
+        removed
     }
 
-    fn step(&mut self, step: RequestOp) -> ResponseOp {
+    fn op(&mut self, op: RequestOp) -> ResponseOp {
         let header = self.header();
-        let done = match step.request.unwrap() {
-            Op::RequestRange(range) => Did::ResponseRange(self.range(&range)),
+        let response = match op.request.unwrap() {
+            Op::RequestRange(range) => OpResponse::ResponseRange(self.range(&range)),
             Op::RequestPut(put) => {
                 self.put(put.key, put.value, put.lease);
-                Did::ResponsePut(PutResponse { header, prev_kv: None })
+                OpResponse::ResponsePut(PutResponse { header, prev_kv: None })
             }
             Op::RequestDeleteRange(delete) => {
                 let prev_kvs = self.delete(&delete.key, &delete.range_end);
                 let deleted = i64::try_from(prev_kvs.len()).unwrap();
-                Did::ResponseDeleteRange(DeleteRangeResponse { header, deleted, prev_kvs })
+                OpResponse::ResponseDeleteRange(DeleteRangeResponse { header, deleted, prev_kvs })
             }
         };
-        ResponseOp { response: Some(done) }
+        ResponseOp { response: Some(response) }
     }
 }
 
@@ -211,26 +211,26 @@ impl Kv for Cluster {
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let TxnRequest { compare, success, failure } = request.into_inner();
         let mut inner = self.lock();
-        let succeeded = compare.iter().all(|compare| inner.holds(compare));
-        let steps = if succeeded { success } else { failure };
-        let reads = |step: &RequestOp| matches!(step.request, Some(Op::RequestRange(_)));
-        if !steps.iter().all(reads) {
+        let succeeded = compare.iter().all(|compare| inner.evaluate(compare));
+        let ops = if succeeded { success } else { failure };
+        let is_read = |op: &RequestOp| matches!(op.request, Some(Op::RequestRange(_)));
+        if !ops.iter().all(is_read) {
             inner.revision = inner.revision.max(1) + 1;
         }
         if !compare.is_empty() {
             let term = inner.term;
-            inner.said.push(Said::Wrote(term));
+            inner.handled.push(Handled::Txn(term));
         }
-        let responses = steps.into_iter().map(|step| inner.step(step)).collect();
+        let responses = ops.into_iter().map(|op| inner.op(op)).collect();
         Ok(Response::new(TxnResponse { header: inner.header(), succeeded, responses }))
     }
 }
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Lease for Cluster {
-    type LeaseKeepAliveStream = Answers<LeaseKeepAliveResponse>;
+    type LeaseKeepAliveStream = ResponseStream<LeaseKeepAliveResponse>;
 
     async fn lease_grant(
         &self,
@@ -242,8 +242,8 @@ impl Lease for Cluster {
             return Err(Status::failed_precondition("etcdserver: lease already exists"));
         }
         if id == 0 {
-            inner.chosen += 1;
-            id = inner.chosen;
+            inner.last_lease_id += 1;
+            id = inner.last_lease_id;
         }
         inner.leases.insert(id, ttl);
         Ok(Response::new(LeaseGrantResponse { header: inner.header(), id, ttl, error: String::new() }))
@@ -267,19 +267,19 @@ impl Lease for Cluster {
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let cluster = self.clone();
-        let answers = request.into_inner().map(move |asked| {
-            let id = asked?.id;
+        let responses = request.into_inner().map(move |request| {
+            let id = request?.id;
             let mut inner = cluster.lock();
             let ttl = inner.leases.get(&id).copied().unwrap_or(0);
             let (header, term) = (inner.header(), inner.term);
-            inner.said.push(Said::KeptAlive(term));
+            inner.handled.push(Handled::KeepAlive(term));
             if inner.elections > 0 {
                 inner.elections -= 1;
                 inner.term += 1;
             }
             Ok(LeaseKeepAliveResponse { header, id, ttl })
         });
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn lease_time_to_live(
@@ -296,7 +296,7 @@ impl Lease for Cluster {
 
 #[tonic::async_trait]
 impl Watch for Cluster {
-    type WatchStream = Answers<WatchResponse>;
+    type WatchStream = ResponseStream<WatchResponse>;
 
     /// Confirms the watch and never sends an event.
     async fn watch(

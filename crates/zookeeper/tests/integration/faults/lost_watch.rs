@@ -11,30 +11,30 @@ use leasehold_zookeeper::ZooKeeperStore;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::trouble::{at, claim, end, granted, open, soon, there, usual, waits};
+use crate::faults::{claim, end, granted, open, server_config, soon, there, url_of, waits};
 
 /// The interval at which a waiter polls regardless of watches.
-const NET: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The request ID (xid) that marks a watch event.
-const OF_A_WATCH: [u8; 4] = (-1_i32).to_be_bytes();
+const WATCH_XID: [u8; 4] = (-1_i32).to_be_bytes();
 
 /// Starts a proxy that forwards everything except watch events, which it counts.
-async fn deaf(target: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
+async fn drop_watch_events(target: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let (address, lost) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
-    let counts = lost.clone();
+    let counter = lost.clone();
     tokio::spawn(async move {
         loop {
             let (client, _) = listener.accept().await.unwrap();
             let (mut from_client, mut to_client) = client.into_split();
             let server = TcpStream::connect(target).await.unwrap();
             let (mut from_server, mut to_server) = server.into_split();
-            let counts = counts.clone();
+            let counter = counter.clone();
             tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
             tokio::spawn(async move {
                 while let Some(packet) = packet(&mut from_server).await {
-                    if packet.get(4..8) == Some(&OF_A_WATCH) {
-                        counts.fetch_add(1, Ordering::SeqCst);
+                    if packet.get(4..8) == Some(&WATCH_XID) {
+                        counter.fetch_add(1, Ordering::SeqCst);
                     } else if to_client.write_all(&packet).await.is_err() {
                         return;
                     }
@@ -55,32 +55,33 @@ async fn packet(from: &mut (impl AsyncRead + Unpin)) -> Option<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn a_watch_that_is_never_told_costs_a_waiter_five_seconds() {
-    let Some(server) = there(usual().start()) else { return };
-    let (address, lost) = deaf(server.address()).await;
+async fn waiter_polls_when_its_watch_event_is_lost() {
+    let Some(server) = there(server_config().start()) else { return };
+    let (address, lost) = drop_watch_events(server.address()).await;
     let (store, clock) = (open(&url(&server)), Clock::frozen());
-    let waits_there = ZooKeeperStore::open_with(&at(address).parse().unwrap(), clock.clone()).unwrap();
+    let proxied = ZooKeeperStore::open_with(&url_of(address).parse().unwrap(), clock.clone()).unwrap();
     let (held, waiter) = (claim("job"), claim("job"));
     granted(&store, &held).await;
-    let cursor = waits(&waits_there, &waiter).await;
-    let turn = waits_there.changed(&waiter.name, &cursor);
-    let goes = async {
-        soon("it watches", async {
+    let cursor = waits(&proxied, &waiter).await;
+    let turn = proxied.changed(&waiter.name, &cursor);
+    let release_unnoticed = async {
+        soon("the watch is set", async {
             while !ask(&server, "wchs").unwrap().contains("Total watches:1") {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         })
         .await;
         assert_eq!(end(&store, &held).await, Release::Released);
-        soon("nobody is told", async {
+        soon("the watch event is dropped", async {
             while lost.load(Ordering::SeqCst) == 0 {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         })
         .await;
-        clock.advance(NET);
+        clock.advance(POLL_INTERVAL);
     };
-    let (turn, ()) = tokio::join!(soon("the waiter polls although its watch is silent", turn), goes);
+    let (turn, ()) =
+        tokio::join!(soon("the waiter polls although its watch is silent", turn), release_unnoticed);
     turn.unwrap();
-    granted(&waits_there, &waiter).await;
+    granted(&proxied, &waiter).await;
 }

@@ -5,75 +5,77 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use leasehold_core::{Release, Renewal, Store, Token};
 use zookeeper_client::Client;
 
-use crate::trouble::{claim, end, granted, nodes, open, renewed, soon, there, usual, waits};
+use crate::faults::{claim, end, granted, nodes, open, renewed, server_config, soon, there, waits};
 use leasehold_harness::servers::zookeeper::url;
 
 #[tokio::test]
-async fn who_renews_what_another_session_carries_takes_it_over_in_one_step() {
-    let Some(server) = there(usual().start()) else { return };
+async fn renewal_from_another_session_takes_over() {
+    let Some(server) = there(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let (held, waiter) = (claim("job"), claim("job"));
     let token = granted(&store, &held).await;
     let cursor = waits(&store, &waiter).await;
     let client = Client::connect(&server.address().to_string()).await.unwrap();
-    for renews in [&other, &store, &other, &other] {
-        let Renewal::Kept { ttl, .. } = renewed(renews, &held, token).await.unwrap() else { panic!("kept") };
+    for renewer in [&other, &store, &other, &other] {
+        let Renewal::Kept { ttl, .. } = renewed(renewer, &held, token).await.unwrap() else {
+            panic!("the renewal must succeed")
+        };
         assert!(!ttl.is_zero());
         // The lease keeps its position and token, and has only one node.
         assert_eq!(nodes(&client, "job").await.len(), 2);
-        let seen = store.inspect(&held.name).await.unwrap();
+        let snapshot = store.inspect(&held.name).await.unwrap();
         assert_eq!(
-            (seen.holders[0].id, seen.holders[0].token),
+            (snapshot.holders[0].id, snapshot.holders[0].token),
             (held.id, Some(token)),
             "a takeover must keep the token"
         );
-        assert_eq!(seen.waiters[0].id, waiter.id);
+        assert_eq!(snapshot.waiters[0].id, waiter.id);
     }
     // A renewal with the wrong token neither extends the lease nor takes it over.
     let higher = Token::new(token.get() + 1).unwrap();
-    for renews in [&store, &open(&url(&server))] {
+    for renewer in [&store, &open(&url(&server))] {
         assert!(
-            matches!(renewed(renews, &held, higher).await.unwrap(), Renewal::Lost),
+            matches!(renewed(renewer, &held, higher).await.unwrap(), Renewal::Lost),
             "a renewal with the wrong token must not take over"
         );
     }
     assert!(matches!(renewed(&other, &held, token).await.unwrap(), Renewal::Kept { .. }));
     assert_eq!(end(&other, &held).await, Release::Released);
-    soon("its turn", store.changed(&waiter.name, &cursor)).await.unwrap();
+    soon("the waiter is woken", store.changed(&waiter.name, &cursor)).await.unwrap();
     assert!(granted(&store, &waiter).await > token);
 }
 
 /// The number of takeovers under observation. A non-atomic takeover would be caught about half the time.
-const TIMES: usize = 100;
+const TAKEOVERS: usize = 100;
 
 #[tokio::test]
-async fn a_name_is_never_free_while_its_lease_goes_over() {
-    let Some(server) = there(usual().start()) else { return };
+async fn lock_is_never_free_during_a_takeover() {
+    let Some(server) = there(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let held = claim("job");
     let token = granted(&store, &held).await;
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     let over = AtomicBool::new(false);
-    let goes_over = async {
-        for _ in 0..TIMES {
-            for renews in [&other, &store] {
-                assert!(matches!(renewed(renews, &held, token).await.unwrap(), Renewal::Kept { .. }));
+    let takeovers = async {
+        for _ in 0..TAKEOVERS {
+            for renewer in [&other, &store] {
+                assert!(matches!(renewed(renewer, &held, token).await.unwrap(), Renewal::Kept { .. }));
             }
         }
         over.store(true, Ordering::Relaxed);
     };
-    let looks = async {
-        let mut looks = 0;
+    let reads = async {
+        let mut reads = 0;
         while !over.load(Ordering::Relaxed) {
             assert_eq!(
                 nodes(&client, "job").await.len(),
                 1,
-                "a takeover must be atomic, after {looks} looks"
+                "a takeover must be atomic, after {reads} reads"
             );
-            looks += 1;
+            reads += 1;
         }
-        assert!(looks > TIMES, "{looks} looks");
+        assert!(reads > TAKEOVERS, "{reads} reads");
     };
-    tokio::join!(goes_over, looks);
+    tokio::join!(takeovers, reads);
     assert_eq!(end(&store, &held).await, Release::Released);
 }

@@ -9,66 +9,66 @@ use leasehold_harness::servers::zookeeper::url;
 use leasehold_zookeeper::ZooKeeperStore;
 use zookeeper_client::Client;
 
-use crate::trouble::{at, claim, end, granted, nodes, open, renewed, soon, there, usual, waits};
+use crate::faults::{claim, end, granted, nodes, open, renewed, server_config, soon, there, url_of, waits};
 
 #[tokio::test]
-async fn a_waiter_that_dies_costs_a_moment_whatever_its_ttl() {
-    let Some(server) = there(usual().start()) else { return };
+async fn dead_waiter_does_not_block_for_its_ttl() {
+    let Some(server) = there(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, far) = (open(&url(&server)), open(&at(proxy.address())));
-    let (held, dies, next) = (claim("job"), claim("job"), claim("job"));
+    let (store, proxied) = (open(&url(&server)), open(&url_of(proxy.address())));
+    let (held, dying, next) = (claim("job"), claim("job"), claim("job"));
     granted(&store, &held).await;
-    waits(&far, &dies).await;
+    waits(&proxied, &dying).await;
     // The node moves to the short session on the repeated claim, not on the first.
-    waits(&far, &dies).await;
+    waits(&proxied, &dying).await;
     let mut cursor = waits(&store, &next).await;
     proxy.set(Mode::Freeze);
     assert_eq!(end(&store, &held).await, Release::Released);
     let turn = async {
         loop {
             store.changed(&next.name, &cursor).await.unwrap();
-            let standing = store.claim(&next).await.unwrap();
-            if matches!(standing.state, State::Granted(_)) {
+            let status = store.claim(&next).await.unwrap();
+            if matches!(status.state, State::Granted(_)) {
                 break;
             }
-            cursor = standing.cursor;
+            cursor = status.cursor;
         }
     };
-    tokio::time::timeout(dies.ttl / 2, turn)
+    tokio::time::timeout(dying.ttl / 2, turn)
         .await
         .expect("a dead waiter must not block the next for its ttl");
 }
 
 #[tokio::test]
-async fn a_place_keeps_its_order_and_its_token_wherever_it_goes() {
-    let Some(server) = there(usual().start()) else { return };
+async fn moved_node_keeps_its_position_and_token() {
+    let Some(server) = there(server_config().start()) else { return };
     let (store, other) = (open(&url(&server)), open(&url(&server)));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     let mut last = granted(&store, &claim("other")).await;
     let held = claim("job");
     granted(&store, &held).await;
-    let line: Vec<_> = [&store, &other, &store, &other].map(|store| (store, claim("job"))).into();
+    let queue: Vec<_> = [&store, &other, &store, &other].map(|store| (store, claim("job"))).into();
     let mut cursors = Vec::new();
-    for (store, waiter) in &line {
+    for (store, waiter) in &queue {
         cursors.push(waits(*store, waiter).await);
     }
-    let seen: Vec<_> =
+    let snapshot: Vec<_> =
         other.inspect(&held.name).await.unwrap().waiters.iter().map(|entry| entry.id).collect();
-    assert_eq!(seen, line.iter().map(|(_, waiter)| waiter.id).collect::<Vec<_>>());
+    assert_eq!(snapshot, queue.iter().map(|(_, waiter)| waiter.id).collect::<Vec<_>>());
     let newest = granted(&store, &claim("another")).await;
     assert_eq!(end(&store, &held).await, Release::Released);
-    for (place, ((store, waiter), cursor)) in line.iter().zip(&cursors).enumerate() {
-        soon("its turn", store.changed(&waiter.name, cursor)).await.unwrap();
+    for (position, ((store, waiter), cursor)) in queue.iter().zip(&cursors).enumerate() {
+        soon("the waiter is woken", store.changed(&waiter.name, cursor)).await.unwrap();
         let token = granted(*store, waiter).await;
         // The token dates from when the waiter joined, so tokens increase in queue order.
         assert!(last < token && token < newest, "{last} {token} {newest}");
         last = token;
         assert_eq!(granted(*store, waiter).await, token);
         assert!(matches!(renewed(*store, waiter, token).await.unwrap(), Renewal::Kept { .. }));
-        let seen = other.inspect(&held.name).await.unwrap();
-        assert_eq!((seen.holders[0].id, seen.holders[0].token), (waiter.id, Some(token)));
+        let snapshot = other.inspect(&held.name).await.unwrap();
+        assert_eq!((snapshot.holders[0].id, snapshot.holders[0].token), (waiter.id, Some(token)));
         // No waiter has two nodes.
-        assert_eq!(nodes(&client, "job").await.len(), line.len() - place);
+        assert_eq!(nodes(&client, "job").await.len(), queue.len() - position);
         assert_eq!(end(*store, waiter).await, Release::Released);
     }
     assert!(nodes(&client, "job").await.is_empty());
@@ -76,78 +76,79 @@ async fn a_place_keeps_its_order_and_its_token_wherever_it_goes() {
 
 /// A position is dropped after two seconds without a request. A request in flight counts as a refresh.
 #[tokio::test]
-async fn an_answer_that_is_slow_costs_no_place() {
-    let Some(server) = there(usual().line("minSessionTimeout=20000").start()) else { return };
+async fn slow_response_keeps_the_position() {
+    let Some(server) = there(server_config().line("minSessionTimeout=20000").start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let by = |url: String, clock: &Clock| {
+    let open_with_clock = |url: String, clock: &Clock| {
         ZooKeeperStore::open_with(&format!("{url}?timeout=20s").parse().unwrap(), clock.clone()).unwrap()
     };
     let clock = Clock::frozen();
-    let (far, store) = (by(at(proxy.address()), &clock), by(url(&server), &Clock::frozen()));
-    let (held, slow, next, left) = (claim("job"), claim("job"), claim("job"), claim("job"));
+    let (proxied, store) =
+        (open_with_clock(url_of(proxy.address()), &clock), open_with_clock(url(&server), &Clock::frozen()));
+    let (held, slow, next, abandoned) = (claim("job"), claim("job"), claim("job"), claim("job"));
     granted(&store, &held).await;
-    waits(&far, &slow).await;
+    waits(&proxied, &slow).await;
     waits(&store, &next).await;
-    waits(&far, &left).await;
+    waits(&proxied, &abandoned).await;
     // The node has already moved, so the next claim is a single request.
-    waits(&far, &slow).await;
+    waits(&proxied, &slow).await;
     // The store checks for abandoned positions four times a second.
     proxy.set(Mode::Delay(Duration::from_millis(500)));
-    let moves = async { clock.advance(WAITER_TTL + Duration::from_secs(1)) };
-    let (standing, ()) = tokio::join!(far.claim(&slow), moves);
-    assert!(matches!(standing.unwrap().state, State::Waiting { .. }));
+    let advance = async { clock.advance(WAITER_TTL + Duration::from_secs(1)) };
+    let (status, ()) = tokio::join!(proxied.claim(&slow), advance);
+    assert!(matches!(status.unwrap().state, State::Waiting { .. }));
     proxy.set(Mode::Pass);
     let waiters = async || {
-        let seen = store.inspect(&held.name).await.unwrap();
-        seen.waiters.iter().map(|entry| entry.id).collect::<Vec<_>>()
+        let snapshot = store.inspect(&held.name).await.unwrap();
+        snapshot.waiters.iter().map(|entry| entry.id).collect::<Vec<_>>()
     };
-    soon("what nobody asks for is given up", async {
-        while waiters().await.contains(&left.id) {
+    soon("the abandoned position expires", async {
+        while waiters().await.contains(&abandoned.id) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     })
     .await;
-    waits(&far, &slow).await;
+    waits(&proxied, &slow).await;
     assert_eq!(waiters().await, [slow.id, next.id]);
 }
 
 /// Whichever response is lost, the retry finds what that step did, and releasing the claim leaves no node.
 #[tokio::test]
-async fn a_lost_answer_costs_no_place_and_leaves_no_node() {
-    let Some(server) = there(usual().start()) else { return };
+async fn lost_response_keeps_the_position_and_leaves_no_node() {
+    let Some(server) = there(server_config().start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let (store, far) = (open(&url(&server)), open(&at(proxy.address())));
+    let (store, proxied) = (open(&url(&server)), open(&url_of(proxy.address())));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     // After the first round, the sessions and the directory already exist.
-    for gives_up in [false, true, false, true] {
-        for eaten in [1, 2] {
+    for abandons in [false, true, false, true] {
+        for lost_replies in [1, 2] {
             let (held, waiter) = (claim("job"), claim("job"));
             granted(&store, &held).await;
-            let cursor = waits(&far, &waiter).await;
+            let cursor = waits(&proxied, &waiter).await;
             let second = claim("job");
-            proxy.eat_next_replies(eaten);
-            soon("it stands in line", async {
-                while let Err(error) = far.claim(&second).await {
+            proxy.eat_next_replies(lost_replies);
+            soon("the claim is queued", async {
+                while let Err(error) = proxied.claim(&second).await {
                     assert!(error.is_retryable(), "{error}");
                 }
             })
             .await;
             assert_eq!(nodes(&client, "job").await.len(), 3);
             assert_eq!(end(&store, &held).await, Release::Released);
-            soon("its turn", async {
-                while let Err(error) = far.changed(&waiter.name, &cursor).await {
+            soon("the waiter is woken", async {
+                while let Err(error) = proxied.changed(&waiter.name, &cursor).await {
                     assert!(error.is_retryable(), "{error}");
                 }
             })
             .await;
-            proxy.eat_next_replies(eaten);
-            let first = far.claim(&waiter).await;
-            if !gives_up {
-                soon("it is granted", async {
+            proxy.eat_next_replies(lost_replies);
+            let first = proxied.claim(&waiter).await;
+            if !abandons {
+                soon("the claim is granted", async {
                     loop {
-                        match far.claim(&waiter).await {
-                            Ok(standing) if matches!(standing.state, State::Granted(_)) => break,
-                            Ok(standing) => panic!("{standing:?} after {first:?}"),
+                        match proxied.claim(&waiter).await {
+                            Ok(status) if matches!(status.state, State::Granted(_)) => break,
+                            Ok(status) => panic!("{status:?} after {first:?}"),
                             Err(error) => assert!(error.is_retryable(), "{error}"),
                         }
                     }
@@ -156,8 +157,8 @@ async fn a_lost_answer_costs_no_place_and_leaves_no_node() {
                 assert_eq!(nodes(&client, "job").await.len(), 2);
             }
             for gone in [&waiter, &second] {
-                soon("it is given up", async {
-                    while let Err(error) = far.release(&gone.name, gone.id, ReleaseMode::Open).await {
+                soon("the claim is released", async {
+                    while let Err(error) = proxied.release(&gone.name, gone.id, ReleaseMode::Open).await {
                         assert!(error.is_retryable(), "{error}");
                     }
                 })
@@ -169,8 +170,8 @@ async fn a_lost_answer_costs_no_place_and_leaves_no_node() {
 }
 
 #[tokio::test]
-async fn who_is_expected_to_wait_need_not_move_and_gets_his_whole_ttl_if_he_need_not_wait() {
-    let Some(server) = there(usual().start()) else { return };
+async fn expected_waiter_starts_in_the_waiter_session_and_still_gets_its_full_ttl() {
+    let Some(server) = there(server_config().start()) else { return };
     let store = open(&url(&server));
     let client = Client::connect(&server.address().to_string()).await.unwrap();
     granted(&store, &claim("job")).await;
@@ -179,9 +180,9 @@ async fn who_is_expected_to_wait_need_not_move_and_gets_his_whole_ttl_if_he_need
         waits(&store, &waiter).await;
     }
     let unmoved = nodes(&client, "job").await.into_iter().filter(|node| !node.contains("-m")).count();
-    assert_eq!(unmoved, 2, "the holder and the third who waits");
+    assert_eq!(unmoved, 2, "the holder and the third waiter");
     let State::Granted(grant) = store.claim(&claim("free")).await.unwrap().state else {
-        panic!("it is free")
+        panic!("a free lock must be granted")
     };
     assert!(grant.ttl > 10 * WAITER_TTL, "{grant:?}");
 }
