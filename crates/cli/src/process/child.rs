@@ -115,7 +115,7 @@ impl Child {
         // Keep a copy for a replacement guard.
         let life = life.map(OwnedFd::try_clone).transpose().map_err(NotStarted::Failed)?;
         // Subscribe before the child exists, so that no state change is missed.
-        let changes = signal(SignalKind::child()).map_err(NotStarted::Failed)?;
+        let mut changes = signal(SignalKind::child()).map_err(NotStarted::Failed)?;
         let terminal = Terminal::open();
         let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
         let order = Order::Start { deadline, before, placement, variables };
@@ -126,7 +126,7 @@ impl Child {
         let started = match ordered {
             Err(_) => Err(NotStarted::Unguarded),
             Ok(()) => loop {
-                match guard.news().await {
+                match next_message(&mut guard, &mut changes, placement).await {
                     Some(guard::News::Ready { command }) => {
                         pid = Pid::from_raw(command);
                         if let Some(pid) = pid {
@@ -211,7 +211,7 @@ impl Child {
                 biased;
                 news = guards => news,
                 _ = self.changes.recv() => {
-                    self.wake_guard();
+                    self.guard.iter().for_each(|guard| wake(guard, self.placement));
                     continue;
                 }
             };
@@ -237,16 +237,6 @@ impl Child {
                 ) => {}
                 None => return News::Replaced(self.replace_guard()),
             }
-        }
-    }
-
-    /// Continues a stopped guard. Some editors suspend themselves with `kill(0, SIGSTOP)`, which also stops a
-    /// guard in the command's group before it can report the stop.
-    fn wake_guard(&self) {
-        let guard =
-            self.guard.as_ref().and_then(Guard::pid).filter(|_| self.placement == Placement::Foreground);
-        if let Some(guard) = guard.filter(|guard| orphans::stop_signal(*guard).is_some()) {
-            let _ = kill_process(guard, Signal::CONT);
         }
     }
 
@@ -316,9 +306,9 @@ impl Child {
     pub(crate) async fn carry(&mut self, order: &Order) -> bool {
         self.order(order);
         let Some(guard) = &mut self.guard else { return false };
-        let heard = &mut self.heard;
+        let (heard, changes, placement) = (&mut self.heard, &mut self.changes, self.placement);
         let answer = async {
-            while let Some(news) = guard.news().await {
+            while let Some(news) = next_message(guard, changes, placement).await {
                 match news {
                     guard::News::Carried(carried) => return carried,
                     other => heard.push_back(other),
@@ -381,6 +371,31 @@ impl Drop for Child {
             // A command with job control may have left the terminal to a process that has ended since.
             self.take_terminal();
         }
+    }
+}
+
+/// Waits for the guard's next message, and continues the guard whenever it is stopped.
+async fn next_message(
+    guard: &mut Guard,
+    sigchld: &mut tokio::signal::unix::Signal,
+    placement: Placement,
+) -> Option<guard::News> {
+    loop {
+        wake(guard, placement);
+        tokio::select! {
+            biased;
+            message = guard.news() => return message,
+            _ = sigchld.recv() => {}
+        }
+    }
+}
+
+/// Continues a stopped guard. Some editors suspend themselves with `kill(0, SIGSTOP)`, which also stops a
+/// guard in the command's group, possibly before it has reported that the command started.
+fn wake(guard: &Guard, placement: Placement) {
+    let pid = guard.pid().filter(|_| placement == Placement::Foreground);
+    if let Some(pid) = pid.filter(|pid| orphans::stop_signal(*pid).is_some()) {
+        let _ = kill_process(pid, Signal::CONT);
     }
 }
 
