@@ -379,7 +379,7 @@ impl Taking {
 /// Returns the owner to record: the watched process or the calling script, because this process is about to
 /// exit.
 fn owner(watched: Option<Watched>) -> Option<Owner> {
-    let parent = || procfs::look(std::process::id()).map(|me| me.parent).filter(|parent| *parent > 1);
+    let parent = || procfs::parent(std::process::id()).filter(|parent| *parent > 1);
     let pid = watched.map(|watched| watched.pid).or_else(parent)?;
     let program = format::harmless(&procfs::name(pid)?);
     // The other fields are this process's own.

@@ -206,7 +206,7 @@ impl Breaking<'_> {
         let Owner { host, user, pid, program, .. } = owner;
         let (ago, left) = (rough(*renewed), rough(*left));
         // Only a process of this host can be checked.
-        let exists = (*host == self.client.owner().host).then(|| procfs::look(*pid).is_some());
+        let exists = (*host == self.client.owner().host).then(|| procfs::stat(*pid).is_some());
         let life = match exists {
             _ if *renewed > *ttl / 2 => {
                 format!("the lease has not been renewed for {ago}; unless it is, it expires in {left}")

@@ -89,7 +89,9 @@ pub(crate) fn quoted(word: &OsStr) -> String {
 
 /// Single-quotes text so that a shell expands nothing in it.
 pub(crate) fn shell_text(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
+    // `quote` leaves some words bare that bash would expand, such as `{a,b}`.
+    let quoted = shell_words::quote(text);
+    if quoted == text { format!("'{text}'") } else { quoted.into_owned() }
 }
 
 /// Formats a command line. Redacts URL passwords, because the text ends up in mails and logs.
@@ -164,5 +166,6 @@ mod tests {
     #[test]
     fn a_shell_reads_words_back() {
         assert_eq!(command_line(["a b", "", "it's", "--x=1"].map(OsStr::new)), r"'a b' '' 'it'\''s' --x=1");
+        assert_eq!(["plain", "{a,b}", "!"].map(shell_text), ["'plain'", "'{a,b}'", "'!'"]);
     }
 }

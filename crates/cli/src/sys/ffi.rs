@@ -25,7 +25,7 @@ pub(crate) fn allocate_modestly() {
     }
 }
 
-/// Restricts host lookups in a static build to files and DNS, which are built in. For any other service in
+/// Restricts host and user lookups in a static build to files and DNS, which are built in. For any other service in
 /// `/etc/nsswitch.conf`, glibc would load the system's NSS modules and crash.
 pub(crate) fn look_up_hosts_alone() {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
@@ -36,10 +36,11 @@ pub(crate) fn look_up_hosts_alone() {
                 services: *const libc::c_char,
             ) -> libc::c_int;
         }
-        // SAFETY: this runs while there is only one thread and before any lookup. Both strings are static,
+        // SAFETY: this runs while there is only one thread and before any lookup. The strings are static,
         // and glibc copies what it needs from them.
         unsafe {
             __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr());
+            __nss_configure_lookup(c"passwd".as_ptr(), c"files".as_ptr());
         }
     }
 }

@@ -1,72 +1,113 @@
-//! Reads the parent, start time and name of other processes from `/proc`.
+//! Reads processes and mounts from `/proc`.
 
-/// A process as described by `/proc`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Process {
-    pub(crate) parent: u32,
-    /// Start time in clock ticks since boot. Pids are reused, but pid and start time together are unique.
-    pub(crate) started: u64,
-}
+use std::fs;
+use std::path::PathBuf;
+
+use procfs_core::process::{MountInfo, Stat};
+use procfs_core::{FromRead as _, ProcessCGroups};
 
 /// Maximum number of ancestors to visit; deeper than any real process tree.
-const MOST_GENERATIONS: usize = 1000;
+const MAX_GENERATIONS: usize = 1000;
 
-/// Returns the process with this pid, or `None` if it does not exist or `/proc` is unreadable.
-pub(crate) fn look(pid: u32) -> Option<Process> {
-    parse(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+/// Returns the status of a process, or `None` if it does not exist or `/proc` is unreadable.
+pub(crate) fn stat(pid: impl TryInto<i32>) -> Option<Stat> {
+    Stat::from_file(format!("/proc/{}/stat", pid.try_into().ok()?)).ok()
 }
 
-fn parse(stat: &str) -> Option<Process> {
-    // The name is in parentheses and may contain any character, including parentheses.
-    let (_, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_ascii_whitespace();
-    let parent = fields.nth(1)?.parse().ok()?;
-    let started = fields.nth(17)?.parse().ok()?;
-    Some(Process { parent, started })
+/// Returns the pid of a process's parent. It is 0 if the parent is outside this pid namespace.
+pub(crate) fn parent(pid: u32) -> Option<u32> {
+    stat(pid)?.ppid.try_into().ok()
+}
+
+/// Returns the start time in clock ticks since boot. Pids are reused, but pid and start time together are unique.
+pub(crate) fn start_time(pid: u32) -> Option<u64> {
+    stat(pid).map(|stat| stat.starttime)
 }
 
 /// Returns the name of a process. For a script, this is its file name.
-pub(crate) fn name(pid: u32) -> Option<String> {
-    let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;
-    Some(name.trim_end().to_owned()).filter(|name| !name.is_empty())
+pub(crate) fn name(pid: impl TryInto<i32>) -> Option<String> {
+    stat(pid).map(|stat| stat.comm).filter(|name| !name.is_empty())
 }
 
-/// Returns whether `pid` is a descendant of `from`. Both must still be running.
-pub(crate) fn descends(pid: u32, from: u32) -> bool {
-    let mut at = pid;
-    for _ in 0..MOST_GENERATIONS {
-        let Some(Process { parent, .. }) = look(at) else { return false };
-        match parent {
-            0 => return false,
-            parent if parent == from => return true,
-            parent => at = parent,
-        }
-    }
-    false
+/// Returns whether the process exists and is not a zombie.
+pub(crate) fn is_alive(pid: i32) -> bool {
+    stat(pid).is_some_and(|stat| !has_exited(&stat))
 }
 
-#[cfg(all(test, target_os = "linux"))]
+fn has_exited(stat: &Stat) -> bool {
+    // A process whose main thread exited before its other threads looks like a zombie but is alive.
+    matches!(stat.state, 'Z' | 'X' | 'x') && stat.num_threads <= 1
+}
+
+/// Returns whether `pid` is a descendant of `ancestor`. Both must still be running.
+pub(crate) fn is_descendant(pid: u32, ancestor: u32) -> bool {
+    let ancestors = std::iter::successors(parent(pid), |pid| parent(*pid));
+    ancestors.take(MAX_GENERATIONS).take_while(|pid| *pid != 0).any(|pid| pid == ancestor)
+}
+
+/// Returns the directory that this process's cgroup v2 has under the first cgroup v2 mount.
+pub(crate) fn cgroup_directory() -> Option<PathBuf> {
+    let cgroups = ProcessCGroups::from_file("/proc/self/cgroup").ok()?;
+    let unified = cgroups.into_iter().find(|cgroup| cgroup.hierarchy == 0)?;
+    let mounts = fs::read("/proc/self/mountinfo").ok()?;
+    Some(cgroup_mount(&String::from_utf8_lossy(&mounts))?.join(unified.pathname.strip_prefix('/')?))
+}
+
+fn cgroup_mount(mountinfo: &str) -> Option<PathBuf> {
+    let mut mounts = mountinfo.lines().filter_map(|line| MountInfo::from_line(line).ok());
+    mounts.find(|mount| mount.fs_type == "cgroup2").map(|mount| mount.mount_point)
+}
+
+#[cfg(test)]
 mod tests {
+    use std::io::Read as _;
+    use std::process::{Command, Stdio};
+
     use super::*;
 
     #[test]
-    fn a_name_with_brackets_does_not_confuse() {
-        let stat = "7 (a) S 1 (b) R 42 7 7 0 -1 4 0 0 0 0 0 0 0 0 20 0 1 0 98765 0 0";
-        assert_eq!(parse(stat), Some(Process { parent: 42, started: 98765 }));
-        assert_eq!(parse("7 (a"), None);
+    fn reads_a_process_whatever_its_name() {
+        // The kernel cuts a name after 15 bytes, which can be in the middle of a character.
+        for (given, expected) in [("a) S 1 (b", "a) S 1 (b"), ("ежедневный", "ежеднев\u{fffd}")]
+        {
+            let script = r#"printf %s "$0" > /proc/$$/comm; echo; read line"#;
+            let mut command = Command::new("sh");
+            command.args(["-c", script, given]).stdin(Stdio::piped()).stdout(Stdio::piped());
+            let mut child = command.spawn().unwrap();
+            child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+            assert_eq!(name(child.id()).as_deref(), Some(expected));
+            assert_eq!(parent(child.id()), Some(std::process::id()));
+            assert!(is_alive(child.id().cast_signed()));
+            child.wait().unwrap();
+        }
     }
 
     #[test]
-    fn children_descend_and_strangers_do_not() {
-        let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
+    fn a_zombie_with_other_threads_is_alive() {
+        let mut stat = stat(std::process::id()).unwrap();
+        for (state, threads, exited) in [('S', 1, false), ('Z', 1, true), ('Z', 4, false)] {
+            (stat.state, stat.num_threads) = (state, threads);
+            assert_eq!(has_exited(&stat), exited, "{state} {threads}");
+        }
+    }
+
+    #[test]
+    fn only_children_and_their_children_are_descendants() {
+        let mut child = Command::new("sleep").arg("60").spawn().unwrap();
         let me = std::process::id();
-        assert!(descends(child.id(), me));
-        assert!(!descends(me, child.id()) && !descends(me, me));
-        let parent = look(me).unwrap().parent;
-        assert!(descends(child.id(), parent), "grandchildren too");
-        assert_eq!(look(child.id()), look(child.id()));
+        assert!(is_descendant(child.id(), me) && is_descendant(child.id(), parent(me).unwrap()));
+        assert!(!is_descendant(me, child.id()) && !is_descendant(me, me));
+        assert!(start_time(child.id()).unwrap() >= start_time(me).unwrap());
         child.kill().unwrap();
         child.wait().unwrap();
-        assert_eq!(look(child.id()), None);
+        assert_eq!(start_time(child.id()), None);
+    }
+
+    #[test]
+    fn finds_the_cgroup_v2_mount() {
+        let mounts = "30 24 0:26 / /sys/fs/cgroup rw,nosuid - tmpfs tmpfs rw\n\
+            31 30 0:27 / /sys/fs/cgroup/unified rw,nosuid shared:9 - cgroup2 cgroup2 rw\n";
+        assert_eq!(cgroup_mount(mounts), Some("/sys/fs/cgroup/unified".into()));
+        assert_eq!(cgroup_mount("30 24 0:26 / /proc rw - proc proc rw\n"), None);
     }
 }

@@ -51,8 +51,8 @@ impl Watched {
         if cfg!(not(target_os = "linux")) {
             return Err(failure("supported only on Linux").hint("leasehold renew   renews a lease"));
         }
-        match procfs::look(pid) {
-            Some(process) => Ok(Self { pid, started: process.started }),
+        match procfs::start_time(pid) {
+            Some(started) => Ok(Self { pid, started }),
             None => Err(failure("there is no such process").hint("--while-pid $$   is the script itself")),
         }
     }
@@ -202,7 +202,7 @@ impl Process {
             Err(error) => return Err(error.into()),
         };
         // The pidfd now pins one process. Its start time shows whether the pid was reused.
-        if procfs::look(args.pid).is_none_or(|process| process.started != args.started) {
+        if procfs::start_time(args.pid) != Some(args.started) {
             return Ok(Self(None));
         }
         Ok(Self(Some(crate::sys::ffi::readable(process)?)))

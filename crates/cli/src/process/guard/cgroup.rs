@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use rustix::process::getpid;
 
-use super::tree::{self, Roots};
+use super::tree::Roots;
+use crate::sys::procfs;
 
 /// Number of attempts to move a process.
 const TRIES: u32 = 20;
@@ -65,7 +66,7 @@ impl Shelter {
     /// still looks alive.
     fn has_or_outlives(&self, pid: i32) -> bool {
         for _ in 0..TRIES {
-            if self.take_in(pid) || !tree::lives(pid) {
+            if self.take_in(pid) || !procfs::is_alive(pid) {
                 return true;
             }
             std::thread::sleep(PAUSE);
@@ -117,23 +118,11 @@ fn create_below(parent: &Path) -> Option<PathBuf> {
 
 /// Returns the directory of this process's cgroup.
 fn own_cgroup() -> Option<PathBuf> {
-    let membership = fs::read_to_string("/proc/self/cgroup").ok()?;
-    let path = membership.lines().find_map(|line| line.strip_prefix("0::/"))?.to_owned();
-    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
-    let folder = mount_point(&mounts)?.join(path);
+    let folder = procfs::cgroup_directory()?;
     // In a container the path may not be relative to the mount, so check that the cgroup lists this process.
     let here = fs::read_to_string(folder.join("cgroup.procs")).ok()?;
     let own = getpid().as_raw_nonzero().to_string();
     here.lines().any(|line| line == own).then_some(folder)
-}
-
-fn mount_point(mounts: &str) -> Option<PathBuf> {
-    mounts.lines().find_map(|line| {
-        let (front, back) = line.split_once(" - ")?;
-        let is_ours = back.split_whitespace().next() == Some("cgroup2");
-        // Spaces in the path would be escaped, but cgroup mount points have none in practice.
-        is_ours.then(|| front.split_whitespace().nth(4).map(|path| Path::new(path).to_owned()))?
-    })
 }
 
 #[cfg(test)]
@@ -146,13 +135,5 @@ mod tests {
         let (leftover, new) = (create_below(parent.path()).unwrap(), create_below(parent.path()).unwrap());
         assert!(new != leftover && new.is_dir() && leftover.is_dir());
         assert_eq!(create_below(&parent.path().join("missing")), None);
-    }
-
-    #[test]
-    fn the_mount_point_is_found() {
-        let mounts = "30 24 0:26 / /sys/fs/cgroup rw,nosuid - tmpfs tmpfs rw\n\
-            31 30 0:27 / /sys/fs/cgroup/unified rw,nosuid shared:9 - cgroup2 cgroup2 rw\n";
-        assert_eq!(mount_point(mounts).unwrap(), Path::new("/sys/fs/cgroup/unified"));
-        assert_eq!(mount_point("30 24 0:26 / /proc rw - proc proc rw\n"), None);
     }
 }

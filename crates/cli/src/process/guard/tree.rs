@@ -10,6 +10,8 @@ use rustix::process::{
     pidfd_send_signal,
 };
 
+use crate::sys::procfs;
+
 /// Maximum number of walks. This is enough for a tree that forks continuously, because each walk stops what
 /// it finds.
 const ROUNDS: usize = 100;
@@ -37,35 +39,6 @@ pub(super) struct Roots {
     pub(super) except: Option<Pid>,
 }
 
-/// Fields of `/proc/PID/stat`.
-#[derive(Debug, PartialEq, Eq)]
-struct Stat {
-    name: String,
-    dead: bool,
-    stopped: bool,
-    parent: i32,
-    group: i32,
-    session: i32,
-}
-
-impl Stat {
-    fn of(pid: i32) -> Option<Self> {
-        Self::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
-    }
-
-    fn parse(text: &str) -> Option<Self> {
-        // The name may contain any character, including parentheses.
-        let (front, rest) = text.rsplit_once(')')?;
-        let name = front.split_once('(')?.1.to_owned();
-        let fields: Vec<&str> = rest.split_whitespace().collect();
-        let number = |at: usize| fields.get(at)?.parse::<i32>().ok();
-        // A process whose main thread exited before its other threads looks like a zombie but is alive.
-        let dead = matches!(*fields.first()?, "Z" | "X" | "x") && number(17)? <= 1;
-        let stopped = fields.first() == Some(&"T");
-        Some(Self { name, dead, stopped, parent: number(1)?, group: number(2)?, session: number(3)? })
-    }
-}
-
 /// Returns the pids of all processes.
 fn all() -> Vec<i32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -91,22 +64,17 @@ pub(super) fn children(pid: i32) -> Vec<i32> {
 }
 
 fn is_child(pid: i32, parent: i32) -> bool {
-    Stat::of(pid).is_some_and(|stat| stat.parent == parent)
-}
-
-/// Returns whether the process exists and is not a zombie.
-pub(super) fn lives(pid: i32) -> bool {
-    Stat::of(pid).is_some_and(|stat| !stat.dead)
+    procfs::stat(pid).is_some_and(|stat| stat.ppid == parent)
 }
 
 /// Whether a process is stopped by a signal.
 pub(crate) fn is_stopped(pid: Pid) -> bool {
-    Stat::of(pid.as_raw_nonzero().get()).is_some_and(|stat| stat.stopped)
+    procfs::stat(pid.as_raw_nonzero().get()).is_some_and(|stat| stat.state == 'T')
 }
 
 /// Whether two processes have the same name. Unlike its executable, a zombie's name can still be read.
 pub(super) fn have_same_name(one: Pid, other: Pid) -> bool {
-    let name = |pid: Pid| Stat::of(pid.as_raw_nonzero().get()).map(|stat| stat.name);
+    let name = |pid: Pid| procfs::name(pid.as_raw_nonzero().get());
     name(one).is_some_and(|first| Some(first) == name(other))
 }
 
@@ -125,10 +93,10 @@ impl Roots {
         if let Some(command) = command {
             open.push(command);
             // Read it from `/proc`. In a container, a session from outside the pid namespace has id 0.
-            let session = Stat::of(getpid().as_raw_nonzero().get()).map_or(0, |own| own.session);
+            let session = procfs::stat(getpid().as_raw_nonzero().get()).map_or(0, |own| own.session);
             // A group never spans sessions, so the session rules out an unrelated group that reused the id.
             open.extend(all().into_iter().filter(|pid| {
-                Stat::of(*pid).is_some_and(|stat| stat.group == command && stat.session == session)
+                procfs::stat(*pid).is_some_and(|stat| stat.pgrp == command && stat.session == session)
             }));
         }
         let mut seen = HashSet::new();
@@ -140,7 +108,7 @@ impl Roots {
                 continue;
             }
             open.extend(children(pid));
-            if Stat::of(pid).is_some_and(|stat| !stat.dead) {
+            if procfs::is_alive(pid) {
                 living.push(pid);
             }
         }
@@ -151,8 +119,8 @@ impl Roots {
     pub(super) fn described(self, without: Option<i32>) -> (u32, String) {
         let mut living = self.living();
         living.retain(|pid| Some(*pid) != without);
-        let names = living.iter().take(NAMES).map(|pid| match Stat::of(*pid) {
-            Some(stat) => format!("{} ({pid})", stat.name),
+        let names = living.iter().take(NAMES).map(|pid| match procfs::name(*pid) {
+            Some(name) => format!("{name} ({pid})"),
             None => format!("({pid})"),
         });
         let mut names = names.collect::<Vec<_>>().join(", ");
@@ -170,7 +138,7 @@ impl Roots {
     /// Sends a signal to the command's process group, sparing members that are not of its tree: the caller's processes in
     /// a shared group, and a guard, which survives everything but SIGKILL.
     pub(super) fn signal_group(self, command: Pid, signal: Signal) {
-        let group_of = |pid: i32| Stat::of(pid).map(|stat| stat.group);
+        let group_of = |pid: i32| procfs::stat(pid).map(|stat| stat.pgrp);
         let leader = command.as_raw_nonzero().get();
         let group = group_of(leader).unwrap_or(leader);
         let has_guard =
@@ -246,22 +214,5 @@ impl Target {
             Some(exact) => pidfd_send_signal(exact, signal),
             None => kill_process(self.pid, signal),
         };
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_line_of_stat_is_read_whatever_the_name() {
-        let rest = "S 7 8 9 0 -1 4194304 1 0 0 0 0 0 0 0 20 0 1 0 5";
-        let stat = Stat::parse(&format!("12 (a) (b) {rest}")).unwrap();
-        let expected =
-            Stat { name: "a) (b".to_owned(), dead: false, stopped: false, parent: 7, group: 8, session: 9 };
-        assert_eq!(stat, expected);
-        assert!(Stat::parse(&format!("12 (z) {}", rest.replacen('S', "Z", 1))).unwrap().dead);
-        let threads = rest.replacen('S', "Z", 1).replace("20 0 1 0", "20 0 4 0");
-        assert!(!Stat::parse(&format!("12 (z) {threads}")).unwrap().dead);
     }
 }

@@ -17,7 +17,7 @@ use crate::context::connect;
 use crate::context::leases::Leases;
 use crate::output::exit;
 use crate::runner::acquire::request;
-use crate::sys::{fd_passing, ffi};
+use crate::sys::{fd_passing, ffi, procfs};
 
 /// How long to wait for a response before checking whether the parent is stopped.
 const SOON: Duration = Duration::from_millis(100);
@@ -173,6 +173,5 @@ async fn take_turn(
 
 /// Returns whether a process is stopped, for example by Ctrl-Z.
 fn is_stopped(pid: u32) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['T', 't']))
+    procfs::stat(pid).is_some_and(|stat| matches!(stat.state, 'T' | 't'))
 }
