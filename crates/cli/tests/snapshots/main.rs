@@ -14,6 +14,7 @@ mod colour;
 mod errors;
 mod inspect;
 mod manual;
+mod reference;
 mod run;
 mod setup;
 mod table;

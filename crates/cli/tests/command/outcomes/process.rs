@@ -23,8 +23,8 @@ fn pid_in(fixture: &Fixture, file: &str) -> u32 {
 
 /// The state letter of a process; `None` once it is gone.
 fn state(pid: u32) -> Option<char> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    stat.rsplit_once(") ")?.1.chars().next()
+    let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
+    String::from_utf8_lossy(&stat).rsplit_once(") ")?.1.chars().next()
 }
 
 fn is_alive(pid: u32) -> bool {

@@ -92,3 +92,13 @@ fn the_guard_keeps_the_cooldown_unless_failures_release_on_redis() {
         assert_eq!(status(&fixture, on_fail)["state"], state);
     }
 }
+
+/// The kernel cuts a process name after 15 bytes, here in the middle of a character.
+#[test]
+fn a_descendant_with_an_invalid_utf8_name_is_killed_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let command = "mkfifo pipe; setsid sh -c 'printf ежедневный > /proc/$$/comm; echo $$ > pid; read line < pipe' \
+                   > /dev/null 2>&1 & until [ -s pid ]; do sleep 0.01; done";
+    fixture.run(&["run", "a", "--descendants", "kill", "-c", command]);
+    assert!(!is_alive(pid_in(&fixture, "pid")));
+}

@@ -3,7 +3,7 @@
 use std::io::{PipeWriter, Write as _};
 use std::process::Stdio;
 
-use super::{is_alive, kill, kill_with_guard, pid_in, spawn, state, status, wait_for_waiter};
+use super::{guard_of, is_alive, kill, kill_with_guard, pid_in, spawn, state, status, wait_for_waiter};
 use crate::fixture::{Fixture, Process, wait_until};
 use crate::tools::has;
 
@@ -164,6 +164,25 @@ fn an_editor_that_stops_its_whole_group_gives_the_prompt_back_on_sqlite() {
     shell.type_in("\n");
     wait_until("the wrapper stops too", || state(parent(parent(command))) == Some('T'));
     resume_and_answer(&fixture, shell, command);
+}
+
+/// The editor above can stop the guard before the guard has reported that the editor started.
+#[test]
+fn a_guard_that_is_stopped_during_startup_is_resumed_on_sqlite() {
+    let fixture = Fixture::sqlite();
+    let _holder = spawn(&fixture, &["run", "a", "-c", "echo $$ > holder; exec sleep 100"]);
+    let holder = pid_in(&fixture, "holder");
+    let line = "sh -c 'echo $$ > pid; exec $LH run a -w 1m -- touch ran'; echo $? > code";
+    let Some(terminal) = Terminal::script(&fixture, line) else { return };
+    let wrapper = pid_in(&fixture, "pid");
+    wait_for_waiter(&fixture, "a");
+    wait_until("the guard has started", || guard_of(wrapper).is_some());
+    let guard = guard_of(wrapper).unwrap();
+    kill("STOP", guard);
+    wait_until("the guard is stopped", || state(guard) == Some('T'));
+    kill("TERM", holder);
+    terminal.wait();
+    assert_eq!((fixture.read("code").as_str(), fixture.path("ran").exists()), ("0\n", true));
 }
 
 #[test]

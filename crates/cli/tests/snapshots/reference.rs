@@ -1,0 +1,74 @@
+//! Generates the pages in `docs/reference` from `--help` and `explain`.
+#![cfg(feature = "top")]
+
+use std::path::Path;
+
+use leasehold::Code;
+use snapbox::Data;
+use snapbox::data::DataFormat;
+
+use crate::test_env::{TestEnv, stdout};
+
+fn output(env: &TestEnv, args: &str) -> String {
+    let output = env.leasehold(args.split_whitespace()).output().unwrap();
+    assert!(output.status.success(), "{args}: {output:?}");
+    stdout(&output).lines().map(|line| format!("{}\n", line.trim_end())).collect()
+}
+
+fn block(text: &str) -> String {
+    format!("```text\n{}\n```\n", text.trim_end())
+}
+
+fn assert_page(name: &str, title: &str, source: &str, body: &str) {
+    let notice =
+        "To update it, run `SNAPSHOTS=overwrite cargo test -p leasehold-cli --test snapshots reference`.";
+    let page = format!("# {title}\n\nThis page is the output of `{source}`.\n<!-- {notice} -->\n\n{body}");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../docs/reference/{name}.md"));
+    snapbox::Assert::new()
+        .action_env("SNAPSHOTS")
+        .eq(page, Data::read_from(&file, Some(DataFormat::Text)).raw());
+}
+
+#[test]
+fn commands() {
+    let env = TestEnv::sqlite();
+    // There is a man page for every visible subcommand.
+    std::fs::create_dir(env.path("man")).unwrap();
+    output(&env, "man --dir man");
+    let pages = std::fs::read_dir(env.path("man")).unwrap().map(|page| page.unwrap().path());
+    let name = |page: &Path| Some(page.file_stem()?.to_str()?.strip_prefix("leasehold-")?.replace('-', " "));
+    let mut names: Vec<String> = pages.filter_map(|page| name(&page)).collect();
+    names.sort();
+
+    let main = output(&env, "--help");
+    let mut body = block(&main);
+    for name in names {
+        let help = output(&env, &format!("{name} --help"));
+        // The options of all commands appear once, at the top.
+        let own: Vec<&str> = help.split("\n\n").filter(|paragraph| !is_global(paragraph, &main)).collect();
+        body.push_str(&format!("\n## {name}\n\n{}", block(&own.join("\n\n"))));
+    }
+    assert_page("cli", "Commands", "leasehold COMMAND --help", &body);
+}
+
+fn is_global(paragraph: &str, main: &str) -> bool {
+    main.split("\n\n").any(|global| global.trim() == paragraph.trim())
+}
+
+#[test]
+fn configuration() {
+    let text = output(&TestEnv::sqlite(), "explain config");
+    assert_page("config", "Configuration", "leasehold explain config", &block(&text));
+}
+
+#[test]
+fn errors() {
+    let env = TestEnv::sqlite();
+    let mut body = block(&output(&env, "explain exit-codes"));
+    for code in Code::ALL {
+        let text = output(&env, &format!("explain {code}"));
+        let (title, explanation) = text.split_once("\n\n").unwrap();
+        body.push_str(&format!("\n## {title}\n\n{}", block(explanation)));
+    }
+    assert_page("errors", "Exit and error codes", "leasehold explain CODE", &body);
+}
