@@ -1,267 +1,129 @@
-//! The environment of a test case: two clients of a fresh store, claim builders and a clock.
+//! How a store plugs into the suite: by providing a fresh, empty store for each case.
 
 use std::any::Any;
 use std::fmt;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
-use leasehold_core::{
-    BootTime, Capabilities, Claim, ClaimId, Clock, Expiry, LockMode, LockName, Note, Owner, QueuePolicy,
-    Store, WAITER_TTL,
-};
+use leasehold_core::{Clock, Store};
 
-use crate::client::Client;
-use crate::need::Offer;
-use crate::watched::{OpenCalls, Watched};
-use crate::{Check, Failure, Fixture, Subject};
+use crate::Check;
 
-/// The number of steps into which an expected duration is divided on a movable clock.
-const STEPS: u32 = 50;
-/// The number of steps in real time, where each costs a request and none is exact.
-const REAL_STEPS: u32 = 15;
-/// Added to every upper bound in real time, for a busy machine. The bounds stay well below the long TTL.
-const SLACK: Duration = Duration::from_secs(8);
-
-type Fresh = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Check<Fixture>>>> + Send + Sync>;
-
-/// A type-erased source of fresh stores, with a correction for their reported capabilities.
-#[derive(Clone)]
-pub(crate) struct Factory {
-    fresh: Fresh,
-    pub(crate) really: Arc<dyn Fn(Capabilities) -> Capabilities + Send + Sync>,
-    /// The divisor for the number of random rounds.
-    pub(crate) share: u64,
+/// A fresh, empty store for one case, with options that describe how to test it.
+pub struct Fixture {
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) second: Option<Arc<dyn Store>>,
+    pub(crate) clock: Option<Clock>,
+    pub(crate) one_clock: bool,
+    pub(crate) of_several: bool,
+    pub(crate) passes_on: bool,
+    pub(crate) client_expiry: bool,
+    pub(crate) guard: Box<dyn Any + Send + Sync>,
 }
 
-impl Factory {
-    /// Erases a subject's type, and trusts the capabilities that its store reports.
-    pub(crate) fn new(subject: impl Subject) -> Self {
-        let subject = Arc::new(subject);
-        let fresh = move || -> Pin<Box<dyn Future<Output = Check<Fixture>>>> {
-            let subject = Arc::clone(&subject);
-            Box::pin(async move { subject.fresh().await })
-        };
-        Self { fresh: Arc::new(fresh), really: Arc::new(|told| told), share: 1 }
-    }
-}
-
-/// The environment of one test case.
-pub(crate) struct Bench {
-    /// A client of the store.
-    pub(crate) one: Client,
-    /// A second client of the same store, or the first again if the subject has only one.
-    pub(crate) two: Client,
-    /// What the store supports.
-    pub(crate) offer: Offer,
-    clock: Clock,
-    factory: Factory,
-    calls: OpenCalls,
-    ids: AtomicU64,
-    salt: u64,
-    _guard: Box<dyn Any + Send + Sync>,
-}
-
-impl Bench {
-    /// Sets up a fresh store.
-    pub(crate) async fn set_up(factory: &Factory, calls: &OpenCalls) -> Check<Self> {
-        let fixture =
-            (factory.fresh)().await.map_err(|failure| failure.during("setting up a fresh store"))?;
-        let Fixture { store, second, clock, one_clock, of_several, passes_on, client_expiry, guard } =
-            fixture;
-        let offer = Offer {
-            capabilities: (factory.really)(store.capabilities()),
-            ledger: store.ledger().is_some(),
-            second: second.is_some(),
-            clock: clock.clone(),
-            one_clock,
-            of_several,
-            passes_on,
-            client_expiry,
-        };
-        let watch = |inner| Client(Arc::new(Watched { inner, calls: calls.clone() }) as Arc<dyn Store>);
-        let two = watch(second.unwrap_or_else(|| Arc::clone(&store)));
-        let one = watch(store);
-        let (factory, calls, clock) = (factory.clone(), calls.clone(), clock.unwrap_or_default());
-        // Ids must not collide with those of another process that tests the same server.
-        let salt = fastrand::u64(..);
-        Ok(Self { one, two, offer, clock, factory, calls, ids: AtomicU64::new(1), salt, _guard: guard })
-    }
-
-    /// Sets up another fresh store of the same kind.
-    pub(crate) async fn another(&self) -> Check<Self> {
-        Self::set_up(&self.factory, &self.calls).await
-    }
-
-    /// Returns the number of rounds to run: `usual` after scaling, unless the environment overrides it.
-    pub(crate) fn rounds(&self, usual: u64) -> u64 {
-        crate::seed::rounds((usual * crate::seed::scale()).div_ceil(self.factory.share))
-    }
-
-    /// Returns the suite's clock: the store's if it is movable, otherwise the system's.
-    pub(crate) fn clock(&self) -> &Clock {
-        &self.clock
-    }
-
-    /// Returns whether the suite can advance the clock.
-    pub(crate) fn movable(&self) -> bool {
-        self.offer.clock.is_some()
-    }
-
-    /// Returns a TTL that no case in real time outlasts.
-    pub(crate) fn long(&self) -> Duration {
-        self.within(Duration::from_secs(30))
-    }
-
-    /// Returns the TTL for cases that wait for a lease to expire. It allows for a busy machine, where real
-    /// time passes between the steps of a case.
-    pub(crate) fn short(&self) -> Duration {
-        // In a quorum store, each server has only a fraction of the TTL to respond.
-        let seconds = if self.offer.of_several { 8 } else { 3 };
-        if self.movable() { self.long() } else { self.within(Duration::from_secs(seconds)) }
-    }
-
-    /// Returns the length of a cooldown or lock delay that a case must observe and then wait out.
-    pub(crate) fn cooldown(&self) -> Duration {
-        Duration::from_secs(if self.movable() { 1 } else { 3 })
-    }
-
-    /// Returns the client that continues a claim made by `one`. That is `two`, unless claims belong to the
-    /// session of the client that made them.
-    pub(crate) fn peer(&self) -> &Client {
-        if self.offer.capabilities.expiry == Expiry::Session { &self.one } else { &self.two }
-    }
-
-    fn within(&self, ttl: Duration) -> Duration {
-        let may = &self.offer.capabilities.ttl;
-        ttl.clamp(*may.start(), *may.end())
-    }
-
-    /// Returns how long an operation may take in real time before it counts as hung.
-    pub(crate) fn patience(&self) -> Duration {
-        if self.movable() { Duration::from_secs(10) } else { 5 * self.short().max(WAITER_TTL) + SLACK }
-    }
-
-    /// Returns an exclusive claim with a new id and the `QueuePolicy::Any` queue policy.
-    pub(crate) fn claim(&self, name: &LockName) -> Claim {
-        let number = self.ids.fetch_add(1, Ordering::Relaxed);
-        let id = (u128::from(self.salt) << 64) | u128::from(number);
-        Claim {
-            name: name.clone(),
-            id: ClaimId::from_bytes(id.to_be_bytes()),
-            owner: Arc::new(Owner {
-                host: "bench".to_owned(),
-                user: "suite".to_owned(),
-                pid: std::process::id(),
-                program: "conformance".to_owned(),
-                tag: format!("c{number}"),
-            }),
-            share: LockMode::EXCLUSIVE,
-            reshape: 0,
-            turn: QueuePolicy::Any,
-            ttl: self.long(),
-            note: Note::NONE,
-            anchored: false,
-            aftermath: leasehold_core::LockDelay::NONE,
-            succeeds: None,
-            tokens: 1,
-            seen: None,
-            proposed: None,
-            not_after: None,
+impl Fixture {
+    /// Creates a fixture from an empty store that nothing else uses.
+    #[must_use]
+    pub fn new(store: impl Store) -> Self {
+        Self {
+            store: Arc::new(store),
+            second: None,
+            clock: None,
+            one_clock: false,
+            of_several: false,
+            passes_on: false,
+            client_expiry: false,
+            guard: Box::new(()),
         }
     }
 
-    /// Like `claim`, in strict FIFO order.
-    pub(crate) fn fifo(&self, name: &LockName) -> Claim {
-        Claim { turn: QueuePolicy::Fifo, ..self.claim(name) }
+    /// Sets a second client of the same store, with its own connection as another process would have. Omit it
+    /// only if the store cannot have two clients.
+    #[must_use]
+    pub fn second(mut self, store: impl Store) -> Self {
+        self.second = Some(Arc::new(store));
+        self
     }
 
-    /// Like `claim`, but does not wait.
-    pub(crate) fn attempt(&self, name: &LockName) -> Claim {
-        Claim { turn: QueuePolicy::Now, ..self.claim(name) }
+    /// Sets the clock that both clients use. Without one, the suite waits in real time.
+    #[must_use]
+    pub fn clock(mut self, clock: Clock) -> Self {
+        self.clock = Some(clock);
+        self
     }
 
-    /// Advances the clock, or sleeps if it is not movable.
-    pub(crate) async fn pass(&self, by: Duration) {
-        if self.movable() {
-            self.clock.advance(by);
-        } else {
-            tokio::time::sleep(by).await;
-        }
+    /// Declares that the store has a single clock, so the wall clock for tokens cannot step independently.
+    #[must_use]
+    pub fn one_clock(mut self) -> Self {
+        self.one_clock = true;
+        self
     }
 
-    /// Like `pass`, while refreshing the queue entries of `waiting`.
-    pub(crate) async fn pass_asking(&self, by: Duration, client: &Client, waiting: &[&Claim]) -> Check {
-        let end = self.clock.now().after(by);
-        loop {
-            for claim in waiting {
-                client.claim(claim).await?;
-            }
-            let left = end.since(self.clock.now());
-            if left.is_zero() {
-                return Ok(());
-            }
-            self.pass(left.min(WAITER_TTL / 4)).await;
-        }
+    /// Declares a quorum store: independent servers that each see a request at a different time. The suite
+    /// then allows for these differences:
+    ///
+    /// - Only the client that first sent a claim gets the same grant on a repeat. Another client gets a new
+    ///   grant with a higher token.
+    /// - A partial grant that is rolled back spends the claim's id, so the next attempt uses a new one.
+    /// - Leases and cooldowns end at a different time on each server, never earlier than on a single server.
+    ///   Two reads may report different times, and a lock may briefly be neither held nor in cooldown.
+    #[must_use]
+    pub fn of_several(mut self) -> Self {
+        self.of_several = true;
+        self
     }
 
-    /// Returns the deadline, on the suite's clock, for something that should take `expected`. It is tight on
-    /// a movable clock, which stands still while the store works, and generous in real time.
-    pub(crate) fn limit(&self, expected: Duration) -> BootTime {
-        let (now, step) = (self.clock.now(), expected / STEPS);
-        if self.movable() { now.after(expected + 2 * step) } else { now.after(2 * expected + SLACK) }
+    /// Declares direct handoff: a release grants the lock to the first waiter, if that is an exclusive FIFO
+    /// claim, so the lock is never free in between.
+    #[must_use]
+    pub fn passes_on(mut self) -> Self {
+        self.passes_on = true;
+        self
     }
 
-    /// Advances time by one small step.
-    pub(crate) async fn step(&self, expected: Duration) {
-        self.pass(expected / if self.movable() { STEPS } else { REAL_STEPS }).await;
+    /// Declares that the client of a store with sessions removes its own leases and queue entries once they are no
+    /// longer renewed. The expiry cases then apply to it, except those that need a deadline per claim in the server.
+    #[must_use]
+    pub fn client_expiry(mut self) -> Self {
+        self.client_expiry = true;
+        self
     }
 
-    /// Retries `attempt` until it returns a value, advancing time in small steps up to the
-    /// [limit](Self::limit).
-    pub(crate) async fn in_time<T, F>(
-        &self,
-        what: &str,
-        expected: Duration,
-        mut attempt: impl FnMut() -> F,
-    ) -> Check<T>
-    where
-        F: Future<Output = Check<Option<T>>>,
-    {
-        let limit = self.limit(expected);
-        loop {
-            // Read before the attempt, so that only an attempt that began after the limit can fail the case.
-            let last = self.clock.now() >= limit;
-            if let Some(found) = attempt().await? {
-                return Ok(found);
-            }
-            if last {
-                return Err(Failure::new(format!("{what} did not happen in time, which is {expected:?}")));
-            }
-            self.step(expected).await;
-        }
-    }
-
-    /// Awaits, with a real-time timeout, something that must happen without the clock advancing.
-    pub(crate) async fn soon<T>(&self, what: &str, happens: impl Future<Output = T>) -> Check<T> {
-        let hung = |_| Failure::new(format!("{what} did not happen, though it should at once"));
-        tokio::time::timeout(self.patience(), happens).await.map_err(hung)
-    }
-
-    /// Returns the time since `earlier` on the suite's clock.
-    pub(crate) fn since(&self, earlier: BootTime) -> Duration {
-        self.clock.now().since(earlier)
+    /// Keeps a value alive for the duration of the case, such as a temporary directory.
+    #[must_use]
+    pub fn guard(mut self, guard: impl Any + Send + Sync) -> Self {
+        self.guard = Box::new(guard);
+        self
     }
 }
 
-/// Parses a lock name.
-pub(crate) fn name(text: &str) -> Check<LockName> {
-    Ok(LockName::parse(text)?)
-}
-
-impl fmt::Debug for Bench {
+impl fmt::Debug for Fixture {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bench").field("store", &self.one).field("clock", &self.clock).finish_non_exhaustive()
+        let Self { store, second, clock, one_clock, of_several, passes_on, client_expiry, guard: _ } = self;
+        let second = second.is_some();
+        f.debug_struct("Fixture")
+            .field("store", store)
+            .field("second", &second)
+            .field("clock", clock)
+            .field("one_clock", one_clock)
+            .field("of_several", of_several)
+            .field("passes_on", passes_on)
+            .field("client_expiry", client_expiry)
+            .finish()
+    }
+}
+
+/// A store under test. Any `async || Ok(Fixture::new(..))` closure implements it.
+pub trait Subject: Send + Sync + 'static {
+    /// Returns a fresh, empty store.
+    fn fresh(&self) -> impl Future<Output = Check<Fixture>>;
+}
+
+impl<F, Fut> Subject for F
+where
+    F: Fn() -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Check<Fixture>>,
+{
+    fn fresh(&self) -> impl Future<Output = Check<Fixture>> {
+        self()
     }
 }
