@@ -3,26 +3,28 @@
 use std::pin::Pin;
 
 use crate::Check;
-use crate::fixture::Bench;
-use crate::need::Need;
+use crate::context::Bench;
+use crate::requirement::Need;
 
-mod aftermath;
+mod batch;
+mod cancellation;
 mod clocks;
-mod closures;
-mod drops;
+mod conversion;
+mod cooldown;
 mod exclusion;
-mod growth;
 mod idempotence;
+mod inspect;
 mod ledger;
-mod looking;
-mod places;
+mod lock_delay;
+mod model;
 mod renewal;
-mod reshaping;
-mod succession;
-mod together;
 mod tokens;
-mod trying;
+mod transfer;
+mod try_acquire;
+mod upgrade;
+mod waiter_ttl;
 mod waits;
+mod workload;
 
 /// One test case.
 #[derive(Debug)]
@@ -50,7 +52,7 @@ macro_rules! cases {
     ($($case:ident [$($need:ident),*],)+) => {
         pub(crate) const CASES: &[$crate::cases::Case] = &[$($crate::cases::Case {
             name: stringify!($case),
-            needs: &[$($crate::need::Need::$need),*],
+            needs: &[$($crate::requirement::Need::$need),*],
             run: |bench| Box::pin($case(bench)),
         }),+];
     };
@@ -61,24 +63,24 @@ pub(crate) use cases;
 pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
     let all: [&[Case]; _] = [
         idempotence::CASES,
-        trying::CASES,
+        try_acquire::CASES,
         exclusion::CASES,
         tokens::CASES,
         waits::CASES,
         renewal::CASES,
-        places::CASES,
+        waiter_ttl::CASES,
         clocks::CASES,
-        drops::CASES,
-        closures::CASES,
-        looking::CASES,
-        together::CASES,
-        growth::CASES,
-        reshaping::CASES,
-        succession::CASES,
-        aftermath::CASES,
+        cancellation::CASES,
+        cooldown::CASES,
+        inspect::CASES,
+        batch::CASES,
+        upgrade::CASES,
+        conversion::CASES,
+        transfer::CASES,
+        lock_delay::CASES,
         ledger::CASES,
-        crate::random::CASES,
-        crate::workload::CASES,
+        model::CASES,
+        workload::CASES,
     ];
     all.into_iter().flatten()
 }

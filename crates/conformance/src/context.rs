@@ -13,8 +13,8 @@ use leasehold_core::{
 };
 
 use crate::client::Client;
-use crate::need::Offer;
-use crate::watched::{OpenCalls, Watched};
+use crate::in_flight::{OpenCalls, Watched};
+use crate::requirement::Offer;
 use crate::{Check, Failure, Fixture, Subject};
 
 /// The number of steps into which an expected duration is divided on a movable clock.

@@ -26,35 +26,31 @@
 //! It starts no servers, injects no real network faults and asserts nothing about speed.
 #![forbid(unsafe_code)]
 
-mod agree;
-mod asking;
-pub mod by_hand;
+mod cancel;
 mod cases;
 mod chaos;
 mod client;
+mod context;
 pub mod corpus;
+pub mod direct;
 pub mod faults;
 mod fixture;
-mod need;
-mod polls;
-mod random;
+mod in_flight;
+mod requirement;
+mod retry;
 mod runner;
 mod seed;
-mod steps;
-mod subject;
-mod watched;
-mod workload;
 
 use std::process::ExitCode;
 
+pub use cancel::drop_after;
 pub use chaos::{Chaos, Mishap, Odds};
+pub use fixture::{Fixture, Subject};
 pub use leasehold_history::{
     Check, ClaimKey, Failure, FaultKind, FileError, Happened, HistoryWriter, Least, Record, RecordError,
     Report, Violation, check_history, ensure, read_history,
 };
-pub use polls::drop_after;
 pub use runner::Suite;
-pub use subject::{Fixture, Subject};
 
 /// The number of clauses in the store contract.
 pub const LINES: u8 = 19;

@@ -6,7 +6,7 @@ use leasehold_core::{Claim, Grant, State};
 
 use crate::Check;
 use crate::client::Client;
-use crate::fixture::Bench;
+use crate::context::Bench;
 
 /// A claim that is repeated until it is granted. In a quorum store, a partial grant that is rolled back
 /// spends the id, so the claim then continues under a new one.

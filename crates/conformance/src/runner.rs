@@ -9,9 +9,9 @@ use leasehold_core::Capabilities;
 use libtest_mimic::{Arguments, Failed, Trial};
 
 use crate::cases::{self, Case};
-use crate::fixture::{Bench, Factory};
-use crate::need::Offer;
-use crate::watched::OpenCalls;
+use crate::context::{Bench, Factory};
+use crate::in_flight::OpenCalls;
+use crate::requirement::Offer;
 use crate::{Check, Failure, LINES, Subject};
 
 /// A case counts as hung after this long, or after `DEADLINE_OF_ROUND` per round if that is longer. It only
@@ -352,7 +352,7 @@ mod tests {
 
     use super::*;
     use crate::Fixture;
-    use crate::watched::Watched;
+    use crate::in_flight::Watched;
 
     #[test]
     fn a_case_that_hangs_fails_and_says_where() {

@@ -5,17 +5,17 @@
 //! percent-encoded.
 //!
 //! This module defines the fields of the values that all text-based stores write alike:
-//! [markers](Mark::to_words), [records](Record::to_words) and [cooldowns](Closure::to_words). Each store
+//! [markers](Marker::to_words), [records](Record::to_words) and [cooldowns](Cooldown::to_words). Each store
 //! defines its own fields for claims, because what one must write down, another has in the key or tracks
 //! natively.
 //!
 //! ```
-//! use leasehold_core::words;
+//! use leasehold_core::encoding;
 //!
-//! let written = words::write(&["50 %", ""]);
+//! let written = encoding::write(&["50 %", ""]);
 //! assert_eq!(written, b"lh1 50%20%25 ");
-//! assert_eq!(words::read(&written).unwrap(), ["50 %", ""]);
-//! assert_eq!(words::read(b"what somebody else wrote"), None);
+//! assert_eq!(encoding::read(&written).unwrap(), ["50 %", ""]);
+//! assert_eq!(encoding::read(b"what somebody else wrote"), None);
 //! ```
 
 use std::time::Duration;

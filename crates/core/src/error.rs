@@ -1,11 +1,17 @@
-//! The error type.
+//! The error type, and the details of busy locks and lost leases.
+
+mod busy;
+mod lost;
 
 use std::error::Error as StdError;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Busy, Code, LockName, Lost, NameError, UrlError};
+use crate::{Code, LockName, NameError, UrlError};
+
+pub use busy::{Busy, Holder};
+pub use lost::{Lost, LostReason};
 
 /// A `Result` whose error defaults to `Error`.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

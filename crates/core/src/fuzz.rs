@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::{Cooldown, LockName, Marker, MarkerKind, Record, Secret, StoreUrl, words};
+use crate::{Cooldown, LockName, Marker, MarkerKind, Record, Secret, StoreUrl, encoding};
 
 /// The string that stands for a password in the inputs.
 const SECRET: &str = "hunter2";
@@ -82,13 +82,13 @@ pub fn line_of_words(input: &[u8]) {
     let texts: Vec<String> =
         input.split(|byte| *byte == b'\n').map(|text| String::from_utf8_lossy(text).into()).collect();
     let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
-    let written = words::write(&texts);
+    let written = encoding::write(&texts);
     assert!(!written.iter().any(u8::is_ascii_control));
-    assert!(words::read(&written).is_some_and(|read| read == texts), "{texts:?}");
+    assert!(encoding::read(&written).is_some_and(|read| read == texts), "{texts:?}");
 
-    let Some(read) = words::read(input) else { return };
+    let Some(read) = encoding::read(input) else { return };
     let texts: Vec<&str> = read.iter().map(String::as_str).collect();
-    assert_eq!(words::read(&words::write(&texts)), Some(read));
+    assert_eq!(encoding::read(&encoding::write(&texts)), Some(read));
     let age = Duration::from_secs(1);
     if let Some(record) = Record::from_words(input, age) {
         assert_eq!(Record::from_words(&record.to_words(), age), Some(record));

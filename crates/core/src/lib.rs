@@ -17,74 +17,64 @@
 //! depends on no database client.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod backoff;
-mod busy;
-mod calls;
-mod capability;
 mod claim;
-mod clock;
 mod code;
-mod cohort;
 mod counter;
-mod doctor;
-mod doubt;
+pub mod encoding;
 mod error;
+mod handoff;
+mod notification;
 
+mod admission;
+mod cooldown;
 pub mod fault;
+mod fork;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzz;
-mod ledger;
-mod line;
-mod lost;
+mod lock_mode;
 mod memory;
 mod name;
-mod process;
+mod owner;
+mod queue;
 pub mod quorum;
-mod round_trip;
-mod rule;
-mod share;
-mod standing;
+mod status;
 mod store;
-mod timetable;
+mod time;
 mod token;
 mod url;
-mod validity;
-pub mod words;
 
-pub use backoff::Backoff;
-pub use busy::{Busy, Holder};
-pub use calls::{Notification, NotificationCounts, Subscription, WaiterRegistry, WaiterTag};
-pub use capability::{Capabilities, Expiry, Fencing, LockModeSupport, Queueing, Reach, TokenSource, Wake};
-pub use claim::{Claim, ClaimId, LockDelay, Note, NoteError, Owner, QueuePolicy};
-pub use clock::{BootTime, Clock, ServerTime};
+pub use admission::{Verdict, admit};
+pub use claim::{Claim, ClaimId, LockDelay, QueuePolicy};
 pub use code::Code;
-pub use cohort::{Cohort, MAX_HANDOFF_TIME};
+pub use cooldown::Cooldown;
 pub use counter::{Counter, Counters};
-pub use doctor::{Check, Doctor, Health};
-pub use doubt::SuspectedLoss;
-pub use error::{ConfigError, Effect, Error, Op, Result, StoreError, StoreErrorKind, Unsupported};
-pub use ledger::{Ledger, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
-pub use line::{
+pub use error::{
+    Busy, ConfigError, Effect, Error, Holder, Lost, LostReason, Op, Result, StoreError, StoreErrorKind,
+    Unsupported,
+};
+pub use fork::Process;
+pub use handoff::{Cohort, MAX_HANDOFF_TIME};
+pub use lock_mode::{LockMode, LockModeError};
+pub use memory::MemoryStore;
+pub use name::{LockName, NameError};
+pub use notification::{Notification, NotificationCounts, Subscription, WaiterRegistry, WaiterTag};
+pub use owner::{Note, NoteError, Owner};
+pub use queue::{
     BatchState, Held, LONG_WAIT, Moment, Queue, QueueEntry, Readiness, Rejection, SHORT_GRANT,
     StoredCooldown, TOMBSTONE_TTL, Tombstones, WAITER_TTL, Watch,
 };
-pub use lost::{Lost, LostReason};
-pub use memory::MemoryStore;
-pub use name::{LockName, NameError};
-pub use process::Process;
-pub use round_trip::RoundTrip;
-pub use rule::{Verdict, admit};
-pub use share::{LockMode, LockModeError};
-pub use standing::{
-    BatchResult, ClaimStatus, Cooldown, Entry, Grant, Release, ReleaseMode, Renew, Renewal, Snapshot, State,
-    Tenure,
+pub use status::{
+    BatchResult, ClaimStatus, Entry, Grant, Release, ReleaseMode, Renew, Renewal, Snapshot, State, Tenure,
 };
-pub use store::Store;
-pub use timetable::StopDeadlines;
+pub use store::{
+    Capabilities, Check, Doctor, Expiry, Fencing, Health, Ledger, LockModeSupport, MAX_DURATION, Marker,
+    MarkerKind, MarkerOutcome, Queueing, Reach, Record, RecordId, RecordKind, Store, SuspectedLoss,
+    TokenSource, Wake,
+};
+pub use time::{Backoff, BootTime, Clock, RoundTrip, ServerTime, StopDeadlines, margin, valid_until};
 pub use token::{Cursor, Token};
 pub use url::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
-pub use validity::{margin, valid_until};
 
 // Released names. They are not deprecated, because users build with `-D warnings`.
 #[doc(hidden)]
@@ -96,5 +86,5 @@ pub use self::{
     QueueEntry as Member, QueuePolicy as Turn, Readiness as Ruling, Rejection as Overruled,
     ReleaseMode as Leave, StopDeadlines as Timetable, StoredCooldown as Shut, Subscription as Listening,
     SuspectedLoss as Doubt, TOMBSTONE_TTL as TOMBSTONE_LIFE, TokenSource as Minting,
-    WAITER_TTL as PLACE_LIFE, WaiterRegistry as Waits, WaiterTag as Called,
+    WAITER_TTL as PLACE_LIFE, WaiterRegistry as Waits, WaiterTag as Called, encoding as words,
 };

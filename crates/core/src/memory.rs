@@ -15,7 +15,7 @@ use crate::{
     Expiry, Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Moment, Queue,
     QueueEntry, Queueing, Reach, Readiness, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result,
     ServerTime, Snapshot, State, Store, TokenSource, Tombstones, Wake, Watch,
-    line::{first_named_twice, named_twice},
+    queue::{first_named_twice, named_twice},
 };
 
 /// All queues are swept after this many operations, so that unused names do not accumulate.

@@ -4,29 +4,29 @@
 //! operation and writes back the changes. Stores that decide on the server (in scripts or SQL functions)
 //! reimplement this logic, and are tested against the memory store with random operations.
 
+mod batch;
 mod claims;
-mod lapses;
-mod looks;
-mod overruled;
-mod reshaping;
+mod convert;
+mod expiry;
+mod readiness;
+mod rejection;
+mod snapshot;
 #[cfg(test)]
-mod search;
-mod succession;
-mod together;
+mod tests;
 mod tombstones;
-mod waits;
+mod transfer;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::{BootTime, ClaimId, LockDelay, LockMode, Note, Owner, QueuePolicy, ServerTime, Token};
 
-pub use overruled::Rejection;
-pub(crate) use overruled::named_twice;
-pub use together::BatchState;
-pub(crate) use together::named_twice as first_named_twice;
+pub use batch::BatchState;
+pub(crate) use batch::named_twice as first_named_twice;
+pub use readiness::{Readiness, Watch};
+pub use rejection::Rejection;
+pub(crate) use rejection::named_twice;
 pub use tombstones::Tombstones;
-pub use waits::{Readiness, Watch};
 
 /// The waiter TTL: how long a queue entry lasts without a refresh, whatever the claim's TTL. A dead waiter
 /// delays the others by at most this long.

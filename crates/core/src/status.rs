@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Claim, ClaimId, Cursor, LockMode, LockName, Note, Owner, ServerTime, Token};
+use crate::{
+    Busy, Claim, ClaimId, Cooldown, Cursor, Holder, LockMode, LockName, Note, Owner, ServerTime, Token,
+};
 
 /// A claim's status, as returned by the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -140,17 +142,6 @@ pub enum ReleaseMode {
     },
 }
 
-/// A cooldown: a period in which a lock cannot be acquired.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Cooldown {
-    /// The time remaining.
-    pub left: Duration,
-    /// The owner that started the cooldown.
-    pub by: Owner,
-    /// The reason for the cooldown.
-    pub note: Note,
-}
-
 /// The full state of one lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Snapshot {
@@ -204,5 +195,39 @@ impl Entry {
     #[must_use]
     pub fn never_ends(&self) -> bool {
         self.left == Duration::MAX
+    }
+}
+
+impl Holder {
+    /// Converts a snapshot entry, or returns `None` if it is a waiter. `me` is the owner that `is_you`
+    /// compares with.
+    #[must_use]
+    pub fn of(entry: &Entry, me: &Owner) -> Option<Self> {
+        let owner = &entry.owner;
+        Some(Self {
+            host: owner.host.clone(),
+            user: owner.user.clone(),
+            pid: owner.pid,
+            program: owner.program.clone(),
+            id: owner.id(),
+            note: entry.note.clone(),
+            token: entry.token?,
+            held: entry.age,
+            left: entry.left,
+            is_you: owner.host == me.host && owner.pid == me.pid,
+        })
+    }
+}
+
+impl Busy {
+    /// Creates the details from a snapshot. `me` is the caller's owner.
+    #[must_use]
+    pub fn from_snapshot(snapshot: &Snapshot, ahead: Option<u32>, me: &Owner) -> Self {
+        Self {
+            name: snapshot.name.clone(),
+            holder: snapshot.holders.iter().find_map(|entry| Holder::of(entry, me)),
+            ahead,
+            closed: snapshot.closed.clone(),
+        }
     }
 }

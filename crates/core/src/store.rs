@@ -1,5 +1,10 @@
 //! The trait that every store implements. Its documentation is the store contract.
 
+mod capabilities;
+mod data_loss;
+mod doctor;
+mod ledger;
+
 use std::fmt;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -7,9 +12,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Cursor, Doctor, Ledger, LockName, Owner, Release,
-    ReleaseMode, Renew, Renewal, Result, Snapshot, SuspectedLoss, Unsupported,
+    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, LockName, Owner, Release, ReleaseMode, Renew, Renewal,
+    Result, Snapshot, Unsupported,
 };
+
+pub use capabilities::{Capabilities, Expiry, Fencing, LockModeSupport, Queueing, Reach, TokenSource, Wake};
+pub use data_loss::SuspectedLoss;
+pub use doctor::{Check, Doctor, Health};
+pub use ledger::{Ledger, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
 
 /// A back end that keeps claims and decides which of them hold a lock.
 ///

@@ -5,54 +5,8 @@ use std::fmt;
 
 use leasehold_core::{BootTime, LockName, QueuePolicy, Token};
 
-use super::Record;
-use super::claims::{ClaimKey, Stories, Story};
-use crate::{Check, Failure, ensure};
-
-/// A violation of the locking guarantees.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Violation {
-    /// Concurrent leases exceeded what the lock allows.
-    Overlap {
-        /// The claim whose grant exceeded the limit.
-        key: ClaimKey,
-        /// Up to three of the claims that already held the lock.
-        others: Vec<ClaimKey>,
-    },
-    /// Two grants of one lock had the same token.
-    TokenTwice {
-        /// The two claims.
-        keys: [ClaimKey; 2],
-    },
-    /// The first claim was granted before the second was requested, but its token is not lower.
-    TokenOrder {
-        /// The earlier and the later claim.
-        keys: [ClaimKey; 2],
-    },
-    /// The first claim was queued before the second was requested, but the second was granted first.
-    LineOrder {
-        /// The earlier and the later claim.
-        keys: [ClaimKey; 2],
-    },
-    /// A lease was renewed after it had ended.
-    Revived {
-        /// The claim.
-        key: ClaimKey,
-    },
-    /// One claim was granted twice.
-    GrantedTwice {
-        /// The claim.
-        key: ClaimKey,
-    },
-    /// A claim's records are inconsistent, so the history itself is corrupt.
-    Impossible {
-        /// The claim.
-        key: ClaimKey,
-        /// The inconsistency.
-        why: &'static str,
-    },
-}
+use crate::timeline::{Stories, Story};
+use crate::{Check, ClaimKey, Failure, Record, Violation, ensure};
 
 /// The result of a check: coverage counts and violations.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -9,22 +9,19 @@
 //! It runs no workload and talks to no store. `leasehold-witness` and `leasehold-conformance` do.
 #![forbid(unsafe_code)]
 
-#[cfg(test)]
-mod brute;
-mod check;
-mod claims;
-#[cfg(test)]
-mod corrupt;
+mod checker;
 mod failure;
 mod file;
 mod record;
 mod recorder;
 #[cfg(test)]
-mod truth;
+mod tests;
+mod timeline;
+mod violation;
 
-pub use check::{Least, Report, Violation, check as check_history};
-pub use claims::ClaimKey;
+pub use checker::{Least, Report, check as check_history};
 pub use failure::{Check, Failure};
 pub use file::{FileError, HistoryWriter, read_history};
 pub use record::{FaultKind, Happened, Record, RecordError};
 pub use recorder::Recorder;
+pub use violation::{ClaimKey, Violation};

@@ -5,15 +5,11 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token, WAITER_TTL};
 
-use super::check::Violation;
-use super::{FaultKind, Happened, Record};
+use crate::{ClaimKey, FaultKind, Happened, Record, Violation};
 
 /// A queue entry was certainly refreshed in time if its responses are closer together than this. The margin
 /// allows for a store clock that runs slightly fast.
 const SURELY_KEPT: Duration = WAITER_TTL.saturating_sub(Duration::from_millis(100));
-
-/// Identifies a claim by its process and its number within that process.
-pub type ClaimKey = (u32, u64);
 
 /// The timeline of one claim.
 #[derive(Debug, Clone)]

@@ -13,7 +13,7 @@ use tokio::process::{Child, Command};
 
 use crate::Trouble;
 use crate::contender::Part;
-use crate::handover::after_deaths;
+use crate::latency::after_deaths;
 
 /// How long to retry a request before concluding that the store is down.
 const PATIENCE: Duration = Duration::from_secs(10);

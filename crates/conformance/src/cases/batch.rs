@@ -2,10 +2,10 @@
 
 use leasehold_core::{Claim, ClaimStatus, Code, LockMode, LockName, Op, State};
 
-use super::drops::{at_every_poll, chaos, unknown};
+use super::cancellation::{at_every_poll, chaos, unknown};
 use super::waits::wakes;
 use crate::chaos::Mishap;
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {

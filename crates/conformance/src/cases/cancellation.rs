@@ -9,7 +9,7 @@ use leasehold_core::{
 
 use crate::chaos::{Chaos, Mishap};
 use crate::client::Client;
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {

@@ -2,7 +2,7 @@
 
 use leasehold_core::{Claim, State};
 
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
 use crate::{Check, ensure};
 
 super::cases! {

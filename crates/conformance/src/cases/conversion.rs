@@ -3,11 +3,11 @@
 
 use leasehold_core::{Claim, Code, LockMode, Op, Renewal, State};
 
-use super::drops::{at_every_poll, chaos, unknown};
+use super::cancellation::{at_every_poll, chaos, unknown};
 use super::waits::wakes;
 use crate::chaos::Mishap;
 use crate::client::Client;
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {

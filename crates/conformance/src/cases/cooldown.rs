@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_core::{Claim, LockMode, Note, Release, ReleaseMode, State};
 
-use crate::asking::Asking;
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
+use crate::retry::Asking;
 use crate::{Check, Failure, ensure};
 
 super::cases! {

@@ -2,7 +2,7 @@
 
 use leasehold_core::{Claim, Release, SHORT_GRANT, WAITER_TTL};
 
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
 use crate::{Check, ensure};
 
 super::cases! {

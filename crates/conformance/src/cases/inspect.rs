@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{Claim, Expiry, LockName, Note, Renew, Renewal, Tenure, WAITER_TTL};
 
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
 
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {

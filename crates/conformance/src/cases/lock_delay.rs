@@ -7,8 +7,8 @@ use leasehold_core::{
 };
 
 use super::waits::ends_within;
-use crate::asking::Asking;
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
+use crate::retry::Asking;
 use crate::{Check, Failure, ensure};
 
 super::cases! {
@@ -361,7 +361,7 @@ async fn c19_more_waits_for_it(bench: &Bench) -> Check {
     let asked = bench.clock().now();
     bench.one.granted(&dies).await?;
     bench.two.granted(&mine).await?;
-    let writer = super::reshaping::changed(&mine, LockMode::EXCLUSIVE);
+    let writer = super::conversion::changed(&mine, LockMode::EXCLUSIVE);
     let granted = || async {
         let state = bench.two.claim(&writer).await?.state;
         Ok(matches!(state, State::Granted(_)).then_some(()))

@@ -1,6 +1,9 @@
 //! Model-based test: runs random operations on a store and on the memory store, which must agree on every
 //! response.
 
+mod compare;
+mod steps;
+
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
@@ -9,12 +12,12 @@ use leasehold_core::{
     QueuePolicy, Release, ReleaseMode, Renew, ServerTime, Snapshot, State, Store, Tenure, Token,
 };
 
-use crate::agree::{Agreed, renewals, snapshots, standings};
-use crate::fixture::{Bench, name};
-use crate::steps::{Asked, SLOTS, Step, generate};
+use self::compare::{Agreed, renewals, snapshots, standings};
+use self::steps::{Asked, SLOTS, Step, generate};
+use crate::context::{Bench, name};
 use crate::{Check, Failure, drop_after, ensure};
 
-crate::cases::cases! {
+super::cases! {
     random_operations_agree_with_the_model [Frozen, PerClaim],
 }
 
@@ -394,11 +397,4 @@ impl<'a> Pair<'a> {
         ensure!(left.is_empty(), "everything has run out, but {left:?}");
         Ok(())
     }
-}
-
-/// Returns the lock modes that random claims choose from.
-pub(crate) fn some_shares() -> Check<Vec<LockMode>> {
-    let permits = [LockMode::permits(1, 3)?, LockMode::permits(2, 3)?, LockMode::permits(1, 2)?];
-    let kinds = [LockMode::EXCLUSIVE, LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::UPGRADEABLE];
-    Ok(kinds.into_iter().chain(permits).collect())
 }

@@ -3,8 +3,8 @@
 
 use leasehold_core::{Claim, Release, ReleaseMode, Renew, Renewal, Token};
 
-use crate::asking::Asking;
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
+use crate::retry::Asking;
 use crate::{Check, Failure, ensure};
 
 super::cases! {

@@ -2,8 +2,8 @@
 
 use leasehold_core::{Claim, LockMode, State, Token};
 
-use crate::asking::Asking;
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
+use crate::retry::Asking;
 use crate::{Check, Failure, ensure};
 
 super::cases! {
@@ -142,7 +142,7 @@ async fn c04_the_token_after_a_run_is_above_all_of_it(bench: &Bench) -> Check {
 async fn near(bench: &Bench, name: &leasehold_core::LockName) -> Check<Token> {
     // Some stores share one counter among all locks.
     bench.pass(std::time::Duration::from_millis(1)).await;
-    let other = bench.attempt(&crate::fixture::name("clock")?);
+    let other = bench.attempt(&crate::context::name("clock")?);
     let clock = bench.one.granted(&other).await?.token;
     bench.one.give_back(&other).await?;
     let claim = Claim { proposed: after(clock, 1)?, ..bench.attempt(name) };

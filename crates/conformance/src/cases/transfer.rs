@@ -2,11 +2,11 @@
 
 use leasehold_core::{Claim, LockMode, Op, Owner, QueuePolicy, Release, Renewal, State};
 
-use super::drops::{at_every_poll, chaos, unknown};
-use super::reshaping::{changed, holds, reader};
+use super::cancellation::{at_every_poll, chaos, unknown};
+use super::conversion::{changed, holds, reader};
 use super::waits::wakes;
 use crate::chaos::Mishap;
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {

@@ -2,8 +2,8 @@
 
 use leasehold_core::{Claim, State};
 
-use crate::asking::Asking;
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
+use crate::retry::Asking;
 use crate::{Check, ensure};
 
 super::cases! {

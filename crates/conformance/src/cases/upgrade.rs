@@ -3,9 +3,9 @@
 
 use leasehold_core::{Claim, LockMode, QueuePolicy, State, WAITER_TTL};
 
-use super::reshaping::{changed, holds, reader};
+use super::conversion::{changed, holds, reader};
 use super::waits::{ends_within, wakes};
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{Claim, SHORT_GRANT, State, WAITER_TTL};
 
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
 use crate::{Check, ensure};
 
 super::cases! {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use leasehold_core::{Claim, LockMode, ReleaseMode, State, WAITER_TTL};
 
-use crate::asking::Asking;
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
+use crate::retry::Asking;
 use crate::{Check, Failure, ensure};
 
 super::cases! {
@@ -171,7 +171,7 @@ async fn c05_a_dropped_wait_misses_nothing(bench: &Bench) -> Check {
     bench.one.granted(&holder).await?;
     let cursor = bench.two.waits(&waiter).await?;
     for polls in 0..4 {
-        let given_up = crate::polls::drop_after(polls, bench.two.changed(&name, &cursor)).await;
+        let given_up = crate::cancel::drop_after(polls, bench.two.changed(&name, &cursor)).await;
         if let Some(early) = given_up {
             early?;
         }

@@ -11,10 +11,10 @@ use leasehold_core::{
 use leasehold_history::{Happened, Least, Recorder, check_history};
 
 use crate::chaos::{Chaos, Odds};
-use crate::fixture::{Bench, name};
+use crate::context::{Bench, name};
 use crate::{Check, Failure, drop_after, ensure};
 
-crate::cases::cases! {
+super::cases! {
     workload_under_mishaps_keeps_every_promise [Expiry],
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::{Cooldown, Entry, LockName, Note, Owner, Snapshot, Token};
+use crate::{Cooldown, LockName, Note, Token};
 
 /// A current holder of a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,27 +31,6 @@ pub struct Holder {
     pub is_you: bool,
 }
 
-impl Holder {
-    /// Converts a snapshot entry, or returns `None` if it is a waiter. `me` is the owner that `is_you`
-    /// compares with.
-    #[must_use]
-    pub fn of(entry: &Entry, me: &Owner) -> Option<Self> {
-        let owner = &entry.owner;
-        Some(Self {
-            host: owner.host.clone(),
-            user: owner.user.clone(),
-            pid: owner.pid,
-            program: owner.program.clone(),
-            id: owner.id(),
-            note: entry.note.clone(),
-            token: entry.token?,
-            held: entry.age,
-            left: entry.left,
-            is_you: owner.host == me.host && owner.pid == me.pid,
-        })
-    }
-}
-
 impl fmt::Display for Holder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_you {
@@ -77,17 +56,6 @@ pub struct Busy {
 }
 
 impl Busy {
-    /// Creates the details from a snapshot. `me` is the caller's owner.
-    #[must_use]
-    pub fn from_snapshot(snapshot: &Snapshot, ahead: Option<u32>, me: &Owner) -> Self {
-        Self {
-            name: snapshot.name.clone(),
-            holder: snapshot.holders.iter().find_map(|entry| Holder::of(entry, me)),
-            ahead,
-            closed: snapshot.closed.clone(),
-        }
-    }
-
     /// Returns advice for the user.
     #[must_use]
     pub fn help(&self) -> &'static str {

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use crate::line::{first_named_twice, named_twice};
+use crate::queue::{first_named_twice, named_twice};
 use crate::{Claim, LockDelay, LockMode, QueuePolicy, Result, Unsupported};
 
 /// The strength of a store's fencing tokens.

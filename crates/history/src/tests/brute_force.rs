@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token, WAITER_TTL};
 
-use super::check::check;
-use super::{ClaimKey, FaultKind, Happened, Record, Violation};
+use crate::checker::check;
+use crate::{ClaimKey, FaultKind, Happened, Record, Violation};
 
 /// The time unit, chosen so that small multiples come close to the waiter TTL.
 const UNIT: Duration = Duration::from_millis(250);

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token};
 
-use super::check::{Least, check};
-use super::truth::truth;
-use super::{ClaimKey, FaultKind, Happened, Record};
+use super::generate::truth;
+use crate::checker::{Least, check};
+use crate::{ClaimKey, FaultKind, Happened, Record};
 
 const LEAST: Least = Least { grants: 40, contended: 20, faults: 3 };
 /// A valid history, with an index of its grants for corrupting it.

@@ -9,8 +9,8 @@ use leasehold_core::{
     Renewal, State, Store, Token,
 };
 
-use super::{Happened, Record};
 use crate::recorder::Recorder;
+use crate::{Happened, Record};
 
 const PROCESSES: u32 = 6;
 

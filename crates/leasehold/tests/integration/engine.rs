@@ -1,23 +1,23 @@
 //! Engine guarantees, tested against the memory store and a fault-injecting store.
 
 mod at_least;
-mod checkup;
-mod closing;
+mod doctor;
+mod shutdown;
 mod common;
 mod election;
 mod exit;
-mod knots;
+mod deadlock;
 mod late_loss;
-mod line;
-mod migrate;
+mod queue;
+mod lock_pair;
 mod once;
-mod permits;
-mod policy;
-mod promises;
-mod readers;
-mod scope;
-mod several;
+mod semaphore;
+mod fallback;
+mod guarantees;
+mod rwlock;
+mod reentrant;
+mod lock_all;
 mod short_waits;
-mod succession;
-mod trouble;
+mod transfer;
+mod faults;
 mod user_code;

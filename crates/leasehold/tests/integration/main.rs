@@ -6,4 +6,4 @@ mod engine;
 mod pins;
 mod quorum;
 mod sim;
-mod twins;
+mod blocking_parity;

@@ -104,12 +104,15 @@ fn step(dice: &mut fastrand::Rng, may: &Capabilities, hurry: u32) -> Step {
     }
 }
 
+/// Returns the lock modes that random claims choose from.
+fn some_shares() -> crate::Check<Vec<LockMode>> {
+    let permits = [LockMode::permits(1, 3)?, LockMode::permits(2, 3)?, LockMode::permits(1, 2)?];
+    let kinds = [LockMode::EXCLUSIVE, LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::UPGRADEABLE];
+    Ok(kinds.into_iter().chain(permits).collect())
+}
+
 fn some_share(dice: &mut fastrand::Rng, may: &Capabilities) -> LockMode {
-    let shares = if may.shares == LockModeSupport::Any {
-        crate::random::some_shares().unwrap_or_default()
-    } else {
-        vec![]
-    };
+    let shares = if may.shares == LockModeSupport::Any { some_shares().unwrap_or_default() } else { vec![] };
     dice.choice(shares).unwrap_or(LockMode::EXCLUSIVE)
 }
 

@@ -197,7 +197,7 @@ mod processes {
     fn a_lease_goes_to_another_process() {
         let folder = tempfile::tempdir().unwrap();
         let url = format!("sqlite:{}/locks.db", folder.path().display());
-        let test = "engine::succession::processes::the_other_process";
+        let test = "engine::transfer::processes::the_other_process";
         let mut taker = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", test, "--nocapture", "--include-ignored"])
             .env(URL, &url)

@@ -1,0 +1,5 @@
+//! Tests of the checker on generated histories.
+
+mod brute_force;
+mod corruption;
+mod generate;
