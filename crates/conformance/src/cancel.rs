@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// The delay between polls. The future is polled even if it was not woken, which is always allowed. Otherwise
 /// one that waits forever would never get a second poll.
-const UNASKED: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Polls a future up to `polls` times, then drops it. Returns its output if it completed.
 pub async fn drop_after<T>(polls: usize, future: impl Future<Output = T>) -> Option<T> {
@@ -19,7 +19,7 @@ pub async fn drop_after<T>(polls: usize, future: impl Future<Output = T>) -> Opt
         }
         if left > 0 {
             // Let other tasks run between polls, as they would in a real program.
-            tokio::time::sleep(UNASKED).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
     None
@@ -36,7 +36,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_future_is_dropped_after_its_last_poll() {
+    async fn future_is_dropped_after_its_last_poll() {
         for polls in 0..3 {
             assert_eq!(drop_after(polls, three_polls()).await, None);
         }

@@ -3,8 +3,8 @@
 use std::pin::Pin;
 
 use crate::Check;
-use crate::context::Bench;
-use crate::requirement::Need;
+use crate::context::Context;
+use crate::requirement::Requirement;
 
 mod batch;
 mod cancellation;
@@ -31,29 +31,29 @@ mod workload;
 pub(crate) struct Case {
     /// `cNN_` followed by the expected behaviour, where NN is the contract clause.
     pub(crate) name: &'static str,
-    pub(crate) needs: &'static [Need],
-    pub(crate) run: for<'a> fn(&'a Bench) -> Pin<Box<dyn Future<Output = Check> + 'a>>,
+    pub(crate) requires: &'static [Requirement],
+    pub(crate) run: for<'a> fn(&'a Context) -> Pin<Box<dyn Future<Output = Check> + 'a>>,
 }
 
 impl Case {
     /// Returns the contract clause that this case checks, or `None` if it has no number.
-    pub(crate) fn line(&self) -> Option<u8> {
+    pub(crate) fn clause(&self) -> Option<u8> {
         self.name.strip_prefix('c')?.get(..2)?.parse().ok()
     }
 
     /// Returns whether the case is likely to spend most of its time waiting for something to expire.
     pub(crate) fn waits(&self) -> bool {
-        self.needs.iter().any(|need| matches!(need, Need::Expiry | Need::PerClaim | Need::Closing))
+        self.requires.iter().any(|requirement| matches!(requirement, Requirement::Expiry | Requirement::PerClaim | Requirement::Cooldown))
     }
 }
 
 /// Declares a list of cases from each function's name and requirements.
 macro_rules! cases {
-    ($($case:ident [$($need:ident),*],)+) => {
+    ($($case:ident [$($requirement:ident),*],)+) => {
         pub(crate) const CASES: &[$crate::cases::Case] = &[$($crate::cases::Case {
             name: stringify!($case),
-            needs: &[$($crate::requirement::Need::$need),*],
-            run: |bench| Box::pin($case(bench)),
+            requires: &[$($crate::requirement::Requirement::$requirement),*],
+            run: |ctx| Box::pin($case(ctx)),
         }),+];
     };
 }
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     /// Returns the clause numbers in the `Store` trait's documentation.
-    fn lines() -> Vec<u8> {
+    fn clauses() -> Vec<u8> {
         let contract = include_str!("../../core/src/store.rs");
         let numbered = contract.lines().filter_map(|line| {
             let (number, rest) = line.strip_prefix("/// ")?.split_once(". ")?;
@@ -102,24 +102,24 @@ mod tests {
     }
 
     #[test]
-    fn the_lines_of_the_contract_are_those_that_the_suite_knows() {
-        assert_eq!(lines(), (1..=crate::LINES).collect::<Vec<_>>());
+    fn clause_count_matches_the_contract() {
+        assert_eq!(clauses(), (1..=crate::CLAUSES).collect::<Vec<_>>());
     }
 
     #[test]
-    fn every_line_of_the_contract_has_a_case() {
-        for line in lines() {
-            assert!(all().any(|case| case.line() == Some(line)), "line {line} of the contract has no case");
+    fn every_clause_has_a_case() {
+        for clause in clauses() {
+            assert!(all().any(|case| case.clause() == Some(clause)), "line {clause} of the contract has no case");
         }
     }
 
     #[test]
-    fn every_name_is_there_once_and_its_number_is_a_line_of_the_contract() {
+    fn case_names_are_unique_and_name_a_clause() {
         let mut names = HashSet::new();
         for case in all() {
             assert!(names.insert(case.name), "{} is there twice", case.name);
             let unnumbered = ["close_", "ledger_", "random_", "workload_"];
-            let known = case.line().is_some_and(|line| lines().contains(&line));
+            let known = case.clause().is_some_and(|clause| clauses().contains(&clause));
             assert!(known || unnumbered.iter().any(|start| case.name.starts_with(start)), "{}", case.name);
         }
     }

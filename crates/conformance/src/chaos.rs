@@ -15,7 +15,7 @@ use leasehold_core::{
 
 /// A fault injected into one call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mishap {
+pub enum InjectedFault {
     /// The call is executed but its response is lost, so the outcome is unknown.
     LosesReply,
     /// The call is not executed, but the caller sees an unknown outcome.
@@ -28,7 +28,7 @@ pub enum Mishap {
 
 /// The probability of each fault, in percent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Odds {
+pub struct FaultRates {
     /// The percentage of responses lost.
     pub loses_reply: u8,
     /// The percentage of requests lost.
@@ -47,10 +47,10 @@ pub struct Chaos {
 }
 
 struct Plan {
-    odds: Odds,
-    dice: fastrand::Rng,
-    ordered: HashMap<Op, Vec<Mishap>>,
-    befell: u64,
+    rates: FaultRates,
+    rng: fastrand::Rng,
+    scheduled: HashMap<Op, Vec<InjectedFault>>,
+    injected: u64,
     cut_off: bool,
 }
 
@@ -58,14 +58,14 @@ impl Chaos {
     /// Creates a wrapper that injects no faults until they are [scheduled](Self::order).
     #[must_use]
     pub fn calm(inner: Arc<dyn Store>, clock: Clock) -> Self {
-        Self::new(inner, clock, Odds::default(), 0)
+        Self::new(inner, clock, FaultRates::default(), 0)
     }
 
     /// Creates a wrapper that injects random faults. The same seed and calls give the same faults.
     #[must_use]
-    pub fn new(inner: Arc<dyn Store>, clock: Clock, odds: Odds, seed: u64) -> Self {
-        let dice = fastrand::Rng::with_seed(seed);
-        let plan = Plan { odds, dice, ordered: HashMap::new(), befell: 0, cut_off: false };
+    pub fn new(inner: Arc<dyn Store>, clock: Clock, rates: FaultRates, seed: u64) -> Self {
+        let rng = fastrand::Rng::with_seed(seed);
+        let plan = Plan { rates, rng, scheduled: HashMap::new(), injected: 0, cut_off: false };
         Self { inner, clock, plan: Mutex::new(plan) }
     }
 
@@ -75,40 +75,40 @@ impl Chaos {
     }
 
     /// Changes the fault probabilities.
-    pub fn with_odds(&self, odds: Odds) {
-        self.plan().odds = odds;
+    pub fn with_odds(&self, rates: FaultRates) {
+        self.plan().rates = rates;
     }
 
     /// Schedules a fault for the next call of type `op` that does not have one yet.
-    pub fn order(&self, op: Op, mishap: Mishap) {
-        self.plan().ordered.entry(op).or_default().push(mishap);
+    pub fn order(&self, op: Op, fault: InjectedFault) {
+        self.plan().scheduled.entry(op).or_default().push(fault);
     }
 
     /// Returns the number of faults injected so far.
     #[must_use]
     pub fn befell(&self) -> u64 {
-        self.plan().befell
+        self.plan().injected
     }
 
     fn plan(&self) -> std::sync::MutexGuard<'_, Plan> {
         self.plan.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn next(&self, op: Op) -> Option<Mishap> {
+    fn next(&self, op: Op) -> Option<InjectedFault> {
         let mut plan = self.plan();
         let plan = &mut *plan;
-        let ordered = plan.ordered.get_mut(&op).filter(|ordered| !ordered.is_empty());
-        let mishap = match ordered {
-            _ if plan.cut_off => Some(Mishap::LosesRequest),
-            Some(ordered) => Some(ordered.remove(0)),
-            None => plan.odds.roll(&mut plan.dice),
+        let scheduled = plan.scheduled.get_mut(&op).filter(|scheduled| !scheduled.is_empty());
+        let fault = match scheduled {
+            _ if plan.cut_off => Some(InjectedFault::LosesRequest),
+            Some(scheduled) => Some(scheduled.remove(0)),
+            None => plan.rates.roll(&mut plan.rng),
         };
-        plan.befell += u64::from(mishap.is_some());
-        mishap
+        plan.injected += u64::from(fault.is_some());
+        fault
     }
 
     /// Returns the inner store's ledger. Called only if it has one.
-    fn kept(&self) -> Result<&dyn Ledger> {
+    fn inner_ledger(&self) -> Result<&dyn Ledger> {
         self.inner.ledger().ok_or_else(|| Unsupported::new("marks and records").into())
     }
 
@@ -124,37 +124,37 @@ impl Chaos {
     async fn call<T>(&self, op: Op, call: impl Future<Output = Result<T>> + Send) -> Result<T> {
         match self.next(op) {
             None => call.await,
-            Some(Mishap::Late(by)) => {
+            Some(InjectedFault::Late(by)) => {
                 self.clock.sleep_until(self.clock.now().after(by)).await;
                 if self.plan().cut_off {
                     return Err(self.lost_request(op));
                 }
                 call.await
             }
-            Some(Mishap::LosesReply) => {
+            Some(InjectedFault::LosesReply) => {
                 drop(call.await);
                 Err(self.error(op, "the reply was lost").unknown().into())
             }
-            Some(Mishap::LosesRequest) => Err(self.lost_request(op)),
-            Some(Mishap::Refused) => Err(self.error(op, "refused for once").into()),
+            Some(InjectedFault::LosesRequest) => Err(self.lost_request(op)),
+            Some(InjectedFault::Refused) => Err(self.error(op, "refused for once").into()),
         }
     }
 }
 
-impl Odds {
-    fn roll(self, dice: &mut fastrand::Rng) -> Option<Mishap> {
+impl FaultRates {
+    fn roll(self, rng: &mut fastrand::Rng) -> Option<InjectedFault> {
         let Self { loses_reply, loses_request, refused, late: (late, by) } = self;
-        let mishaps = [
-            (loses_reply, Mishap::LosesReply),
-            (loses_request, Mishap::LosesRequest),
-            (refused, Mishap::Refused),
-            (late, Mishap::Late(by.mul_f64(dice.f64()))),
+        let faults = [
+            (loses_reply, InjectedFault::LosesReply),
+            (loses_request, InjectedFault::LosesRequest),
+            (refused, InjectedFault::Refused),
+            (late, InjectedFault::Late(by.mul_f64(rng.f64()))),
         ];
-        let mut roll = dice.u8(..100);
-        mishaps.into_iter().find_map(|(odds, mishap)| {
-            let befalls = roll < odds;
-            roll = roll.saturating_sub(odds);
-            befalls.then_some(mishap)
+        let mut roll = rng.u8(..100);
+        faults.into_iter().find_map(|(rates, fault)| {
+            let hit = roll < rates;
+            roll = roll.saturating_sub(rates);
+            hit.then_some(fault)
         })
     }
 }
@@ -183,12 +183,12 @@ impl Store for Chaos {
     }
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        let answers = self.call(Op::Renew, async { Ok(self.inner.renew(batch).await) }).await;
-        answers.unwrap_or_else(|error| batch.iter().map(|_| Err(error.clone())).collect())
+        let responses = self.call(Op::Renew, async { Ok(self.inner.renew(batch).await) }).await;
+        responses.unwrap_or_else(|error| batch.iter().map(|_| Err(error.clone())).collect())
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
-        self.call(Op::Release, self.inner.release(name, id, leave)).await
+    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
+        self.call(Op::Release, self.inner.release(name, id, mode)).await
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
@@ -232,28 +232,28 @@ impl Store for Chaos {
 #[async_trait]
 impl Ledger for Chaos {
     async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
-        self.call(Op::Ledger, async { self.kept()?.mark(mark).await }).await
+        self.call(Op::Ledger, async { self.inner_ledger()?.mark(mark).await }).await
     }
 
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        self.call(Op::Ledger, async { self.kept()?.marks(kind, name).await }).await
+        self.call(Op::Ledger, async { self.inner_ledger()?.marks(kind, name).await }).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
-        self.call(Op::Ledger, async { self.kept()?.unmark(kind, name, key).await }).await
+        self.call(Op::Ledger, async { self.inner_ledger()?.unmark(kind, name, key).await }).await
     }
 
     async fn record(&self, record: &Record) -> Result<RecordId> {
-        self.call(Op::Ledger, async { self.kept()?.record(record).await }).await
+        self.call(Op::Ledger, async { self.inner_ledger()?.record(record).await }).await
     }
 
     async fn records(
         &self,
         name: Option<&LockName>,
         after: RecordId,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
-        self.call(Op::Ledger, async { self.kept()?.records(name, after, most).await }).await
+        self.call(Op::Ledger, async { self.inner_ledger()?.records(name, after, limit).await }).await
     }
 
     async fn eviction_policy(&self) -> Option<String> {
@@ -271,7 +271,7 @@ impl fmt::Debug for Chaos {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Chaos")
             .field("inner", &self.inner)
-            .field("odds", &self.plan().odds)
+            .field("odds", &self.plan().rates)
             .finish_non_exhaustive()
     }
 }
@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_is_cut_off_has_nothing_executed_not_even_what_was_under_way() {
+    async fn partition_fails_new_and_in_flight_calls() {
         let (clock, store) = (Clock::frozen(), leasehold_core::MemoryStore::new());
         let chaos = Arc::new(Chaos::calm(Arc::new(store), clock.clone()));
         let list = || {
@@ -289,25 +289,25 @@ mod tests {
             async move { chaos.list("", None).await }
         };
         list().await.unwrap();
-        chaos.order(Op::List, Mishap::Late(Duration::from_secs(1)));
-        let mut under_way = Box::pin(list());
-        assert!(futures_util::FutureExt::now_or_never(&mut under_way).is_none());
+        chaos.order(Op::List, InjectedFault::Late(Duration::from_secs(1)));
+        let mut in_flight = Box::pin(list());
+        assert!(futures_util::FutureExt::now_or_never(&mut in_flight).is_none());
         chaos.cut_off(true);
         assert!(list().await.unwrap_err().outcome_unknown());
         clock.advance(Duration::from_secs(1));
-        assert!(under_way.await.unwrap_err().outcome_unknown());
+        assert!(in_flight.await.unwrap_err().outcome_unknown());
         chaos.cut_off(false);
         list().await.unwrap();
     }
 
     #[test]
-    fn mishaps_befall_as_often_as_was_said() {
-        let odds = Odds { loses_reply: 10, loses_request: 5, refused: 0, late: (20, Duration::from_secs(1)) };
-        let mut dice = fastrand::Rng::with_seed(1);
-        let rolled: Vec<_> = (0..10_000).filter_map(|_| odds.roll(&mut dice)).collect();
-        let lost = rolled.iter().filter(|mishap| **mishap == Mishap::LosesReply).count();
+    fn faults_occur_at_the_configured_rates() {
+        let rates = FaultRates { loses_reply: 10, loses_request: 5, refused: 0, late: (20, Duration::from_secs(1)) };
+        let mut rng = fastrand::Rng::with_seed(1);
+        let rolled: Vec<_> = (0..10_000).filter_map(|_| rates.roll(&mut rng)).collect();
+        let lost = rolled.iter().filter(|fault| **fault == InjectedFault::LosesReply).count();
         assert!((800..1200).contains(&lost), "{lost} of 1000");
         assert!((3200..3800).contains(&rolled.len()), "{} of 3500", rolled.len());
-        assert!(!rolled.contains(&Mishap::Refused));
+        assert!(!rolled.contains(&InjectedFault::Refused));
     }
 }

@@ -33,47 +33,47 @@ impl Client {
         match self.claim(claim).await?.state {
             State::Granted(grant) => Ok(grant),
             other => {
-                Err(Failure::new(format!("{} should be granted to {}: {other:?}", claim.name, who(claim))))
+                Err(Failure::new(format!("{} should be granted to {}: {other:?}", claim.name, label(claim))))
             }
         }
     }
 
     /// Sends a claim that must wait, and returns its cursor.
     pub(crate) async fn waits(&self, claim: &Claim) -> Check<Cursor> {
-        Ok(self.stands_behind(claim).await?.0)
+        Ok(self.waits_behind(claim).await?.0)
     }
 
     /// Like `waits`, and also returns the number of claims ahead, if the store reports it.
-    pub(crate) async fn stands_behind(&self, claim: &Claim) -> Check<(Cursor, Option<u32>)> {
-        let standing = self.claim(claim).await?;
-        match standing.state {
-            State::Waiting { ahead, .. } => Ok((standing.cursor, ahead)),
-            other => Err(Failure::new(format!("{} should have to wait: {other:?}", who(claim)))),
+    pub(crate) async fn waits_behind(&self, claim: &Claim) -> Check<(Cursor, Option<u32>)> {
+        let status = self.claim(claim).await?;
+        match status.state {
+            State::Waiting { ahead, .. } => Ok((status.cursor, ahead)),
+            other => Err(Failure::new(format!("{} should have to wait: {other:?}", label(claim)))),
         }
     }
 
     /// Sends a batch of claims that must all be granted.
     pub(crate) async fn all(&self, claims: &[Claim]) -> Check<Vec<Grant>> {
-        let standings = match self.claim_all(claims).await? {
-            BatchResult::All(standings) => standings,
-            BatchResult::None { index, standing } => {
-                return Err(Failure::new(format!("all should be granted, but number {index}: {standing:?}")));
+        let statuses = match self.claim_all(claims).await? {
+            BatchResult::All(statuses) => statuses,
+            BatchResult::None { index, standing: status } => {
+                return Err(Failure::new(format!("all should be granted, but number {index}: {status:?}")));
             }
         };
-        ensure!(standings.len() == claims.len(), "an answer for each of {}: {standings:?}", claims.len());
-        let grant = |standing: ClaimStatus| match standing.state {
+        ensure!(statuses.len() == claims.len(), "an answer for each of {}: {statuses:?}", claims.len());
+        let grant = |status: ClaimStatus| match status.state {
             State::Granted(grant) => Ok(grant),
             other => Err(Failure::new(format!("all hold, but this one: {other:?}"))),
         };
-        standings.into_iter().map(grant).collect()
+        statuses.into_iter().map(grant).collect()
     }
 
     /// Sends a batch that must not be granted. Returns the index and status of the blocked claim.
     pub(crate) async fn none(&self, claims: &[Claim]) -> Check<(usize, ClaimStatus)> {
         match self.claim_all(claims).await? {
-            BatchResult::None { index, standing } => Ok((index, standing)),
-            BatchResult::All(standings) => {
-                Err(Failure::new(format!("none should be granted: {standings:?}")))
+            BatchResult::None { index, standing: status } => Ok((index, status)),
+            BatchResult::All(statuses) => {
+                Err(Failure::new(format!("none should be granted: {statuses:?}")))
             }
         }
     }
@@ -81,7 +81,7 @@ impl Client {
     /// Sends a claim that must fail with a non-retryable error that has a known outcome and help text.
     pub(crate) async fn refused(&self, claim: &Claim) -> Check<Error> {
         let Err(error) = self.claim(claim).await else {
-            return Err(Failure::new(format!("{} should be refused as {}", who(claim), claim.share)));
+            return Err(Failure::new(format!("{} should be refused as {}", label(claim), claim.share)));
         };
         ensure!(!error.outcome_unknown(), "a refusal is a known outcome: {error}");
         ensure!(!error.is_retryable(), "asking again does not help: {error}");
@@ -91,14 +91,14 @@ impl Client {
 
     pub(crate) async fn spent(&self, claim: &Claim) -> Check {
         let state = self.claim(claim).await?.state;
-        ensure!(state == State::Spent, "{} has ended and must be spent: {state:?}", who(claim));
+        ensure!(state == State::Spent, "{} has ended and must be spent: {state:?}", label(claim));
         Ok(())
     }
 
-    pub(crate) async fn shut(&self, claim: &Claim) -> Check<Cooldown> {
+    pub(crate) async fn in_cooldown(&self, claim: &Claim) -> Check<Cooldown> {
         match self.claim(claim).await?.state {
-            State::Closed(closure) => Ok(closure),
-            other => Err(Failure::new(format!("{} should find the name shut: {other:?}", who(claim)))),
+            State::Closed(cooldown) => Ok(cooldown),
+            other => Err(Failure::new(format!("{} should find the name shut: {other:?}", label(claim)))),
         }
     }
 
@@ -107,49 +107,49 @@ impl Client {
     }
 
     /// Releases a claim that must be held.
-    pub(crate) async fn give_back(&self, claim: &Claim) -> Check {
+    pub(crate) async fn release_held(&self, claim: &Claim) -> Check {
         let ended = self.end(claim).await?;
         ensure!(
             ended == Release::Released,
             "{} should have held until it was released: {ended:?}",
-            who(claim)
+            label(claim)
         );
         Ok(())
     }
 
     /// Releases a claim that must be held, with a cooldown.
-    pub(crate) async fn give_back_shut(&self, claim: &Claim, lasting: Duration, note: &str) -> Check {
-        let leave = ReleaseMode::Closed { lasting, note: Note::parse(note)? };
-        let ended = self.release(&claim.name, claim.id, leave).await?;
+    pub(crate) async fn release_with_cooldown(&self, claim: &Claim, lasting: Duration, note: &str) -> Check {
+        let mode = ReleaseMode::Closed { lasting, note: Note::parse(note)? };
+        let ended = self.release(&claim.name, claim.id, mode).await?;
         ensure!(
             ended == Release::Released,
             "{} should have held until it was released: {ended:?}",
-            who(claim)
+            label(claim)
         );
         Ok(())
     }
 
-    pub(crate) async fn prolong(&self, claim: &Claim, token: Token) -> Check<Renewal> {
-        let mut answers = self.renew(&[Renew::first(claim, token)]).await;
-        ensure!(answers.len() == 1, "one renewal should have one answer: {answers:?}");
-        match answers.pop() {
-            Some(answer) => Ok(answer?),
+    pub(crate) async fn renew_one(&self, claim: &Claim, token: Token) -> Check<Renewal> {
+        let mut responses = self.renew(&[Renew::first(claim, token)]).await;
+        ensure!(responses.len() == 1, "one renewal should have one answer: {responses:?}");
+        match responses.pop() {
+            Some(response) => Ok(response?),
             None => Err(Failure::new("a renewal without an answer")),
         }
     }
 
     /// Renews a claim that must be held, and returns its new TTL.
-    pub(crate) async fn kept(&self, claim: &Claim, token: Token) -> Check<Duration> {
-        match self.prolong(claim, token).await? {
+    pub(crate) async fn renewed(&self, claim: &Claim, token: Token) -> Check<Duration> {
+        match self.renew_one(claim, token).await? {
             Renewal::Kept { ttl, .. } => Ok(ttl),
             Renewal::Lost => {
-                Err(Failure::new(format!("{} should still be held when it is renewed", who(claim))))
+                Err(Failure::new(format!("{} should still be held when it is renewed", label(claim))))
             }
         }
     }
 
     /// Checks that the lock has no holders or waiters.
-    pub(crate) async fn is_deserted(&self, name: &LockName) -> Check<Snapshot> {
+    pub(crate) async fn is_free(&self, name: &LockName) -> Check<Snapshot> {
         let snapshot = self.inspect(name).await?;
         let (holders, waiters) = (&snapshot.holders, &snapshot.waiters);
         ensure!(holders.is_empty() && waiters.is_empty(), "{name} should be deserted: {snapshot:?}");
@@ -158,6 +158,6 @@ impl Client {
 }
 
 /// Returns a claim's label for failure messages: its number within the case.
-fn who(claim: &Claim) -> &str {
+fn label(claim: &Claim) -> &str {
     &claim.owner.tag
 }

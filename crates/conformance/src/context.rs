@@ -13,8 +13,8 @@ use leasehold_core::{
 };
 
 use crate::client::Client;
-use crate::in_flight::{OpenCalls, Watched};
-use crate::requirement::Offer;
+use crate::in_flight::{InFlightCalls, TrackedStore};
+use crate::requirement::Features;
 use crate::{Check, Failure, Fixture, Subject};
 
 /// The number of steps into which an expected duration is divided on a movable clock.
@@ -30,9 +30,9 @@ type Fresh = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Check<Fixture>>>> + Sen
 #[derive(Clone)]
 pub(crate) struct Factory {
     fresh: Fresh,
-    pub(crate) really: Arc<dyn Fn(Capabilities) -> Capabilities + Send + Sync>,
+    pub(crate) override_capabilities: Arc<dyn Fn(Capabilities) -> Capabilities + Send + Sync>,
     /// The divisor for the number of random rounds.
-    pub(crate) share: u64,
+    pub(crate) round_divisor: u64,
 }
 
 impl Factory {
@@ -43,50 +43,50 @@ impl Factory {
             let subject = Arc::clone(&subject);
             Box::pin(async move { subject.fresh().await })
         };
-        Self { fresh: Arc::new(fresh), really: Arc::new(|told| told), share: 1 }
+        Self { fresh: Arc::new(fresh), override_capabilities: Arc::new(|reported| reported), round_divisor: 1 }
     }
 }
 
 /// The environment of one test case.
-pub(crate) struct Bench {
+pub(crate) struct Context {
     /// A client of the store.
     pub(crate) one: Client,
     /// A second client of the same store, or the first again if the subject has only one.
     pub(crate) two: Client,
     /// What the store supports.
-    pub(crate) offer: Offer,
+    pub(crate) features: Features,
     clock: Clock,
     factory: Factory,
-    calls: OpenCalls,
+    calls: InFlightCalls,
     ids: AtomicU64,
     salt: u64,
     _guard: Box<dyn Any + Send + Sync>,
 }
 
-impl Bench {
+impl Context {
     /// Sets up a fresh store.
-    pub(crate) async fn set_up(factory: &Factory, calls: &OpenCalls) -> Check<Self> {
+    pub(crate) async fn set_up(factory: &Factory, calls: &InFlightCalls) -> Check<Self> {
         let fixture =
             (factory.fresh)().await.map_err(|failure| failure.during("setting up a fresh store"))?;
-        let Fixture { store, second, clock, one_clock, of_several, passes_on, client_expiry, guard } =
+        let Fixture { store, second, clock, one_clock, quorum, direct_handoff, client_expiry, guard } =
             fixture;
-        let offer = Offer {
-            capabilities: (factory.really)(store.capabilities()),
+        let features = Features {
+            capabilities: (factory.override_capabilities)(store.capabilities()),
             ledger: store.ledger().is_some(),
             second: second.is_some(),
             clock: clock.clone(),
             one_clock,
-            of_several,
-            passes_on,
+            quorum,
+            direct_handoff,
             client_expiry,
         };
-        let watch = |inner| Client(Arc::new(Watched { inner, calls: calls.clone() }) as Arc<dyn Store>);
+        let watch = |inner| Client(Arc::new(TrackedStore { inner, calls: calls.clone() }) as Arc<dyn Store>);
         let two = watch(second.unwrap_or_else(|| Arc::clone(&store)));
         let one = watch(store);
         let (factory, calls, clock) = (factory.clone(), calls.clone(), clock.unwrap_or_default());
         // Ids must not collide with those of another process that tests the same server.
         let salt = fastrand::u64(..);
-        Ok(Self { one, two, offer, clock, factory, calls, ids: AtomicU64::new(1), salt, _guard: guard })
+        Ok(Self { one, two, features, clock, factory, calls, ids: AtomicU64::new(1), salt, _guard: guard })
     }
 
     /// Sets up another fresh store of the same kind.
@@ -94,9 +94,9 @@ impl Bench {
         Self::set_up(&self.factory, &self.calls).await
     }
 
-    /// Returns the number of rounds to run: `usual` after scaling, unless the environment overrides it.
-    pub(crate) fn rounds(&self, usual: u64) -> u64 {
-        crate::seed::rounds((usual * crate::seed::scale()).div_ceil(self.factory.share))
+    /// Returns the number of rounds to run: `default` after scaling, unless the environment overrides it.
+    pub(crate) fn rounds(&self, default: u64) -> u64 {
+        crate::seed::rounds((default * crate::seed::scale()).div_ceil(self.factory.round_divisor))
     }
 
     /// Returns the suite's clock: the store's if it is movable, otherwise the system's.
@@ -106,20 +106,20 @@ impl Bench {
 
     /// Returns whether the suite can advance the clock.
     pub(crate) fn movable(&self) -> bool {
-        self.offer.clock.is_some()
+        self.features.clock.is_some()
     }
 
     /// Returns a TTL that no case in real time outlasts.
     pub(crate) fn long(&self) -> Duration {
-        self.within(Duration::from_secs(30))
+        self.clamp_ttl(Duration::from_secs(30))
     }
 
     /// Returns the TTL for cases that wait for a lease to expire. It allows for a busy machine, where real
     /// time passes between the steps of a case.
     pub(crate) fn short(&self) -> Duration {
         // In a quorum store, each server has only a fraction of the TTL to respond.
-        let seconds = if self.offer.of_several { 8 } else { 3 };
-        if self.movable() { self.long() } else { self.within(Duration::from_secs(seconds)) }
+        let seconds = if self.features.quorum { 8 } else { 3 };
+        if self.movable() { self.long() } else { self.clamp_ttl(Duration::from_secs(seconds)) }
     }
 
     /// Returns the length of a cooldown or lock delay that a case must observe and then wait out.
@@ -130,16 +130,16 @@ impl Bench {
     /// Returns the client that continues a claim made by `one`. That is `two`, unless claims belong to the
     /// session of the client that made them.
     pub(crate) fn peer(&self) -> &Client {
-        if self.offer.capabilities.expiry == Expiry::Session { &self.one } else { &self.two }
+        if self.features.capabilities.expiry == Expiry::Session { &self.one } else { &self.two }
     }
 
-    fn within(&self, ttl: Duration) -> Duration {
-        let may = &self.offer.capabilities.ttl;
-        ttl.clamp(*may.start(), *may.end())
+    fn clamp_ttl(&self, ttl: Duration) -> Duration {
+        let capabilities = &self.features.capabilities.ttl;
+        ttl.clamp(*capabilities.start(), *capabilities.end())
     }
 
     /// Returns how long an operation may take in real time before it counts as hung.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn hang_timeout(&self) -> Duration {
         if self.movable() { Duration::from_secs(10) } else { 5 * self.short().max(WAITER_TTL) + SLACK }
     }
 
@@ -183,7 +183,7 @@ impl Bench {
     }
 
     /// Advances the clock, or sleeps if it is not movable.
-    pub(crate) async fn pass(&self, by: Duration) {
+    pub(crate) async fn advance(&self, by: Duration) {
         if self.movable() {
             self.clock.advance(by);
         } else {
@@ -191,8 +191,8 @@ impl Bench {
         }
     }
 
-    /// Like `pass`, while refreshing the queue entries of `waiting`.
-    pub(crate) async fn pass_asking(&self, by: Duration, client: &Client, waiting: &[&Claim]) -> Check {
+    /// Like `advance`, while refreshing the queue entries of `waiting`.
+    pub(crate) async fn advance_refreshing(&self, by: Duration, client: &Client, waiting: &[&Claim]) -> Check {
         let end = self.clock.now().after(by);
         loop {
             for claim in waiting {
@@ -202,7 +202,7 @@ impl Bench {
             if left.is_zero() {
                 return Ok(());
             }
-            self.pass(left.min(WAITER_TTL / 4)).await;
+            self.advance(left.min(WAITER_TTL / 4)).await;
         }
     }
 
@@ -215,12 +215,12 @@ impl Bench {
 
     /// Advances time by one small step.
     pub(crate) async fn step(&self, expected: Duration) {
-        self.pass(expected / if self.movable() { STEPS } else { REAL_STEPS }).await;
+        self.advance(expected / if self.movable() { STEPS } else { REAL_STEPS }).await;
     }
 
     /// Retries `attempt` until it returns a value, advancing time in small steps up to the
     /// [limit](Self::limit).
-    pub(crate) async fn in_time<T, F>(
+    pub(crate) async fn eventually<T, F>(
         &self,
         what: &str,
         expected: Duration,
@@ -246,7 +246,7 @@ impl Bench {
     /// Awaits, with a real-time timeout, something that must happen without the clock advancing.
     pub(crate) async fn soon<T>(&self, what: &str, happens: impl Future<Output = T>) -> Check<T> {
         let hung = |_| Failure::new(format!("{what} did not happen, though it should at once"));
-        tokio::time::timeout(self.patience(), happens).await.map_err(hung)
+        tokio::time::timeout(self.hang_timeout(), happens).await.map_err(hung)
     }
 
     /// Returns the time since `earlier` on the suite's clock.
@@ -260,7 +260,7 @@ pub(crate) fn name(text: &str) -> Check<LockName> {
     Ok(LockName::parse(text)?)
 }
 
-impl fmt::Debug for Bench {
+impl fmt::Debug for Context {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Bench").field("store", &self.one).field("clock", &self.clock).finish_non_exhaustive()
     }

@@ -9,9 +9,9 @@ use crate::seed;
 /// The number of mutated inputs per round.
 const ROUNDS: u64 = 4000;
 /// The maximum size of a mutated input.
-const MOST_BYTES: usize = 4096;
+const MAX_BYTES: usize = 4096;
 /// Fragments that tend to break parsers: special characters and boundary numbers.
-const PIECES: &[&str] = &[
+const FRAGMENTS: &[&str] = &[
     "",
     " ",
     "\n",
@@ -60,7 +60,7 @@ const PIECES: &[&str] = &[
 /// # Panics
 ///
 /// Panics if the property does, after printing the input.
-pub fn hold(target: &str, property: fn(&[u8])) {
+pub fn check(target: &str, property: fn(&[u8])) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus").join(target);
     let seeds = seeds(&folder);
     if seeds.is_empty() {
@@ -69,11 +69,11 @@ pub fn hold(target: &str, property: fn(&[u8])) {
         return;
     }
     for input in &seeds {
-        check(input, property);
+        check_input(input, property);
     }
-    let mut random = Rng::with_seed(seed::first());
+    let mut rng = Rng::with_seed(seed::first());
     for _ in 0..seed::rounds(1) * ROUNDS {
-        check(&changed(&seeds, &mut random), property);
+        check_input(&mutate(&seeds, &mut rng), property);
     }
 }
 
@@ -85,51 +85,55 @@ fn seeds(folder: &Path) -> Vec<Vec<u8>> {
     paths.iter().filter_map(|path| std::fs::read(path).ok()).collect()
 }
 
-fn check(input: &[u8], property: fn(&[u8])) {
-    let told = Told(input);
+fn check_input(input: &[u8], property: fn(&[u8])) {
+    let guard = PrintOnPanic(input);
     property(input);
-    std::mem::forget(told);
+    std::mem::forget(guard);
 }
 
 /// Prints the input if the property panics.
-struct Told<'a>(&'a [u8]);
+struct PrintOnPanic<'a>(&'a [u8]);
 
-impl Drop for Told<'_> {
+impl Drop for PrintOnPanic<'_> {
     fn drop(&mut self) {
         println!("the input was b\"{}\"", self.0.escape_ascii());
     }
 }
 
 /// Returns a random seed with a few mutations.
-fn changed(seeds: &[Vec<u8>], random: &mut Rng) -> Vec<u8> {
-    let one_of = |random: &mut Rng| seeds[random.usize(..seeds.len())].clone();
-    let mut input = one_of(random);
-    for _ in 0..random.usize(1..=4) {
-        let from = random.usize(..=input.len());
-        let to = random.usize(from..=input.len().min(from + 16));
-        let piece = match random.u8(..5) {
+fn mutate(seeds: &[Vec<u8>], rng: &mut Rng) -> Vec<u8> {
+    let one_of = |rng: &mut Rng| seeds[rng.usize(..seeds.len())].clone();
+    let mut input = one_of(rng);
+    for _ in 0..rng.usize(1..=4) {
+        let from = rng.usize(..=input.len());
+        let to = rng.usize(from..=input.len().min(from + 16));
+        let piece = match rng.u8(..5) {
             0 => Vec::new(),
-            1 => vec![random.u8(..)],
+            1 => vec![rng.u8(..)],
             2 => input[from..to].repeat(2),
             3 => {
-                let other = one_of(random);
-                let start = random.usize(..=other.len());
-                other[start..random.usize(start..=other.len())].to_vec()
+                let other = one_of(rng);
+                let start = rng.usize(..=other.len());
+                other[start..rng.usize(start..=other.len())].to_vec()
             }
-            _ => PIECES[random.usize(..PIECES.len())].into(),
+            _ => FRAGMENTS[rng.usize(..FRAGMENTS.len())].into(),
         };
         // Half of the time, replace a whole run of digits.
         let digits = |byte: &u8| byte.is_ascii_digit();
-        let to = if random.bool() {
+        let to = if rng.bool() {
             from + input[from..].iter().take_while(|byte| digits(byte)).count()
         } else {
             to
         };
         input.splice(from..to, piece);
-        input.truncate(MOST_BYTES);
+        input.truncate(MAX_BYTES);
     }
     input
 }
+
+// Released names. They are not deprecated, because users build with `-D warnings`.
+#[doc(hidden)]
+pub use self::{check as hold};
 
 #[cfg(test)]
 mod tests {
@@ -138,11 +142,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seeds_are_changed_in_many_ways_and_the_same_each_time() {
+    fn mutations_are_varied_and_deterministic() {
         let seeds = [b"a 17".to_vec(), b"{\"b\": 2}".to_vec()];
         let all = |seed| {
-            let mut random = Rng::with_seed(seed);
-            (0..5000).map(|_| changed(&seeds, &mut random)).collect::<Vec<_>>()
+            let mut rng = Rng::with_seed(seed);
+            (0..5000).map(|_| mutate(&seeds, &mut rng)).collect::<Vec<_>>()
         };
         assert_eq!(all(1), all(1));
         let different: std::collections::HashSet<_> = all(1).into_iter().collect();
@@ -151,11 +155,11 @@ mod tests {
     }
 
     #[test]
-    fn every_seed_is_looked_at_and_a_broken_property_is_told() {
+    fn all_inputs_run_and_a_violation_panics() {
         static SEEN: AtomicUsize = AtomicUsize::new(0);
-        hold("names", |_| _ = SEEN.fetch_add(1, Ordering::Relaxed));
+        check("names", |_| _ = SEEN.fetch_add(1, Ordering::Relaxed));
         assert!(SEEN.load(Ordering::Relaxed) > 4000);
-        let broken = std::panic::catch_unwind(|| hold("names", |input| assert!(!input.contains(&b'a'))));
+        let broken = std::panic::catch_unwind(|| check("names", |input| assert!(!input.contains(&b'a'))));
         assert!(broken.is_err());
     }
 }

@@ -14,7 +14,7 @@ use leasehold_core::{
 };
 
 /// A timeout that is long enough even on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns a new exclusive claim for `name` that may wait and has a 30 s TTL.
 ///
@@ -60,9 +60,9 @@ pub async fn granted(store: &dyn Store, claim: &Claim) -> Token {
 ///
 /// Panics on any other response.
 pub async fn waits(store: &dyn Store, claim: &Claim) -> Cursor {
-    let standing = store.claim(claim).await.unwrap();
-    assert!(matches!(standing.state, State::Waiting { .. }), "{standing:?}");
-    standing.cursor
+    let status = store.claim(claim).await.unwrap();
+    assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");
+    status.cursor
 }
 
 /// Renews a claim and returns the result.
@@ -91,14 +91,14 @@ pub async fn end(store: &dyn Store, claim: &Claim) -> Release {
 ///
 /// # Panics
 ///
-/// Panics if it does not finish within [`PATIENCE`].
-pub async fn soon<T>(what: &str, happens: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, happens).await.unwrap_or_else(|_| panic!("in vain: {what}"))
+/// Panics if it does not finish within [`TIMEOUT`].
+pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TIMEOUT, future).await.unwrap_or_else(|_| panic!("in vain: {what}"))
 }
 
 /// Counts of claim requests.
 #[derive(Debug, Default)]
-pub struct Asked {
+pub struct RequestCounts {
     /// Requests made to join the queue or after a wake-up.
     pub turns: AtomicUsize,
     /// Requests made only to refresh a queue entry. A busier machine makes more.
@@ -106,49 +106,53 @@ pub struct Asked {
 }
 
 /// Queues `waiters` claims in mode `share` across two clients of one store, and counts their requests until
-/// all have been granted. Calls `begins` once all are queued, before the lock is first released.
+/// all have been granted. Calls `on_queued` once all are queued, before the lock is first released.
 ///
 /// # Panics
 ///
 /// Panics on a store error, or if a claim is neither granted nor queued.
-pub async fn asked_by_a_line(
+pub async fn count_queue_requests(
     stores: [&dyn Store; 2],
     waiters: usize,
     share: LockMode,
-    begins: impl FnOnce(),
-) -> Asked {
+    on_queued: impl FnOnce(),
+) -> RequestCounts {
     let held = claim("counted");
     granted(stores[0], &held).await;
-    let asked = Asked::default();
-    let line = (0..waiters).map(|number| has_its_turn(stores[number % 2], share, &asked));
+    let counts = RequestCounts::default();
+    let queue = (0..waiters).map(|number| wait_and_release(stores[number % 2], share, &counts));
     let ends = async {
         while stores[0].inspect(&held.name).await.unwrap().waiters.len() < waiters {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        begins();
+        on_queued();
         end(stores[1], &held).await;
     };
-    tokio::join!(join_all(line), ends);
-    asked
+    tokio::join!(join_all(queue), ends);
+    counts
 }
 
-async fn has_its_turn(store: &dyn Store, share: LockMode, asked: &Asked) {
+async fn wait_and_release(store: &dyn Store, share: LockMode, counts: &RequestCounts) {
     let claim = Claim { share, ..claim("counted") };
     let mut refreshes = false;
     loop {
-        let stated = if refreshes { &asked.refreshes } else { &asked.turns };
-        stated.fetch_add(1, Ordering::Relaxed);
-        let standing = store.claim(&claim).await.unwrap();
-        match standing.state {
+        let counter = if refreshes { &counts.refreshes } else { &counts.turns };
+        counter.fetch_add(1, Ordering::Relaxed);
+        let status = store.claim(&claim).await.unwrap();
+        match status.state {
             State::Granted(_) => break,
             State::Waiting { .. } => {
-                let waits = store.changed(&claim.name, &standing.cursor);
+                let waits = store.changed(&claim.name, &status.cursor);
                 // Refresh as the engine does, because on a busy machine the wait outlasts the waiter TTL.
-                let heard = tokio::time::timeout(WAITER_TTL / 3, waits).await;
-                refreshes = heard.map(Result::unwrap).is_err();
+                let woken = tokio::time::timeout(WAITER_TTL / 3, waits).await;
+                refreshes = woken.map(Result::unwrap).is_err();
             }
             other => panic!("{other:?}"),
         }
     }
     end(store, &claim).await;
 }
+
+// Released names. They are not deprecated, because users build with `-D warnings`.
+#[doc(hidden)]
+pub use self::{RequestCounts as Asked, TIMEOUT as PATIENCE, count_queue_requests as asked_by_a_line};

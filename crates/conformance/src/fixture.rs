@@ -14,8 +14,8 @@ pub struct Fixture {
     pub(crate) second: Option<Arc<dyn Store>>,
     pub(crate) clock: Option<Clock>,
     pub(crate) one_clock: bool,
-    pub(crate) of_several: bool,
-    pub(crate) passes_on: bool,
+    pub(crate) quorum: bool,
+    pub(crate) direct_handoff: bool,
     pub(crate) client_expiry: bool,
     pub(crate) guard: Box<dyn Any + Send + Sync>,
 }
@@ -29,8 +29,8 @@ impl Fixture {
             second: None,
             clock: None,
             one_clock: false,
-            of_several: false,
-            passes_on: false,
+            quorum: false,
+            direct_handoff: false,
             client_expiry: false,
             guard: Box::new(()),
         }
@@ -68,7 +68,7 @@ impl Fixture {
     ///   Two reads may report different times, and a lock may briefly be neither held nor in cooldown.
     #[must_use]
     pub fn of_several(mut self) -> Self {
-        self.of_several = true;
+        self.quorum = true;
         self
     }
 
@@ -76,7 +76,7 @@ impl Fixture {
     /// claim, so the lock is never free in between.
     #[must_use]
     pub fn passes_on(mut self) -> Self {
-        self.passes_on = true;
+        self.direct_handoff = true;
         self
     }
 
@@ -98,15 +98,15 @@ impl Fixture {
 
 impl fmt::Debug for Fixture {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { store, second, clock, one_clock, of_several, passes_on, client_expiry, guard: _ } = self;
+        let Self { store, second, clock, one_clock, quorum, direct_handoff, client_expiry, guard: _ } = self;
         let second = second.is_some();
         f.debug_struct("Fixture")
             .field("store", store)
             .field("second", &second)
             .field("clock", clock)
             .field("one_clock", one_clock)
-            .field("of_several", of_several)
-            .field("passes_on", passes_on)
+            .field("quorum", quorum)
+            .field("direct_handoff", direct_handoff)
             .field("client_expiry", client_expiry)
             .finish()
     }

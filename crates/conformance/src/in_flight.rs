@@ -13,9 +13,9 @@ use leasehold_core::{
 
 /// The calls in flight, oldest first.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct OpenCalls(Arc<Mutex<Vec<(u64, String)>>>);
+pub(crate) struct InFlightCalls(Arc<Mutex<Vec<(u64, String)>>>);
 
-impl OpenCalls {
+impl InFlightCalls {
     fn enter(&self, what: String) -> Entered {
         let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let number = open.last().map_or(0, |(number, _)| number + 1);
@@ -24,7 +24,7 @@ impl OpenCalls {
     }
 
     /// Describes the calls in flight.
-    pub(crate) fn tell(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let calls: Vec<&str> = open.iter().map(|(_, what)| what.as_str()).collect();
         if calls.is_empty() {
@@ -36,7 +36,7 @@ impl OpenCalls {
 }
 
 struct Entered {
-    calls: OpenCalls,
+    calls: InFlightCalls,
     number: u64,
 }
 
@@ -49,14 +49,14 @@ impl Drop for Entered {
 
 /// A store whose calls are tracked.
 #[derive(Debug)]
-pub(crate) struct Watched {
+pub(crate) struct TrackedStore {
     pub(crate) inner: Arc<dyn Store>,
-    pub(crate) calls: OpenCalls,
+    pub(crate) calls: InFlightCalls,
 }
 
 #[deny(clippy::missing_trait_methods)]
 #[async_trait]
-impl Store for Watched {
+impl Store for TrackedStore {
     fn capabilities(&self) -> Capabilities {
         self.inner.capabilities()
     }
@@ -86,9 +86,9 @@ impl Store for Watched {
         self.inner.renew(batch).await
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
-        let _open = self.calls.enter(format!("release({name:?}, {leave:?})"));
-        self.inner.release(name, id, leave).await
+    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
+        let _open = self.calls.enter(format!("release({name:?}, {mode:?})"));
+        self.inner.release(name, id, mode).await
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
@@ -132,7 +132,7 @@ impl Store for Watched {
     }
 }
 
-impl fmt::Display for Watched {
+impl fmt::Display for TrackedStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.inner.fmt(f)
     }

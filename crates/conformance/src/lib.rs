@@ -44,19 +44,23 @@ mod seed;
 use std::process::ExitCode;
 
 pub use cancel::drop_after;
-pub use chaos::{Chaos, Mishap, Odds};
+pub use chaos::{Chaos, InjectedFault, FaultRates};
 pub use fixture::{Fixture, Subject};
 pub use leasehold_history::{
-    Check, ClaimKey, Failure, FaultKind, FileError, Happened, HistoryWriter, Least, Record, RecordError,
+    Check, ClaimKey, Failure, FaultKind, FileError, EventKind, HistoryWriter, MinActivity, Record, RecordError,
     Report, Violation, check_history, ensure, read_history,
 };
 pub use runner::Suite;
 
 /// The number of clauses in the store contract.
-pub const LINES: u8 = 19;
+pub const CLAUSES: u8 = 19;
 
 /// Runs the suite for a store, according to the program's arguments.
 #[must_use]
 pub fn main(name: &str, subject: impl Subject) -> ExitCode {
     Suite::new(name, subject).main()
 }
+
+// Released names. They are not deprecated, because users build with `-D warnings`.
+#[doc(hidden)]
+pub use self::{CLAUSES as LINES, EventKind as Happened, FaultRates as Odds, InjectedFault as Mishap, MinActivity as Least, direct as by_hand};

@@ -4,21 +4,21 @@ use leasehold_core::{Capabilities, Clock, Expiry, LockModeSupport, Queueing, Tok
 
 /// A feature that a case requires of the store or its fixture.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Need {
+pub(crate) enum Requirement {
     /// A wait queue.
-    Line,
+    Queue,
     /// Shared claims and permits.
-    Shares,
+    LockModes,
     /// Cooldowns after a release.
-    Closing,
+    Cooldown,
     /// Atomic claims of several locks.
-    Together,
+    Batch,
     /// Upgrades and downgrades of a held lease.
-    Reshaping,
+    Conversion,
     /// Transfer of a lease to a successor.
-    Succession,
+    Transfer,
     /// Cooldowns after a lease ends without a release.
-    Aftermath,
+    LockDelay,
     /// Tokens from a counter.
     Counter,
     /// Leases and queue entries that end when they are not renewed, even if their client lives on.
@@ -41,20 +41,20 @@ pub(crate) enum Need {
 
 /// What a store and its fixture support.
 #[derive(Debug, Clone)]
-pub(crate) struct Offer {
+pub(crate) struct Features {
     pub(crate) capabilities: Capabilities,
     pub(crate) ledger: bool,
     pub(crate) second: bool,
     pub(crate) clock: Option<Clock>,
     pub(crate) one_clock: bool,
-    pub(crate) of_several: bool,
-    pub(crate) passes_on: bool,
+    pub(crate) quorum: bool,
+    pub(crate) direct_handoff: bool,
     pub(crate) client_expiry: bool,
 }
 
-impl Need {
+impl Requirement {
     /// Returns the reason to skip a case with this requirement, or `None` if it is met.
-    pub(crate) fn unmet(self, offer: &Offer) -> Option<&'static str> {
+    pub(crate) fn unmet(self, features: &Features) -> Option<&'static str> {
         // No `..`: a new capability must be handled here.
         let Capabilities {
             fencing: _,
@@ -70,31 +70,31 @@ impl Need {
             aftermath,
             reach: _,
             ttl: _,
-        } = &offer.capabilities;
+        } = &features.capabilities;
         let (met, why) = match self {
-            Self::Line => (*queueing != Queueing::Never, "it keeps no line of waiters"),
-            Self::Shares => (*shares == LockModeSupport::Any, "it knows exclusive claims only"),
-            Self::Closing => (*closing, "it cannot keep a name shut"),
-            Self::Together => (*together, "it cannot claim several names in one step"),
-            Self::Reshaping => (*reshaping, "its leases cannot change their share"),
-            Self::Succession => (*succession, "its leases cannot go to another owner"),
-            Self::Aftermath => (*aftermath, "it cannot keep a name shut after an unclean end"),
+            Self::Queue => (*queueing != Queueing::Never, "it keeps no line of waiters"),
+            Self::LockModes => (*shares == LockModeSupport::Any, "it knows exclusive claims only"),
+            Self::Cooldown => (*closing, "it cannot keep a name shut"),
+            Self::Batch => (*together, "it cannot claim several names in one step"),
+            Self::Conversion => (*reshaping, "its leases cannot change their share"),
+            Self::Transfer => (*succession, "its leases cannot go to another owner"),
+            Self::LockDelay => (*aftermath, "it cannot keep a name shut after an unclean end"),
             Self::Counter => (*minting == TokenSource::Counter, "its tokens are revisions of its own"),
             Self::Expiry => (
-                *expiry == Expiry::PerClaim || offer.client_expiry,
+                *expiry == Expiry::PerClaim || features.client_expiry,
                 "its leases end with a session, not one by one",
             ),
             Self::PerClaim => (*expiry == Expiry::PerClaim, "it keeps a deadline per session, not per claim"),
             Self::Push => (*wake == Wake::Push, "its waiters ask, they are not told"),
-            Self::Ledger => (offer.ledger, "it keeps no marks and records"),
-            Self::Second => (offer.second, "its subject gives no second client"),
-            Self::Movable => (offer.clock.is_some(), "its clock cannot be moved"),
+            Self::Ledger => (features.ledger, "it keeps no marks and records"),
+            Self::Second => (features.second, "its subject gives no second client"),
+            Self::Movable => (features.clock.is_some(), "its clock cannot be moved"),
             Self::Frozen => {
-                let frozen = offer.clock.as_ref().is_some_and(|clock| !clock.runs());
+                let frozen = features.clock.as_ref().is_some_and(|clock| !clock.runs());
                 (frozen, "its clock cannot be made to stand still")
             }
             Self::Stepping => {
-                let steps = offer.clock.is_some() && !offer.one_clock;
+                let steps = features.clock.is_some() && !features.one_clock;
                 (steps, "it has no clock that could step alone")
             }
         };

@@ -6,19 +6,19 @@ use leasehold_core::{Claim, Grant, State};
 
 use crate::Check;
 use crate::client::Client;
-use crate::context::Bench;
+use crate::context::Context;
 
 /// A claim that is repeated until it is granted. In a quorum store, a partial grant that is rolled back
 /// spends the id, so the claim then continues under a new one.
-pub(crate) struct Asking<'a> {
-    bench: &'a Bench,
+pub(crate) struct RetryingClaim<'a> {
+    ctx: &'a Context,
     client: &'a Client,
     claim: RefCell<Claim>,
 }
 
-impl<'a> Asking<'a> {
-    pub(crate) fn new(bench: &'a Bench, client: &'a Client, claim: Claim) -> Self {
-        Self { bench, client, claim: RefCell::new(claim) }
+impl<'a> RetryingClaim<'a> {
+    pub(crate) fn new(ctx: &'a Context, client: &'a Client, claim: Claim) -> Self {
+        Self { ctx, client, claim: RefCell::new(claim) }
     }
 
     /// Returns the claim as it was last sent.
@@ -27,25 +27,25 @@ impl<'a> Asking<'a> {
     }
 
     /// Makes one attempt.
-    pub(crate) async fn ask(&self) -> Check<State> {
+    pub(crate) async fn attempt(&self) -> Check<State> {
         let claim = self.claim();
         let state = self.client.claim(&claim).await?.state;
-        if state != State::Spent || !self.bench.offer.of_several {
+        if state != State::Spent || !self.ctx.features.quorum {
             return Ok(state);
         }
-        let next = Claim { id: self.bench.claim(&claim.name).id, ..claim };
+        let next = Claim { id: self.ctx.claim(&claim.name).id, ..claim };
         self.claim.replace(next.clone());
         Ok(self.client.claim(&next).await?.state)
     }
 
     /// Makes one attempt, and returns the grant if there is one.
     pub(crate) async fn granted(&self) -> Check<Option<Grant>> {
-        Ok(if let State::Granted(grant) = self.ask().await? { Some(grant) } else { None })
+        Ok(if let State::Granted(grant) = self.attempt().await? { Some(grant) } else { None })
     }
 
     /// Makes one attempt, which must be granted.
-    pub(crate) async fn gets(&self) -> Check<Grant> {
-        match self.ask().await? {
+    pub(crate) async fn expect_grant(&self) -> Check<Grant> {
+        match self.attempt().await? {
             State::Granted(grant) => Ok(grant),
             other => Err(crate::Failure::new(format!("it should be granted: {other:?}"))),
         }

@@ -9,20 +9,20 @@ use leasehold_core::Capabilities;
 use libtest_mimic::{Arguments, Failed, Trial};
 
 use crate::cases::{self, Case};
-use crate::context::{Bench, Factory};
-use crate::in_flight::OpenCalls;
-use crate::requirement::Offer;
-use crate::{Check, Failure, LINES, Subject};
+use crate::context::{Context, Factory};
+use crate::in_flight::InFlightCalls;
+use crate::requirement::Features;
+use crate::{Check, Failure, CLAUSES, Subject};
 
-/// A case counts as hung after this long, or after `DEADLINE_OF_ROUND` per round if that is longer. It only
+/// A case counts as hung after this long, or after `DEADLINE_PER_ROUND` per round if that is longer. It only
 /// bounds the time lost to a broken store.
 const DEADLINE: Duration = Duration::from_secs(120);
-const DEADLINE_OF_ROUND: Duration = Duration::from_secs(20);
+const DEADLINE_PER_ROUND: Duration = Duration::from_secs(20);
 
 /// How many cases that mostly wait for real time run at once in a suite that is one test.
-const WAITING_AT_ONCE: usize = 12;
+const WAITING_THREADS: usize = 12;
 /// How many of the other cases run at once.
-const BUSY_AT_ONCE: usize = 2;
+const BUSY_THREADS: usize = 2;
 
 /// The conformance suite for one store.
 pub struct Suite {
@@ -62,7 +62,7 @@ impl Suite {
     /// configuration of a store that another suite tests in full.
     #[must_use]
     pub fn a_tenth(mut self) -> Self {
-        self.factory.share = 10;
+        self.factory.round_divisor = 10;
         self
     }
 
@@ -84,8 +84,8 @@ impl Suite {
     /// Overrides the store's reported capabilities, for a server with known bugs. The result selects the
     /// cases and the features that they use.
     #[must_use]
-    pub fn really(mut self, really: impl Fn(Capabilities) -> Capabilities + Send + Sync + 'static) -> Self {
-        self.factory.really = Arc::new(really);
+    pub fn really(mut self, override_capabilities: impl Fn(Capabilities) -> Capabilities + Send + Sync + 'static) -> Self {
+        self.factory.override_capabilities = Arc::new(override_capabilities);
         self
     }
 
@@ -116,30 +116,30 @@ impl Suite {
         let skipped_only = std::env::args().any(|argument| argument == "--skipped");
         let mut arguments = if skipped_only { Arguments::default() } else { Arguments::from_args() };
         let (mut trials, mut tables) = (Vec::new(), String::new());
-        let (mut waits, mut of_several) = (false, false);
-        let apart = std::env::var_os("NEXTEST").is_some();
+        let (mut waits, mut quorum) = (false, false);
+        let process_per_test = std::env::var_os("NEXTEST").is_some();
         // Do not even probe a store that has no selected case, because nextest starts a process per case.
-        for suite in suites.into_iter().filter(|suite| suite.is_asked(&arguments)) {
+        for suite in suites.into_iter().filter(|suite| suite.has_selected_case(&arguments)) {
             if let Some(why) = suite.missing.clone() {
                 tables.extend([format!("{}: is not tested, {why}\n", suite.name)]);
                 trials.push(skipped(&suite.trial_name("every_case"), why));
                 continue;
             }
-            if suite.as_one && apart && is_selected(&arguments, &suite.trial_name(WHOLE)) {
+            if suite.as_one && process_per_test && is_selected(&arguments, &suite.trial_name(WHOLE)) {
                 trials.push(suite.whole());
                 continue;
             }
             match probe(&suite.factory) {
-                Ok(offer) => {
-                    let skips = suite.skips(&offer);
+                Ok(features) => {
+                    let skips = suite.skips(&features);
                     tables.push_str(&match suite.only {
                         Some((case, why)) => format!("{}: {case} alone, {why}\n", suite.name),
                         None => table(&suite.name, &skips),
                     });
                     // Cases that wait in real time run concurrently.
-                    waits |= offer.clock.is_none();
-                    of_several |= offer.of_several;
-                    let listed = skips.into_iter().filter(|(_, why)| !apart || why.is_none());
+                    waits |= features.clock.is_none();
+                    quorum |= features.quorum;
+                    let listed = skips.into_iter().filter(|(_, why)| !process_per_test || why.is_none());
                     trials.extend(listed.map(|(case, why)| suite.trial(case, why)));
                 }
                 // Report the probe failure on every case, since each would hit it.
@@ -152,7 +152,7 @@ impl Suite {
         }
         if waits {
             // Use fewer threads if each case has several servers, so that all of them respond in time.
-            arguments.test_threads.get_or_insert(if of_several { 4 } else { 16 });
+            arguments.test_threads.get_or_insert(if quorum { 4 } else { 16 });
         }
         // Nextest runs one case per process, and would print the table for each.
         let quiet = arguments.list || arguments.exact;
@@ -168,7 +168,7 @@ impl Suite {
     }
 
     /// Returns whether the arguments may select any of this suite's cases.
-    fn is_asked(&self, arguments: &Arguments) -> bool {
+    fn has_selected_case(&self, arguments: &Arguments) -> bool {
         let mut names =
             self.cases().map(|case| case.name).chain(["every_case", WHOLE]).map(|case| self.trial_name(case));
         names.any(|name| is_selected(arguments, &name))
@@ -191,23 +191,23 @@ impl Suite {
     fn whole(self) -> Trial {
         let name = self.trial_name(WHOLE);
         Trial::test(name, move || {
-            let offer = probe(&self.factory)?;
-            let skips = self.skips(&offer);
+            let features = probe(&self.factory)?;
+            let skips = self.skips(&features);
             eprint!("{}", table(&self.name, &skips));
             let cases = skips.into_iter().filter(|(_, why)| why.is_none()).map(|(case, _)| case);
-            let real_time = offer.clock.is_none();
+            let real_time = features.clock.is_none();
             // Busy cases would delay the server's answers beyond a short TTL, so they run first. They also warm it up.
             let (waiting, busy): (Vec<_>, Vec<_>) = cases.partition(|case| real_time && case.waits());
-            let mut failures = run_group(&self.factory, busy, BUSY_AT_ONCE);
-            failures.extend(run_group(&self.factory, waiting, WAITING_AT_ONCE));
+            let mut failures = run_group(&self.factory, busy, BUSY_THREADS);
+            failures.extend(run_group(&self.factory, waiting, WAITING_THREADS));
             if failures.is_empty() { Ok(()) } else { Err(failures.join("\n\n").into()) }
         })
     }
 
-    fn skips(&self, offer: &Offer) -> Vec<(&'static Case, Option<&'static str>)> {
+    fn skips(&self, features: &Features) -> Vec<(&'static Case, Option<&'static str>)> {
         let why = |case: &Case| {
             let broken = self.broken.iter().find(|(name, _)| *name == case.name).map(|(_, why)| *why);
-            broken.or_else(|| case.needs.iter().find_map(|need| need.unmet(offer)))
+            broken.or_else(|| case.requires.iter().find_map(|requirement| requirement.unmet(features)))
         };
         self.cases().map(|case| (case, why(case))).collect()
     }
@@ -273,18 +273,18 @@ fn skipped(name: &str, why: String) -> Trial {
 }
 
 /// Finds out what the store supports, using a throwaway instance.
-fn probe(factory: &Factory) -> Check<Offer> {
+fn probe(factory: &Factory) -> Check<Features> {
     let factory = factory.clone();
     let probing =
-        move |calls: OpenCalls| block_on(async move { Ok(Bench::set_up(&factory, &calls).await?.offer) });
+        move |calls: InFlightCalls| block_on(async move { Ok(Context::set_up(&factory, &calls).await?.features) });
     on_own_thread("probe", deadline(), probing)
 }
 
 fn run(case: &'static Case, factory: Factory) -> Check {
     on_own_thread(case.name, deadline(), move |calls| {
         block_on(async move {
-            let bench = Bench::set_up(&factory, &calls).await?;
-            (case.run)(&bench).await
+            let ctx = Context::set_up(&factory, &calls).await?;
+            (case.run)(&ctx).await
         })
     })
 }
@@ -296,7 +296,7 @@ fn block_on<T>(future: impl Future<Output = Check<T>>) -> Check<T> {
 fn deadline() -> Duration {
     let rounds = u32::try_from(crate::seed::rounds(1)).unwrap_or(u32::MAX);
     let scale = u32::try_from(crate::seed::scale()).unwrap_or(1);
-    (DEADLINE * scale).max(DEADLINE_OF_ROUND.saturating_mul(rounds))
+    (DEADLINE * scale).max(DEADLINE_PER_ROUND.saturating_mul(rounds))
 }
 
 /// Runs `work` on its own thread, which is abandoned if it hangs. Even a store that blocks its thread cannot
@@ -304,11 +304,11 @@ fn deadline() -> Duration {
 fn on_own_thread<T: Send + 'static>(
     name: &str,
     deadline: Duration,
-    work: impl FnOnce(OpenCalls) -> Check<T> + Send + 'static,
+    work: impl FnOnce(InFlightCalls) -> Check<T> + Send + 'static,
 ) -> Check<T> {
-    let calls = OpenCalls::default();
+    let calls = InFlightCalls::default();
     let (done, end) = sync_channel(1);
-    let at_work = {
+    let worker = {
         let calls = calls.clone();
         std::thread::Builder::new().name(name.to_owned()).spawn(move || {
             // The receiver is gone if the case has already timed out.
@@ -318,9 +318,9 @@ fn on_own_thread<T: Send + 'static>(
     match end.recv_timeout(deadline) {
         Ok(outcome) => outcome,
         Err(RecvTimeoutError::Timeout) => {
-            Err(Failure::new(format!("hung for {deadline:?}, {}", calls.tell())))
+            Err(Failure::new(format!("hung for {deadline:?}, {}", calls.describe())))
         }
-        Err(RecvTimeoutError::Disconnected) => match at_work.join() {
+        Err(RecvTimeoutError::Disconnected) => match worker.join() {
             Err(panic) => std::panic::resume_unwind(panic),
             Ok(()) => Err(Failure::new("ended without an answer")),
         },
@@ -332,15 +332,15 @@ fn table(name: &str, skips: &[(&'static Case, Option<&'static str>)]) -> String 
     let mut table = String::new();
     let skipped: Vec<_> = skips.iter().filter_map(|(case, why)| Some((case.name, (*why)?))).collect();
     let ran = skips.len() - skipped.len();
-    let mut say = |what: String| table.extend([what.as_str(), "\n"]);
-    say(format!("{name}: {ran} cases apply, {} are skipped", skipped.len()));
+    let mut push_line = |what: String| table.extend([what.as_str(), "\n"]);
+    push_line(format!("{name}: {ran} cases apply, {} are skipped", skipped.len()));
     for (case, why) in &skipped {
-        say(format!("  {case}: {why}"));
+        push_line(format!("  {case}: {why}"));
     }
-    for line in 1..=LINES {
-        let mut cases = skips.iter().filter(|(case, _)| case.line() == Some(line));
+    for clause in 1..=CLAUSES {
+        let mut cases = skips.iter().filter(|(case, _)| case.clause() == Some(clause));
         if cases.all(|(_, why)| why.is_some()) {
-            say(format!("  line {line} of the contract is not looked at"));
+            push_line(format!("  line {clause} of the contract is not looked at"));
         }
     }
     table
@@ -352,13 +352,13 @@ mod tests {
 
     use super::*;
     use crate::Fixture;
-    use crate::in_flight::Watched;
+    use crate::in_flight::TrackedStore;
 
     #[test]
-    fn a_case_that_hangs_fails_and_says_where() {
-        let hangs = |calls: OpenCalls| {
+    fn hung_case_fails_and_names_the_call() {
+        let hangs = |calls: InFlightCalls| {
             block_on(async move {
-                let store = Watched { inner: Arc::new(MemoryStore::new()), calls };
+                let store = TrackedStore { inner: Arc::new(MemoryStore::new()), calls };
                 let name = leasehold_core::LockName::parse("nobody")?;
                 let cursor = store.inspect(&name).await?.cursor;
                 Ok(store.changed(&name, &cursor).await?)
@@ -366,7 +366,7 @@ mod tests {
         };
         let failure = on_own_thread("hangs", Duration::from_millis(200), hangs).unwrap_err();
         assert_eq!(failure.to_string(), "hung for 200ms, in changed(\"nobody\")");
-        let blocks = |_: OpenCalls| loop {
+        let blocks = |_: InFlightCalls| loop {
             std::thread::park();
         };
         let failure = on_own_thread::<()>("blocks", Duration::from_millis(200), blocks).unwrap_err();
@@ -374,22 +374,22 @@ mod tests {
     }
 
     #[test]
-    fn only_the_suites_whose_cases_are_asked_for_are_looked_at() {
+    fn filters_select_suites() {
         let suite = |prefix: &str| {
             let suite = Suite::new("memory", || async { Ok(Fixture::new(MemoryStore::new())) });
             if prefix.is_empty() { suite } else { suite.called(prefix) }
         };
-        let asked = |prefix: &str, filter: &str, exact: bool| {
+        let selected = |prefix: &str, filter: &str, exact: bool| {
             let arguments = Arguments { filter: Some(filter.to_owned()), exact, ..Arguments::default() };
-            suite(prefix).is_asked(&arguments)
+            suite(prefix).has_selected_case(&arguments)
         };
         let case = "c15_looking_leaves_no_trace";
-        assert!(suite("tls").is_asked(&Arguments::default()));
-        assert!(asked("", case, true) && !asked("tls", case, true) && asked("tls", case, false));
-        assert!(asked("tls", &format!("tls::{case}"), true) && !asked("", &format!("tls::{case}"), true));
-        assert!(!asked("tls", "tlsx::", false) && asked("tls", "tls::", false));
+        assert!(suite("tls").has_selected_case(&Arguments::default()));
+        assert!(selected("", case, true) && !selected("tls", case, true) && selected("tls", case, false));
+        assert!(selected("tls", &format!("tls::{case}"), true) && !selected("", &format!("tls::{case}"), true));
+        assert!(!selected("tls", "tlsx::", false) && selected("tls", "tls::", false));
         let whole = suite("tls").as_one().whole();
-        assert!(asked("tls", whole.name(), true) && !asked("", whole.name(), true), "{}", whole.name());
+        assert!(selected("tls", whole.name(), true) && !selected("", whole.name(), true), "{}", whole.name());
     }
 
     #[test]
@@ -404,19 +404,19 @@ mod tests {
     }
 
     #[test]
-    fn no_store_dodges_without_a_word() {
+    fn skipped_cases_are_listed_with_reasons() {
         let suite = Suite::new("meek", || async { Ok(Fixture::new(MemoryStore::new())) })
-            .really(|told| Capabilities { closing: false, ..told })
+            .really(|reported| Capabilities { closing: false, ..reported })
             .known_broken("c15_looking_leaves_no_trace", "it writes when it is read");
-        let offer = probe(&suite.factory).unwrap();
-        let table = table(&suite.name, &suite.skips(&offer));
-        for told in [
+        let features = probe(&suite.factory).unwrap();
+        let table = table(&suite.name, &suite.skips(&features));
+        for reported in [
             "  c13_a_shut_name_lets_nobody_in: it cannot keep a name shut",
             "  c15_looking_leaves_no_trace: it writes when it is read",
             "  close_gives_nothing_back: its subject gives no second client",
             "  line 13 of the contract is not looked at",
         ] {
-            assert!(table.lines().any(|line| line == told), "{told:?} is not in\n{table}");
+            assert!(table.lines().any(|line| line == reported), "{reported:?} is not in\n{table}");
         }
         assert!(!table.contains("line 14"), "{table}");
     }

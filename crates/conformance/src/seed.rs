@@ -2,23 +2,23 @@
 //!
 //! The default seed is fixed, because a flaky suite teaches people to rerun it.
 
-fn told(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
 /// Returns the factor for the amount of random work: 1, or more with `LEASEHOLD_TEST_FULL=1`.
 pub(crate) fn scale() -> u64 {
-    if told("LEASEHOLD_TEST_FULL") == Some(1) { 4 } else { 1 }
+    if env_number("LEASEHOLD_TEST_FULL") == Some(1) { 4 } else { 1 }
 }
 
 /// Returns the first seed.
 pub(crate) fn first() -> u64 {
-    told("LEASEHOLD_SEED").unwrap_or(1)
+    env_number("LEASEHOLD_SEED").unwrap_or(1)
 }
 
-/// Returns the number of rounds, by default `usual`. An explicit seed replays one run, so it defaults to one
+/// Returns the number of rounds, by default `default`. An explicit seed replays one run, so it defaults to one
 /// round.
-pub(crate) fn rounds(usual: u64) -> u64 {
-    let usual = if told("LEASEHOLD_SEED").is_some() { 1 } else { usual };
-    told("LEASEHOLD_ROUNDS").unwrap_or(usual)
+pub(crate) fn rounds(default: u64) -> u64 {
+    let default = if env_number("LEASEHOLD_SEED").is_some() { 1 } else { default };
+    env_number("LEASEHOLD_ROUNDS").unwrap_or(default)
 }

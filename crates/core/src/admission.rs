@@ -24,10 +24,10 @@ pub enum Verdict {
 /// ```
 /// use leasehold_core::{LockMode, Verdict, admit};
 ///
-/// let line = [LockMode::SHARED, LockMode::EXCLUSIVE, LockMode::SHARED];
-/// assert_eq!(admit(&line[..0], line[0]), Verdict::Admit);
-/// assert_eq!(admit(&line[..1], line[1]), Verdict::Behind(0));
-/// assert_eq!(admit(&line[..2], line[2]), Verdict::Behind(1));
+/// let queue = [LockMode::SHARED, LockMode::EXCLUSIVE, LockMode::SHARED];
+/// assert_eq!(admit(&queue[..0], queue[0]), Verdict::Admit);
+/// assert_eq!(admit(&queue[..1], queue[1]), Verdict::Behind(0));
+/// assert_eq!(admit(&queue[..2], queue[2]), Verdict::Behind(1));
 /// ```
 #[must_use]
 pub fn admit(ahead: &[LockMode], mine: LockMode) -> Verdict {
@@ -56,42 +56,42 @@ mod tests {
         permits.chain([LockMode::EXCLUSIVE, LockMode::SHARED]).collect()
     }
 
-    fn lines(of: usize) -> Vec<Vec<LockMode>> {
-        (0..of).fold(vec![Vec::new()], |lines, _| {
-            lines.iter().flat_map(|line| shares().into_iter().map(|s| [&line[..], &[s]].concat())).collect()
+    fn queues(of: usize) -> Vec<Vec<LockMode>> {
+        (0..of).fold(vec![Vec::new()], |queues, _| {
+            queues.iter().flat_map(|queue| shares().into_iter().map(|s| [&queue[..], &[s]].concat())).collect()
         })
     }
 
     #[test]
-    fn behind_names_a_claim_that_must_go_first() {
-        for line in (0..=4).flat_map(lines) {
+    fn behind_names_the_nearest_blocker() {
+        for queue in (0..=4).flat_map(queues) {
             for mine in shares() {
-                let Verdict::Behind(at) = admit(&line, mine) else { continue };
-                assert_ne!(admit(&line[at..=at], mine), Verdict::Admit, "{line:?} {mine:?}");
+                let Verdict::Behind(at) = admit(&queue, mine) else { continue };
+                assert_ne!(admit(&queue[at..=at], mine), Verdict::Admit, "{queue:?} {mine:?}");
                 // No later claim excludes this one by itself, so watching that claim alone is enough.
-                assert!(line[at + 1..].iter().all(|later| !later.excludes(mine)));
+                assert!(queue[at + 1..].iter().all(|later| !later.excludes(mine)));
             }
         }
     }
 
     #[test]
-    fn crowded_has_no_single_culprit() {
-        for line in (0..=4).flat_map(lines) {
+    fn crowded_has_no_single_blocker() {
+        for queue in (0..=4).flat_map(queues) {
             for mine in shares() {
-                if admit(&line, mine) == Verdict::Crowded {
-                    assert!(line.iter().all(|one| !one.excludes(mine)), "{line:?} {mine:?}");
+                if admit(&queue, mine) == Verdict::Crowded {
+                    assert!(queue.iter().all(|one| !one.excludes(mine)), "{queue:?} {mine:?}");
                 }
             }
         }
     }
 
     #[test]
-    fn what_is_admitted_fits_every_limit() {
-        for line in (0..=4).flat_map(lines) {
+    fn admitted_claims_fit_every_limit() {
+        for queue in (0..=4).flat_map(queues) {
             for mine in shares() {
-                if admit(&line, mine) == Verdict::Admit {
-                    let all: u64 = line.iter().chain([&mine]).map(|s| u64::from(s.take())).sum();
-                    assert!(line.iter().chain([&mine]).all(|s| all <= u64::from(s.of())));
+                if admit(&queue, mine) == Verdict::Admit {
+                    let all: u64 = queue.iter().chain([&mine]).map(|s| u64::from(s.take())).sum();
+                    assert!(queue.iter().chain([&mine]).all(|s| all <= u64::from(s.of())));
                 }
             }
         }

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_are_unlike_and_do_not_print_themselves() {
+    fn ids_are_unique_and_redacted() {
         let (one, two) = (ClaimId::random().unwrap(), ClaimId::random().unwrap());
         assert_ne!(one, two);
         assert_eq!(ClaimId::from_bytes(one.to_bytes()), one);

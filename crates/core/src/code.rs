@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_are_found_as_people_type_them_and_none_is_used_twice() {
+    fn codes_parse_in_every_form_and_are_unique() {
         assert_eq!(Code::find("LH0031"), Some(Code::LOST));
         assert_eq!(Code::find("lh31"), Some(Code::LOST));
         assert_eq!(Code::find("31"), Some(Code::LOST));

@@ -7,12 +7,12 @@ use crate::{Claim, LockName, Token};
 
 /// A client's highest seen token is ignored if it is further ahead of the store's clock than this, so that a
 /// faulty client cannot exhaust the token range.
-const BELIEVED_AHEAD: Duration = Duration::from_secs(24 * 60 * 60);
+const MAX_SEEN_AHEAD: Duration = Duration::from_secs(24 * 60 * 60);
 /// A quorum node refuses proposals further ahead of its clock than this.
-const PROPOSED_AHEAD: Duration = Duration::from_secs(60 * 60);
+const MAX_PROPOSAL_AHEAD: Duration = Duration::from_secs(60 * 60);
 /// A lock's counter is kept until the clock is this far past its value. Clock-based proposals are higher by
 /// then.
-const KEPT: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+const RETENTION: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// A hybrid counter for fencing tokens: `max(last + 1, microseconds since 1970, highest token seen + 1)`.
 ///
@@ -43,9 +43,9 @@ impl Counter {
     /// While the counter is ahead of the clock, only one token is reserved. This stops a busy lock from
     /// outrunning the clock, which protects its tokens against data loss.
     pub fn take(&mut self, wall_micros: u64, seen: Option<Token>, wanted: u32) -> Option<(Token, u32)> {
-        let believed = wall_micros.saturating_add(micros(BELIEVED_AHEAD));
+        let max_seen = wall_micros.saturating_add(micros(MAX_SEEN_AHEAD));
         let seen = seen.map_or(0, Token::get);
-        let above_seen = if seen <= believed { seen + 1 } else { 0 };
+        let above_seen = if seen <= max_seen { seen + 1 } else { 0 };
         let floor = self.last.saturating_add(1).max(above_seen);
         let run = if floor > wall_micros { 1 } else { wanted.max(1) };
         let first = if crate::fault!("token_follows_wall") { wall_micros } else { floor.max(wall_micros) };
@@ -57,7 +57,7 @@ impl Counter {
     /// Returns whether a quorum node with this wall clock accepts the proposal. If so, sets the counter to
     /// it.
     pub fn accept(&mut self, wall_micros: u64, proposed: Token) -> bool {
-        let near = proposed.get() <= wall_micros.saturating_add(micros(PROPOSED_AHEAD));
+        let near = proposed.get() <= wall_micros.saturating_add(micros(MAX_PROPOSAL_AHEAD));
         let accepted = near && proposed.get() > self.last;
         if accepted {
             self.last = proposed.get();
@@ -96,7 +96,7 @@ impl Counters {
 
     /// Drops the per-lock counters that are far behind the clock.
     pub fn sweep(&mut self, wall_micros: u64) {
-        self.names.retain(|_, counter| counter.last.saturating_add(micros(KEPT)) > wall_micros);
+        self.names.retain(|_, counter| counter.last.saturating_add(micros(RETENTION)) > wall_micros);
     }
 }
 
@@ -111,7 +111,7 @@ mod tests {
     const DAY: u64 = 24 * 3600 * 1_000_000;
 
     #[test]
-    fn tokens_rise_over_a_store_that_forgot_and_a_clock_that_stepped_back() {
+    fn tokens_rise_after_data_loss_and_a_clock_step() {
         let mut counter = Counter::default();
         let (old, _) = counter.take(5 * DAY, None, 1).unwrap();
         // The store has lost its data and its clock is behind. The client's highest seen token is enough.
@@ -121,15 +121,15 @@ mod tests {
     }
 
     #[test]
-    fn a_mad_client_cannot_use_up_the_scale() {
+    fn bogus_seen_token_is_ignored() {
         let mut counter = Counter::default();
-        let mad = Token::new((1 << 53) - 1);
-        let (token, _) = counter.take(DAY, mad, 1).unwrap();
+        let bogus = Token::new((1 << 53) - 1);
+        let (token, _) = counter.take(DAY, bogus, 1).unwrap();
         assert_eq!(token.get(), DAY);
     }
 
     #[test]
-    fn a_proposal_is_accepted_only_above_the_counter_and_near_the_clock() {
+    fn proposal_must_exceed_the_counter_and_be_near_the_clock() {
         let mut counter = Counter::default();
         let at = |n| Token::new(n).unwrap();
         assert!(counter.accept(100, at(50)));

@@ -25,17 +25,17 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_enco
 use crate::{Cooldown, LockName, Marker, MarkerKind, Note, Owner, Record, RecordKind};
 
 /// The format version, which is the first field of every line.
-const LAYOUT: &str = "lh1";
+const VERSION: &str = "lh1";
 
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 /// Encodes the fields as one line.
 #[must_use]
-pub fn write(words: &[&str]) -> Vec<u8> {
-    let mut line = LAYOUT.to_owned();
-    for word in words {
+pub fn write(fields: &[&str]) -> Vec<u8> {
+    let mut line = VERSION.to_owned();
+    for field in fields {
         line.push(' ');
-        line.extend(utf8_percent_encode(word, ESCAPED));
+        line.extend(utf8_percent_encode(field, ESCAPED));
     }
     line.into_bytes()
 }
@@ -43,12 +43,12 @@ pub fn write(words: &[&str]) -> Vec<u8> {
 /// Decodes a line into its fields. Returns `None` for third-party data or a format from a later version.
 #[must_use]
 pub fn read(line: &[u8]) -> Option<Vec<String>> {
-    let mut words = std::str::from_utf8(line).ok()?.split(' ');
-    if words.next()? != LAYOUT {
+    let mut fields = std::str::from_utf8(line).ok()?.split(' ');
+    if fields.next()? != VERSION {
         return None;
     }
-    let plain = |word| Some(percent_decode_str(word).decode_utf8().ok()?.into_owned());
-    words.map(plain).collect()
+    let plain = |field| Some(percent_decode_str(field).decode_utf8().ok()?.into_owned());
+    fields.map(plain).collect()
 }
 
 impl Marker {
@@ -81,8 +81,8 @@ impl Record {
     /// version.
     #[must_use]
     pub fn from_words(line: &[u8], age: Duration) -> Option<Self> {
-        let [word, name, by, text] = <[String; 4]>::try_from(read(line)?).ok()?;
-        Some(Self { kind: RecordKind::of_word(&word)?, name: LockName::parse(&name).ok()?, by, text, age })
+        let [field, name, by, text] = <[String; 4]>::try_from(read(line)?).ok()?;
+        Some(Self { kind: RecordKind::of_word(&field)?, name: LockName::parse(&name).ok()?, by, text, age })
     }
 }
 
@@ -105,8 +105,8 @@ impl Cooldown {
     /// Like [`from_words`](Self::from_words), but takes decoded fields, for stores that append fields of
     /// their own.
     #[must_use]
-    pub fn of_words(words: &[String]) -> Option<Self> {
-        let [millis, host, user, pid, program, tag, note] = <&[String; 7]>::try_from(words).ok()?.clone();
+    pub fn of_words(fields: &[String]) -> Option<Self> {
+        let [millis, host, user, pid, program, tag, note] = <&[String; 7]>::try_from(fields).ok()?.clone();
         let left = Duration::from_millis(millis.parse().ok()?);
         let by = Owner { host, user, pid: pid.parse().ok()?, program, tag };
         Some(Self { left, by, note: Note::parse(&note).ok()? })
@@ -122,11 +122,11 @@ mod tests {
     }
 
     #[test]
-    fn words_come_back_as_they_were_and_nothing_else_is_read() {
-        for words in [&["a", "b"][..], &[""], &["", "", ""], &["50 % \"done\" Größe\n", "%20 ", "\t\u{7f}"]]
+    fn fields_round_trip_and_foreign_data_is_rejected() {
+        for fields in [&["a", "b"][..], &[""], &["", "", ""], &["50 % \"done\" Größe\n", "%20 ", "\t\u{7f}"]]
         {
-            let written = write(words);
-            assert_eq!(read(&written).unwrap(), words);
+            let written = write(fields);
+            assert_eq!(read(&written).unwrap(), fields);
             assert!(!written.iter().any(u8::is_ascii_control));
         }
         for foreign in [&b""[..], b"10.0.0.1", b"lh2 1", b"lh", b"lh1x", b"\xff\xfe", b"lh1 %ff"] {
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stores_write_alike_is_read_as_it_was_written() {
+    fn markers_records_and_cooldowns_round_trip() {
         let (kind, by, text) = (MarkerKind::Once, "h 1/7/ab".to_owned(), "{\"a\": 1}".to_owned());
         let (lasting, age) = (Duration::from_millis(1500), Duration::from_secs(3));
         let mark = Marker { kind, name: name(), key: "2025 06".to_owned(), by, text, lasting, age };
@@ -153,10 +153,10 @@ mod tests {
         assert_eq!(Record::from_words(b"lh1 leap report:daily me ", age), None);
 
         let by = Owner { host: "h 1".to_owned(), user: String::new(), pid: 7, ..Owner::default() };
-        let shut = Cooldown { left: lasting, by, note: Note::parse("until noon").unwrap() };
-        let line = shut.to_words();
+        let cooldown = Cooldown { left: lasting, by, note: Note::parse("until noon").unwrap() };
+        let line = cooldown.to_words();
         assert_eq!(line, b"lh1 1500 h%201  7   until%20noon");
-        assert_eq!(Cooldown::from_words(&line), Some(shut));
+        assert_eq!(Cooldown::from_words(&line), Some(cooldown));
         for bad in
             [&b"lh1 1500"[..], b"lh1 x h u 7 p t n", b"lh2 1500 h u 7 p t n", b"lh1 1 h u 7 p t n more"]
         {

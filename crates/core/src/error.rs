@@ -390,7 +390,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_store_error_names_store_lock_operation_and_outcome() {
+    fn store_error_names_store_lock_operation_and_outcome() {
         let name = LockName::parse("report:daily").unwrap();
         let error = StoreError::new(StoreErrorKind::Unavailable, Op::Renew, "sqlite:/x.db")
             .about(&name)

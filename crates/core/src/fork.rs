@@ -20,29 +20,29 @@ static FORKS: AtomicU32 = AtomicU32::new(0);
 /// assert!(Process::this().is_this());
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Process(Mark);
+pub struct Process(Identity);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Mark {
+enum Identity {
     Forks(u32),
     /// The process id, used if the fork handler could not be registered.
-    Number(u32),
+    Pid(u32),
 }
 
 impl Process {
     /// Returns the current process.
     #[must_use]
     pub fn this() -> Self {
-        static COUNTS: OnceLock<bool> = OnceLock::new();
+        static HANDLER_REGISTERED: OnceLock<bool> = OnceLock::new();
         extern "C" fn count() {
             FORKS.fetch_add(1, Ordering::SeqCst);
         }
         // SAFETY: the handler lives as long as the program and is async-signal-safe.
-        let counts = || unsafe { libc::pthread_atfork(None, None, Some(count)) == 0 };
-        Self(if *COUNTS.get_or_init(counts) {
-            Mark::Forks(FORKS.load(Ordering::SeqCst))
+        let register = || unsafe { libc::pthread_atfork(None, None, Some(count)) == 0 };
+        Self(if *HANDLER_REGISTERED.get_or_init(register) {
+            Identity::Forks(FORKS.load(Ordering::SeqCst))
         } else {
-            Mark::Number(std::process::id())
+            Identity::Pid(std::process::id())
         })
     }
 

@@ -56,8 +56,8 @@ pub fn url(input: &[u8]) {
         }
         Err(error) => {
             assert!(!error.help().is_empty(), "{error}");
-            let told = format!("{error} {error:?} {}", error.help());
-            assert!(!is_secret(text) || !told.contains(SECRET), "{told}");
+            let printed = format!("{error} {error:?} {}", error.help());
+            assert!(!is_secret(text) || !printed.contains(SECRET), "{printed}");
         }
     }
 }
@@ -93,8 +93,8 @@ pub fn line_of_words(input: &[u8]) {
     if let Some(record) = Record::from_words(input, age) {
         assert_eq!(Record::from_words(&record.to_words(), age), Some(record));
     }
-    if let Some(closure) = Cooldown::from_words(input) {
-        assert_eq!(Cooldown::from_words(&closure.to_words()), Some(closure));
+    if let Some(cooldown) = Cooldown::from_words(input) {
+        assert_eq!(Cooldown::from_words(&cooldown.to_words()), Some(cooldown));
     }
     if let Ok(name) = LockName::parse("a")
         && let Some(mark) = Marker::from_words(MarkerKind::Once, &name, input)
@@ -105,20 +105,20 @@ pub fn line_of_words(input: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use leasehold_conformance::corpus::hold;
+    use leasehold_conformance::corpus;
 
     #[test]
-    fn a_name_is_itself_and_what_is_proposed_is_one() {
-        hold("names", super::names);
+    fn name_parser_properties() {
+        corpus::check("names", super::names);
     }
 
     #[test]
-    fn a_url_comes_back_without_its_password_and_no_error_has_it() {
-        hold("urls", super::url);
+    fn url_parser_properties() {
+        corpus::check("urls", super::url);
     }
 
     #[test]
-    fn words_come_back() {
-        hold("values", super::line_of_words);
+    fn encoding_properties() {
+        corpus::check("values", super::line_of_words);
     }
 }

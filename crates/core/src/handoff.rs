@@ -5,10 +5,10 @@ use std::time::Duration;
 use crate::{BootTime, Token};
 
 /// The maximum number of tenures under one claim before other processes get a turn.
-const MOST_TENURES: u32 = 100;
+const MAX_TENURES: u32 = 100;
 /// The limit on tenures does not apply until the claim has been held for this long, which is too short to
 /// notice.
-const UNNOTICED: Duration = Duration::from_millis(5);
+const MIN_HANDOFF_TIME: Duration = Duration::from_millis(5);
 /// How long a claim may be handed off locally before other processes get a turn.
 pub const MAX_HANDOFF_TIME: Duration = Duration::from_millis(500);
 
@@ -35,9 +35,9 @@ impl Cohort {
     pub fn next(&self, now: BootTime, valid_until: BootTime, granted: Duration) -> Option<Token> {
         let half = crate::valid_until(now, granted).since(now) / 2;
         let fresh = valid_until.since(now) > half;
-        let lasted = now.since(self.since);
-        let patient = lasted < UNNOTICED || self.tenures < MOST_TENURES && lasted < MAX_HANDOFF_TIME;
-        if !fresh || self.tenures >= self.run || !(patient || crate::fault!("hand_on_for_ever")) {
+        let held_for = now.since(self.since);
+        let within_limits = held_for < MIN_HANDOFF_TIME || self.tenures < MAX_TENURES && held_for < MAX_HANDOFF_TIME;
+        if !fresh || self.tenures >= self.run || !(within_limits || crate::fault!("hand_on_for_ever")) {
             return None;
         }
         self.first.after(if crate::fault!("hand_on_same_token") { 0 } else { self.tenures })
@@ -51,7 +51,7 @@ mod tests {
     const TTL: Duration = Duration::from_secs(3);
 
     #[test]
-    fn it_goes_on_for_half_a_second_and_while_tokens_last() {
+    fn handoff_is_limited_by_time_tokens_and_validity() {
         let start = BootTime::from_nanos(1_000_000_000);
         let until = crate::valid_until(start, TTL);
         let first = Token::new(7).unwrap();
@@ -61,11 +61,11 @@ mod tests {
         assert_eq!(cohort.next(start.after(MAX_HANDOFF_TIME), until, TTL), None, "others have waited");
         let busy = Cohort { run: 1000, tenures: 100, ..cohort };
         assert_eq!(
-            busy.next(start.after(UNNOTICED / 2), until, TTL),
+            busy.next(start.after(MIN_HANDOFF_TIME / 2), until, TTL),
             Token::new(107),
             "a fast run may continue"
         );
-        assert_eq!(busy.next(start.after(UNNOTICED), until, TTL), None, "others have waited");
+        assert_eq!(busy.next(start.after(MIN_HANDOFF_TIME), until, TTL), None, "others have waited");
         let short = crate::valid_until(start, TTL / 10);
         assert_eq!(cohort.next(start.after(TTL / 15), short, TTL / 10), None, "it has to be renewed first");
     }

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn anything_plus_an_exclusive_claim_is_too_much() {
+    fn exclusive_excludes_every_mode() {
         let permits = LockMode::permits(1, 5).unwrap();
         for other in [LockMode::EXCLUSIVE, LockMode::SHARED, permits] {
             assert!(LockMode::EXCLUSIVE.excludes(other));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn one_upgradeable_reader_fits_beside_many_plain_ones() {
+    fn upgradeable_excludes_itself_but_not_readers() {
         let (upgradeable, reader) = (LockMode::UPGRADEABLE, LockMode::SHARED);
         assert!(upgradeable.excludes(upgradeable));
         assert!(upgradeable.excludes(LockMode::EXCLUSIVE) && !upgradeable.excludes(reader));
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn different_numbers_of_slots_disagree_and_kinds_do_not() {
+    fn only_different_permit_limits_disagree() {
         let (three, five) = (LockMode::permits(1, 3).unwrap(), LockMode::permits(1, 5).unwrap());
         assert!(three.disagrees(five));
         assert!(!three.disagrees(LockMode::EXCLUSIVE));

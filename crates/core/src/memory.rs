@@ -15,7 +15,7 @@ use crate::{
     Expiry, Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Moment, Queue,
     QueueEntry, Queueing, Reach, Readiness, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result,
     ServerTime, Snapshot, State, Store, TokenSource, Tombstones, Wake, Watch,
-    queue::{first_named_twice, named_twice},
+    queue::{first_duplicate, duplicate_name_error},
 };
 
 /// All queues are swept after this many operations, so that unused names do not accumulate.
@@ -35,29 +35,29 @@ struct Shared {
 
 #[derive(Default)]
 struct Inner {
-    lines: BTreeMap<LockName, Slot>,
+    queues: BTreeMap<LockName, Slot>,
     counters: Counters,
-    steps: u64,
+    operations: u64,
     /// The highest version of any removed queue. A recreated queue continues from it, so that an old cursor
     /// cannot mistake it for unchanged.
-    forgotten: u64,
+    removed_version: u64,
     marks: HashMap<(MarkerKind, LockName, String), (Marker, BootTime, BootTime)>,
     records: BTreeMap<RecordId, (Record, BootTime)>,
 }
 
 struct Slot {
-    line: Queue,
-    moved: Arc<Notify>,
+    queue: Queue,
+    changed: Arc<Notify>,
 }
 
 impl Slot {
     fn new(version: u64) -> Self {
-        Self { line: Queue { version, ..Queue::default() }, moved: Arc::default() }
+        Self { queue: Queue { version, ..Queue::default() }, changed: Arc::default() }
     }
 
     /// Returns whether the queue is empty and no task is watching it.
     fn is_idle(&self) -> bool {
-        self.line.is_empty() && Arc::strong_count(&self.moved) == 1
+        self.queue.is_empty() && Arc::strong_count(&self.changed) == 1
     }
 }
 
@@ -85,20 +85,20 @@ impl MemoryStore {
         let mut inner = self.lock();
         let inner = &mut *inner;
         inner.counters = Counters::default();
-        inner.marks.retain(|_, (_, made, _)| !everything && *made < from);
-        inner.records.retain(|_, (_, made)| !everything && *made < from);
-        inner.lines.retain(|_, slot| {
-            let line = &mut slot.line;
-            let granted = |member: &QueueEntry| member.held.as_ref().map_or(member.since, |held| held.since);
-            line.members.retain(|member| !everything && granted(member) < from);
+        inner.marks.retain(|_, (_, created, _)| !everything && *created < from);
+        inner.records.retain(|_, (_, created)| !everything && *created < from);
+        inner.queues.retain(|_, slot| {
+            let queue = &mut slot.queue;
+            let granted = |entry: &QueueEntry| entry.held.as_ref().map_or(entry.since, |held| held.since);
+            queue.members.retain(|entry| !everything && granted(entry) < from);
             if everything {
-                (line.shut, line.tombstones) = (None, Tombstones::default());
+                (queue.shut, queue.tombstones) = (None, Tombstones::default());
             }
-            line.version += 1;
-            slot.moved.notify_waiters();
+            queue.version += 1;
+            slot.changed.notify_waiters();
             let idle = slot.is_idle();
             if idle {
-                inner.forgotten = inner.forgotten.max(slot.line.version);
+                inner.removed_version = inner.removed_version.max(slot.queue.version);
             }
             !idle
         });
@@ -115,53 +115,53 @@ impl MemoryStore {
     }
 
     /// Sweeps a lock's queue, runs one operation on it, and wakes its waiters if anything changed.
-    fn step<T>(&self, name: &LockName, step: impl FnOnce(Moment, &mut Queue, &mut Counters) -> T) -> T {
+    fn with_queue<T>(&self, name: &LockName, operation: impl FnOnce(Moment, &mut Queue, &mut Counters) -> T) -> T {
         let at = self.moment();
         let mut inner = self.lock();
         let inner = &mut *inner;
-        inner.count_step(at);
-        let slot = inner.lines.entry(name.clone()).or_insert_with(|| Slot::new(inner.forgotten));
-        let before = slot.line.version;
-        slot.line.sweep(at.boot, |_| false);
-        let answer = step(at, &mut slot.line, &mut inner.counters);
-        let moved = slot.line.version != before;
-        inner.settle(name, moved);
-        answer
+        inner.count_operation(at);
+        let slot = inner.queues.entry(name.clone()).or_insert_with(|| Slot::new(inner.removed_version));
+        let before = slot.queue.version;
+        slot.queue.sweep(at.boot, |_| false);
+        let response = operation(at, &mut slot.queue, &mut inner.counters);
+        let modified = slot.queue.version != before;
+        inner.notify_and_prune(name, modified);
+        response
     }
 }
 
 impl Inner {
     /// Counts an operation, and periodically sweeps all queues.
-    fn count_step(&mut self, at: Moment) {
-        self.steps += 1;
-        if self.steps.is_multiple_of(SWEEP_EVERY) {
+    fn count_operation(&mut self, at: Moment) {
+        self.operations += 1;
+        if self.operations.is_multiple_of(SWEEP_EVERY) {
             self.counters.sweep(at.wall.as_micros());
             self.sweep(at.boot);
         }
     }
 
     /// Wakes the waiters if the queue changed, and removes the queue if it is idle.
-    fn settle(&mut self, name: &LockName, moved: bool) {
-        let Some(slot) = self.lines.get(name) else { return };
-        if moved {
-            slot.moved.notify_waiters();
+    fn notify_and_prune(&mut self, name: &LockName, modified: bool) {
+        let Some(slot) = self.queues.get(name) else { return };
+        if modified {
+            slot.changed.notify_waiters();
         }
         if slot.is_idle() {
-            self.forgotten = self.forgotten.max(slot.line.version);
-            self.lines.remove(name);
+            self.removed_version = self.removed_version.max(slot.queue.version);
+            self.queues.remove(name);
         }
     }
 
     fn sweep(&mut self, now: BootTime) {
-        self.lines.retain(|_, slot| {
-            let before = slot.line.version;
-            slot.line.sweep(now, |_| false);
-            if slot.line.version != before {
-                slot.moved.notify_waiters();
+        self.queues.retain(|_, slot| {
+            let before = slot.queue.version;
+            slot.queue.sweep(now, |_| false);
+            if slot.queue.version != before {
+                slot.changed.notify_waiters();
             }
             let idle = slot.is_idle();
             if idle {
-                self.forgotten = self.forgotten.max(slot.line.version);
+                self.removed_version = self.removed_version.max(slot.queue.version);
             }
             !idle
         });
@@ -190,73 +190,73 @@ impl Store for MemoryStore {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.step(&claim.name, |at, line, counters| {
-            let state = line.claim(at, claim, counters.of(claim), None);
-            let state: State = state.map_err(|overruled| overruled.into_error("memory:", claim))?;
-            let cursor = line.watch(claim.id, &state).cursor();
+        self.with_queue(&claim.name, |at, queue, counters| {
+            let state = queue.claim(at, claim, counters.of(claim), None);
+            let state: State = state.map_err(|rejection| rejection.into_error("memory:", claim))?;
+            let cursor = queue.watch(claim.id, &state).cursor();
             Ok(ClaimStatus { state, cursor, server_time: Some(at.wall) })
         })
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
-        if let Some(index) = first_named_twice(claims.iter().map(|claim| &claim.name)) {
-            return Err(named_twice(&claims[index].name).into());
+        if let Some(index) = first_duplicate(claims.iter().map(|claim| &claim.name)) {
+            return Err(duplicate_name_error(&claims[index].name).into());
         }
         let at = self.moment();
         let mut inner = self.lock();
         let inner = &mut *inner;
-        inner.count_step(at);
+        inner.count_operation(at);
         let mut pairs: Vec<(Queue, &Claim)> = Vec::with_capacity(claims.len());
         for claim in claims {
-            let slot = inner.lines.entry(claim.name.clone()).or_insert_with(|| Slot::new(inner.forgotten));
+            let slot = inner.queues.entry(claim.name.clone()).or_insert_with(|| Slot::new(inner.removed_version));
             // The placeholder keeps the old version, for detecting a change below.
-            let left = Queue { version: slot.line.version, ..Queue::default() };
-            let mut line = std::mem::replace(&mut slot.line, left);
-            line.sweep(at.boot, |_| false);
-            pairs.push((line, claim));
+            let left = Queue { version: slot.queue.version, ..Queue::default() };
+            let mut queue = std::mem::replace(&mut slot.queue, left);
+            queue.sweep(at.boot, |_| false);
+            pairs.push((queue, claim));
         }
-        let joint = Queue::claim_all(at, &mut pairs, inner.counters.own(), None);
+        let batch = Queue::claim_all(at, &mut pairs, inner.counters.own(), None);
         let watch = |index: usize, state: State| {
-            let (line, claim) = &pairs[index];
-            ClaimStatus { cursor: line.watch(claim.id, &state).cursor(), state, server_time: Some(at.wall) }
+            let (queue, claim) = &pairs[index];
+            ClaimStatus { cursor: queue.watch(claim.id, &state).cursor(), state, server_time: Some(at.wall) }
         };
-        let answer = match joint {
+        let response = match batch {
             Ok(BatchState::All(states)) => Ok(BatchResult::All(
                 states.into_iter().enumerate().map(|(index, state)| watch(index, state)).collect(),
             )),
             Ok(BatchState::None { index, state }) => {
                 Ok(BatchResult::None { index, standing: watch(index, state) })
             }
-            Err((index, overruled)) => Err(overruled.into_error("memory:", &claims[index])),
+            Err((index, rejection)) => Err(rejection.into_error("memory:", &claims[index])),
         };
-        for (line, claim) in pairs {
-            let Some(slot) = inner.lines.get_mut(&claim.name) else { continue };
-            let moved = slot.line.version != line.version;
-            slot.line = line;
-            inner.settle(&claim.name, moved);
+        for (queue, claim) in pairs {
+            let Some(slot) = inner.queues.get_mut(&claim.name) else { continue };
+            let modified = slot.queue.version != queue.version;
+            slot.queue = queue;
+            inner.notify_and_prune(&claim.name, modified);
         }
-        answer
+        response
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
         let Some(watch) = Watch::parse(since) else { return Ok(()) };
-        let moved = {
+        let changed = {
             let mut inner = self.lock();
             let inner = &mut *inner;
             // A slot without claims exists only while a task is watching it.
-            let absent = || Slot::new(inner.forgotten);
-            inner.lines.entry(name.clone()).or_insert_with(absent).moved.clone()
+            let absent = || Slot::new(inner.removed_version);
+            inner.queues.entry(name.clone()).or_insert_with(absent).changed.clone()
         };
         loop {
-            let notified = moved.notified();
+            let notified = changed.notified();
             tokio::pin!(notified);
             // Register before checking, so that a change between the check and the wait is not missed.
             notified.as_mut().enable();
-            let ruling = match self.lock().lines.get(name) {
-                Some(slot) => slot.line.rule(self.0.clock.now(), watch),
+            let readiness = match self.lock().queues.get(name) {
+                Some(slot) => slot.queue.rule(self.0.clock.now(), watch),
                 None => Readiness::Ready,
             };
-            match ruling {
+            match readiness {
                 Readiness::Ready => return Ok(()),
                 Readiness::NotYet => notified.await,
                 Readiness::NotBefore(until) => tokio::select! {
@@ -270,38 +270,38 @@ impl Store for MemoryStore {
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
         let renew = |renew: &Renew| {
             let Renew { claim, tenure, .. } = renew;
-            self.step(&claim.name, |at, line, _| Ok(line.renew(at, claim.id, tenure)))
+            self.with_queue(&claim.name, |at, queue, _| Ok(queue.renew(at, claim.id, tenure)))
         };
         batch.iter().map(renew).collect()
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
-        Ok(self.step(name, |at, line, _| line.release(at.boot, id, leave)))
+    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
+        Ok(self.with_queue(name, |at, queue, _| queue.release(at.boot, id, mode)))
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &crate::Owner) -> Result<bool> {
-        Ok(self.step(name, |_, line, _| line.end_cooldown(by)))
+        Ok(self.with_queue(name, |_, queue, _| queue.end_cooldown(by)))
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
         let at = self.moment();
         let inner = self.lock();
-        let empty = Queue { version: inner.forgotten, ..Queue::default() };
-        Ok(inner.lines.get(name).map_or(&empty, |slot| &slot.line).snapshot(at, name))
+        let empty = Queue { version: inner.removed_version, ..Queue::default() };
+        Ok(inner.queues.get(name).map_or(&empty, |slot| &slot.queue).snapshot(at, name))
     }
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
         let at = self.moment();
         let inner = self.lock();
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let names = inner.lines.range::<LockName, _>((from, Bound::Unbounded));
-        let shown = names.filter(|(name, slot)| {
-            let snapshot = slot.line.snapshot(at, name);
+        let names = inner.queues.range::<LockName, _>((from, Bound::Unbounded));
+        let listed = names.filter(|(name, slot)| {
+            let snapshot = slot.queue.snapshot(at, name);
             let empty =
                 snapshot.holders.is_empty() && snapshot.waiters.is_empty() && snapshot.closed.is_none();
             name.as_str().starts_with(prefix) && !empty
         });
-        Ok(shown.map(|(name, _)| name.clone()).take(1000).collect())
+        Ok(listed.map(|(name, _)| name.clone()).take(1000).collect())
     }
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
@@ -323,10 +323,10 @@ impl Ledger for MemoryStore {
         let now = self.0.clock.now();
         let mut inner = self.lock();
         let key = (mark.kind, mark.name.clone(), mark.key.clone());
-        if let Some((standing, made, until)) = inner.marks.get(&key)
+        if let Some((existing, created, until)) = inner.marks.get(&key)
             && *until > now
         {
-            return Ok(MarkerOutcome::Already(Box::new(seen(standing, *made, *until, now))));
+            return Ok(MarkerOutcome::Already(Box::new(as_of(existing, *created, *until, now))));
         }
         inner.marks.insert(key, (mark.clone(), now, now.after(mark.lasting)));
         Ok(MarkerOutcome::Made)
@@ -335,11 +335,11 @@ impl Ledger for MemoryStore {
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let now = self.0.clock.now();
         let inner = self.lock();
-        let standing = inner
+        let existing = inner
             .marks
             .values()
             .filter(|(mark, _, until)| mark.kind == kind && mark.name == *name && *until > now);
-        let mut marks: Vec<_> = standing.map(|(mark, made, until)| seen(mark, *made, *until, now)).collect();
+        let mut marks: Vec<_> = existing.map(|(mark, created, until)| as_of(mark, *created, *until, now)).collect();
         marks.sort_by(|a, b| (a.age, &a.key).cmp(&(b.age, &b.key)));
         Ok(marks)
     }
@@ -359,7 +359,7 @@ impl Ledger for MemoryStore {
         let same =
             inner.records.iter().filter(|(_, (other, _))| other.name == record.name).map(|(id, _)| *id);
         let same: Vec<RecordId> = same.collect();
-        for old in same.iter().take(same.len().saturating_sub(Record::MOST.into())) {
+        for old in same.iter().take(same.len().saturating_sub(Record::MAX_PER_LOCK.into())) {
             inner.records.remove(old);
         }
         Ok(id)
@@ -369,15 +369,15 @@ impl Ledger for MemoryStore {
         &self,
         name: Option<&LockName>,
         after: RecordId,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
         let now = self.0.clock.now();
         let inner = self.lock();
         let later = inner.records.range((Bound::Excluded(after), Bound::Unbounded)).rev();
         let wanted = later.filter(|(_, (record, _))| name.is_none_or(|name| *name == record.name));
         let mut found: Vec<_> = wanted
-            .take(most)
-            .map(|(id, (record, made))| (*id, Record { age: now.since(*made), ..record.clone() }))
+            .take(limit)
+            .map(|(id, (record, created))| (*id, Record { age: now.since(*created), ..record.clone() }))
             .collect();
         found.reverse();
         Ok(found)
@@ -385,8 +385,8 @@ impl Ledger for MemoryStore {
 }
 
 /// Returns the marker with its remaining time and age as of `now`.
-fn seen(mark: &Marker, made: BootTime, until: BootTime, now: BootTime) -> Marker {
-    Marker { lasting: until.since(now), age: now.since(made), ..mark.clone() }
+fn as_of(mark: &Marker, created: BootTime, until: BootTime, now: BootTime) -> Marker {
+    Marker { lasting: until.since(now), age: now.since(created), ..mark.clone() }
 }
 
 impl Default for MemoryStore {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use crate::Code;
 
 /// The maximum length of a name, in bytes.
-const MOST_BYTES: usize = 512;
+const MAX_BYTES: usize = 512;
 /// The maximum length of a plain (command-line) name, in bytes.
-const MOST_PLAIN_BYTES: usize = 200;
+const MAX_PLAIN_BYTES: usize = 200;
 /// Words that suggestions move behind the noun, as in `report:daily`.
 const PERIODS: [&str; 6] = ["hourly", "daily", "nightly", "weekly", "monthly", "yearly"];
 /// The prefix reserved for Leasehold's own locks.
@@ -37,15 +37,15 @@ impl LockName {
     ///
     /// Fails if the name is empty, is over 512 bytes, or contains a control character.
     pub fn parse(text: &str) -> Result<Self, NameError> {
-        let wrong = |fault| NameError { name: text.to_owned(), fault };
+        let invalid = |reason| NameError { name: text.to_owned(), reason };
         if text.is_empty() {
-            return Err(wrong(NameFault::Empty));
+            return Err(invalid(Reason::Empty));
         }
-        if text.len() > MOST_BYTES {
-            return Err(wrong(NameFault::Long { bytes: text.len(), most: MOST_BYTES }));
+        if text.len() > MAX_BYTES {
+            return Err(invalid(Reason::Long { bytes: text.len(), max: MAX_BYTES }));
         }
         if let Some((at, what)) = text.char_indices().find(|(_, c)| c.is_control()) {
-            return Err(wrong(NameFault::Character { at: position(text, at), what }));
+            return Err(invalid(Reason::Character { at: position(text, at), what }));
         }
         Ok(Self(text.into()))
     }
@@ -61,20 +61,20 @@ impl LockName {
     /// The error gives the invalid character and its position, and suggests a valid name.
     pub fn parse_plain(text: &str) -> Result<Self, NameError> {
         let name = Self::parse(text)?;
-        let wrong = |fault| Err(NameError { name: text.to_owned(), fault });
-        if text.len() > MOST_PLAIN_BYTES {
-            return wrong(NameFault::Long { bytes: text.len(), most: MOST_PLAIN_BYTES });
+        let invalid = |reason| Err(NameError { name: text.to_owned(), reason });
+        if text.len() > MAX_PLAIN_BYTES {
+            return invalid(Reason::Long { bytes: text.len(), max: MAX_PLAIN_BYTES });
         }
         let plain = |c: char| c.is_ascii_alphanumeric() || "._-:/@=+".contains(c);
         if let Some((at, what)) = text.char_indices().find(|(_, c)| !plain(*c)) {
-            return wrong(NameFault::Character { at: position(text, at), what });
+            return invalid(Reason::Character { at: position(text, at), what });
         }
         let ends = [text.chars().next(), text.chars().next_back()];
         if ends.into_iter().flatten().any(|c| !c.is_ascii_alphanumeric()) {
-            return wrong(NameFault::Ends);
+            return invalid(Reason::Ends);
         }
         if text.starts_with(RESERVED) {
-            return wrong(NameFault::Reserved);
+            return invalid(Reason::Reserved);
         }
         Ok(name)
     }
@@ -122,13 +122,13 @@ impl AsRef<str> for LockName {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NameError {
     name: String,
-    fault: NameFault,
+    reason: Reason,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum NameFault {
+enum Reason {
     Empty,
-    Long { bytes: usize, most: usize },
+    Long { bytes: usize, max: usize },
     Character { at: usize, what: char },
     Ends,
     Reserved,
@@ -144,13 +144,13 @@ impl NameError {
     /// Returns advice, or valid names to use instead.
     #[must_use]
     pub fn help(&self) -> String {
-        match &self.fault {
-            NameFault::Empty => "name the resource to lock, such as report:daily".to_owned(),
-            NameFault::Long { .. } => {
+        match &self.reason {
+            Reason::Empty => "name the resource to lock, such as report:daily".to_owned(),
+            Reason::Long { .. } => {
                 "shorten it, or lock a hash of it and put the long text in the note".to_owned()
             }
-            NameFault::Character { .. } | NameFault::Ends => self.suggestions(),
-            NameFault::Reserved => "names that start with lh: are reserved; choose another".to_owned(),
+            Reason::Character { .. } | Reason::Ends => self.suggestions(),
+            Reason::Reserved => "names that start with lh: are reserved; choose another".to_owned(),
         }
     }
 
@@ -179,21 +179,21 @@ impl NameError {
 impl fmt::Display for NameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = &self.name;
-        match &self.fault {
-            NameFault::Empty => write!(f, "the lock name is empty"),
-            NameFault::Long { bytes, most } => {
-                write!(f, "the lock name is too long: {bytes} bytes, the limit is {most}")
+        match &self.reason {
+            Reason::Empty => write!(f, "the lock name is empty"),
+            Reason::Long { bytes, max } => {
+                write!(f, "the lock name is too long: {bytes} bytes, the limit is {max}")
             }
-            NameFault::Character { at, what } if what.is_whitespace() && !what.is_control() => {
+            Reason::Character { at, what } if what.is_whitespace() && !what.is_control() => {
                 write!(f, "{name:?} is not a lock name: blank at position {at}")
             }
-            NameFault::Character { at, what } => {
+            Reason::Character { at, what } => {
                 write!(f, "{name:?} is not a lock name: {what:?} at position {at}")
             }
-            NameFault::Ends => {
+            Reason::Ends => {
                 write!(f, "{name:?} is not a lock name: it must start and end with a letter or a digit")
             }
-            NameFault::Reserved => write!(f, "{name:?} is not a lock name: it starts with {RESERVED}"),
+            Reason::Reserved => write!(f, "{name:?} is not a lock name: it starts with {RESERVED}"),
         }
     }
 }
@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_library_takes_any_text_without_control_characters() {
+    fn parse_accepts_any_text_without_control_characters() {
         for good in ["a", "daily report", "Größe", "{a}*?,", &"x".repeat(512)] {
             assert_eq!(LockName::parse(good).unwrap().as_str(), good);
         }
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_takes_plain_names_and_says_what_would_do() {
+    fn parse_plain_rejects_and_suggests() {
         for good in ["a", "report:daily", "deploy:shop/prod", "a.b_c-d@e=f+1", &"x".repeat(200)] {
             assert!(LockName::parse_plain(good).is_ok(), "{good:?}");
         }
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_goes_before_the_name() {
+    fn namespace_is_a_prefix() {
         let name = LockName::parse("a").unwrap();
         assert_eq!(name.within("prod").unwrap().as_str(), "prod:a");
         assert_eq!(name.within("").unwrap(), name);

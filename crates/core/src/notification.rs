@@ -33,13 +33,13 @@ impl Queue {
     /// Returns whom to notify of the change from `before` to this queue: claims that are gone, claims whose
     /// turn has come, and the first waiter. Returns nothing if the version is unchanged.
     pub fn concerns<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a QueueEntry, Notification)> {
-        let moved = self.version != before.version;
+        let changed = self.version != before.version;
         let stays = |old: &QueueEntry| self.members.iter().any(|new| new.id == old.id);
-        let gone = before.members.iter().filter(move |old| moved && !stays(old));
-        let ready = moved.then(|| self.ready()).into_iter().flatten();
-        let first = self.members.iter().find(|member| moved && member.held.is_none());
-        let go = gone.chain(ready).map(|member| (member, Notification::Go));
-        go.chain(first.map(|member| (member, Notification::Look)))
+        let gone = before.members.iter().filter(move |old| changed && !stays(old));
+        let ready = changed.then(|| self.ready()).into_iter().flatten();
+        let first = self.members.iter().find(|entry| changed && entry.held.is_none());
+        let go = gone.chain(ready).map(|entry| (entry, Notification::Go));
+        go.chain(first.map(|entry| (entry, Notification::Look)))
     }
 }
 
@@ -57,25 +57,25 @@ pub struct WaiterRegistry(Mutex<HashMap<WaiterTag, watch::Sender<NotificationCou
 impl WaiterRegistry {
     /// Subscribes to a claim's notifications. None that is sent after this call is missed.
     #[must_use]
-    pub fn begin(self: &Arc<Self>, called: WaiterTag) -> Subscription {
-        let told = self.lock().entry(called).or_default().subscribe();
-        Subscription { waits: self.clone(), called, told }
+    pub fn begin(self: &Arc<Self>, tag: WaiterTag) -> Subscription {
+        let counts = self.lock().entry(tag).or_default().subscribe();
+        Subscription { registry: self.clone(), tag, counts }
     }
 
     /// Notifies one waiter.
-    pub fn tell(&self, called: WaiterTag, word: Notification) {
-        if let Some(wait) = self.lock().get(&called) {
-            wait.send_modify(|told| match word {
-                Notification::Go => told.go += 1,
-                Notification::Look => told.look += 1,
+    pub fn tell(&self, tag: WaiterTag, notification: Notification) {
+        if let Some(sender) = self.lock().get(&tag) {
+            sender.send_modify(|counts| match notification {
+                Notification::Go => counts.go += 1,
+                Notification::Look => counts.look += 1,
             });
         }
     }
 
     /// Tells every waiter to check its queue again, because notifications may have been missed.
     pub fn tell_all(&self) {
-        for wait in self.lock().values() {
-            wait.send_modify(|told| told.look += 1);
+        for sender in self.lock().values() {
+            sender.send_modify(|counts| counts.look += 1);
         }
     }
 
@@ -93,9 +93,9 @@ impl WaiterRegistry {
 /// One waiter's subscription to its notifications.
 #[derive(Debug)]
 pub struct Subscription {
-    waits: Arc<WaiterRegistry>,
-    called: WaiterTag,
-    told: watch::Receiver<NotificationCounts>,
+    registry: Arc<WaiterRegistry>,
+    tag: WaiterTag,
+    counts: watch::Receiver<NotificationCounts>,
 }
 
 impl Subscription {
@@ -103,18 +103,18 @@ impl Subscription {
     /// that arrives during the read is not missed.
     #[must_use]
     pub fn mark(&self) -> NotificationCounts {
-        *self.told.borrow()
+        *self.counts.borrow()
     }
 
     /// Waits for a notification that is newer than `before`. Returns `true` for [`Notification::Go`] and `false` for
     /// [`Notification::Look`].
     pub async fn heard(&mut self, before: NotificationCounts) -> bool {
         loop {
-            let now = *self.told.borrow_and_update();
+            let now = *self.counts.borrow_and_update();
             if now != before {
                 return now.go != before.go;
             }
-            if self.told.changed().await.is_err() {
+            if self.counts.changed().await.is_err() {
                 return false;
             }
         }
@@ -123,9 +123,9 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        let mut waits = self.waits.lock();
-        if waits.get(&self.called).is_some_and(|wait| wait.receiver_count() == 1) {
-            waits.remove(&self.called);
+        let mut registry = self.registry.lock();
+        if registry.get(&self.tag).is_some_and(|sender| sender.receiver_count() == 1) {
+            registry.remove(&self.tag);
         }
     }
 }
@@ -135,17 +135,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_word_between_the_look_and_the_wait_is_heard() {
-        let waits = Arc::new(WaiterRegistry::default());
-        let called = WaiterTag::of(ClaimId::from_bytes([7; 16]));
-        let mut listening = waits.begin(called);
-        let mark = listening.mark();
-        waits.tell(called, Notification::Go);
-        assert!(listening.heard(mark).await);
-        let mark = listening.mark();
-        waits.tell_all();
-        assert!(!listening.heard(mark).await);
-        drop(listening);
-        assert!(waits.is_empty(), "a finished wait must be removed");
+    async fn notification_between_read_and_wait_is_not_missed() {
+        let registry = Arc::new(WaiterRegistry::default());
+        let tag = WaiterTag::of(ClaimId::from_bytes([7; 16]));
+        let mut subscription = registry.begin(tag);
+        let mark = subscription.mark();
+        registry.tell(tag, Notification::Go);
+        assert!(subscription.heard(mark).await);
+        let mark = subscription.mark();
+        registry.tell_all();
+        assert!(!subscription.heard(mark).await);
+        drop(subscription);
+        assert!(registry.is_empty(), "a finished wait must be removed");
     }
 }

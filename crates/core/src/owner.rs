@@ -32,7 +32,11 @@ pub struct Note(Option<Arc<str>>);
 
 impl Note {
     /// The maximum length of a note, in bytes.
-    pub const MOST_BYTES: usize = 1000;
+    pub const MAX_BYTES: usize = 1000;
+
+    // The released name.
+    #[doc(hidden)]
+    pub const MOST_BYTES: usize = Self::MAX_BYTES;
     /// The empty note.
     pub const NONE: Self = Self(None);
 
@@ -46,7 +50,7 @@ impl Note {
         if text.is_empty() {
             return Ok(Self::NONE);
         }
-        if text.len() > Self::MOST_BYTES {
+        if text.len() > Self::MAX_BYTES {
             return Err(NoteError::Long { bytes: text.len() });
         }
         match text.chars().find(|c| c.is_control()) {
@@ -73,7 +77,7 @@ impl fmt::Debug for Note {
 #[non_exhaustive]
 pub enum NoteError {
     /// The note is too long.
-    #[error("the note is too long: {bytes} bytes, the limit is {}", Note::MOST_BYTES)]
+    #[error("the note is too long: {bytes} bytes, the limit is {}", Note::MAX_BYTES)]
     Long {
         /// The note's length in bytes.
         bytes: usize,
@@ -94,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notes_are_short_and_harmless() {
+    fn notes_reject_long_text_and_control_characters() {
         assert_eq!(Note::parse("").unwrap(), Note::NONE);
         assert_eq!(Note::parse("job #5512").unwrap().text(), Some("job #5512"));
         assert!(Note::parse("\u{1b}[31mred").is_err());

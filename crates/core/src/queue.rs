@@ -22,10 +22,10 @@ use std::time::Duration;
 use crate::{BootTime, ClaimId, LockDelay, LockMode, Note, Owner, QueuePolicy, ServerTime, Token};
 
 pub use batch::BatchState;
-pub(crate) use batch::named_twice as first_named_twice;
+pub(crate) use batch::first_duplicate;
 pub use readiness::{Readiness, Watch};
 pub use rejection::Rejection;
-pub(crate) use rejection::named_twice;
+pub(crate) use rejection::duplicate_name_error;
 pub use tombstones::Tombstones;
 
 /// The waiter TTL: how long a queue entry lasts without a refresh, whatever the claim's TTL. A dead waiter
@@ -152,7 +152,7 @@ impl Queue {
         self.members.is_empty() && self.shut.is_none() && self.tombstones.is_empty()
     }
 
-    fn bury(&mut self, id: ClaimId, until: BootTime) {
+    fn add_tombstone(&mut self, id: ClaimId, until: BootTime) {
         if !crate::fault!("claim_twice_granted") {
             self.tombstones.bury(id, until);
         }

@@ -91,12 +91,12 @@ impl Tally {
     pub fn verdict(&self) -> Verdict {
         let needed = majority(self.nodes);
         let open = self.nodes.saturating_sub(self.votes.len());
-        let mut lefts: Vec<Duration> = self.votes.iter().filter_map(|vote| self.accepts(*vote)).collect();
-        lefts.sort_unstable_by(|one, other| other.cmp(one));
-        if let Some(left) = lefts.get(needed - 1) {
+        let mut remaining: Vec<Duration> = self.votes.iter().filter_map(|vote| self.accepts(*vote)).collect();
+        remaining.sort_unstable_by(|one, other| other.cmp(one));
+        if let Some(left) = remaining.get(needed - 1) {
             return Verdict::Won { left: *left };
         }
-        if lefts.len() + open >= needed {
+        if remaining.len() + open >= needed {
             return Verdict::Open;
         }
         let above = self.votes.iter().filter_map(|vote| match vote {
@@ -104,16 +104,16 @@ impl Tally {
             _ => None,
         });
         let (refusals, highest) = (above.clone().count(), above.max());
-        if let Some(highest) = highest.filter(|_| lefts.len() + refusals + open >= needed) {
+        if let Some(highest) = highest.filter(|_| remaining.len() + refusals + open >= needed) {
             return Verdict::Higher(highest);
         }
         // The smallest number of nodes that can block a majority.
-        let decide = self.nodes + 1 - needed;
+        let blocking_minority = self.nodes + 1 - needed;
         let of = |kinds: [Vote; 2]| self.votes.iter().filter(|vote| kinds.contains(vote)).count();
         let (silent, taken) = (of([Vote::Silent, Vote::Mute]), of([Vote::Taken, Vote::Spent]));
-        if silent >= decide {
+        if silent >= blocking_minority {
             Verdict::Unanswered
-        } else if taken >= decide || open == 0 {
+        } else if taken >= blocking_minority || open == 0 {
             Verdict::Beaten
         } else {
             Verdict::Open
@@ -147,13 +147,9 @@ pub enum RenewalVote {
     Silent,
 }
 
-// The released name.
-#[doc(hidden)]
-pub use self::RenewalVote as Word;
-
 /// The outcome of a renewal across the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Upshot {
+pub enum RenewalOutcome {
     /// Undecided: more responses may change the outcome.
     Open,
     /// A majority holds the claim for this long.
@@ -166,25 +162,29 @@ pub enum Upshot {
 
 /// Returns the outcome of a renewal on `nodes` nodes, given the responses so far.
 #[must_use]
-pub fn upshot(nodes: usize, words: &[RenewalVote]) -> Upshot {
+pub fn renewal_outcome(nodes: usize, votes: &[RenewalVote]) -> RenewalOutcome {
     let needed = majority(nodes);
-    let mut kept: Vec<Duration> = words
+    let mut kept: Vec<Duration> = votes
         .iter()
-        .filter_map(|word| match word {
+        .filter_map(|vote| match vote {
             RenewalVote::Kept(left) => Some(*left),
             RenewalVote::Lost | RenewalVote::Silent => None,
         })
         .collect();
     kept.sort_unstable_by(|one, other| other.cmp(one));
     if let Some(left) = kept.get(needed - 1) {
-        return Upshot::Kept(*left);
+        return RenewalOutcome::Kept(*left);
     }
-    let lost = words.iter().filter(|word| **word == RenewalVote::Lost).count();
+    let lost = votes.iter().filter(|vote| **vote == RenewalVote::Lost).count();
     if nodes - lost < needed {
-        return Upshot::Lost;
+        return RenewalOutcome::Lost;
     }
-    if words.len() < nodes { Upshot::Open } else { Upshot::Unknown }
+    if votes.len() < nodes { RenewalOutcome::Open } else { RenewalOutcome::Unknown }
 }
+
+// Released names. They are not deprecated, because users build with `-D warnings`.
+#[doc(hidden)]
+pub use self::{RenewalOutcome as Upshot, RenewalVote as Word, renewal_outcome as upshot};
 
 #[cfg(test)]
 mod tests {
@@ -205,14 +205,14 @@ mod tests {
     }
 
     #[test]
-    fn two_majorities_share_a_node() {
+    fn majorities_overlap() {
         for nodes in [3, 5, 7, 9] {
             assert!(2 * majority(nodes) > nodes, "two majorities of {nodes} nodes must overlap");
         }
     }
 
     #[test]
-    fn one_node_with_a_mad_clock_does_not_decide_what_is_proposed() {
+    fn proposal_ignores_one_wrong_clock() {
         let at = ServerTime::from_micros;
         let mut clocks = [at(100), at(1 << 60), at(102)];
         assert_eq!(proposal(&mut clocks, at(7), None), Some(token(102)));
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn validity_is_that_of_the_last_node_that_is_needed() {
+    fn validity_is_the_shortest_in_the_majority() {
         let yes = |left| Vote::Accepted { token: token(10), left: ms(left) };
         let votes = [yes(30), Vote::Silent, yes(10), yes(20)];
         assert_eq!(tally(&votes).verdict(), Verdict::Won { left: ms(10) });
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts_of_different_tokens_never_add_up() {
+    fn votes_for_different_tokens_do_not_add_up() {
         let yes = |number| Vote::Accepted { token: token(number), left: ms(10) };
         assert_eq!(
             tally(&[yes(10), yes(10), yes(9), Vote::Taken, Vote::Taken]).verdict(),
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_open_as_long_as_a_vote_may_decide() {
+    fn verdict_is_open_while_a_vote_can_decide() {
         let yes = Vote::Accepted { token: token(10), left: ms(10) };
         assert_eq!(tally(&[yes, Vote::Taken, Vote::Taken]).verdict(), Verdict::Open);
         assert_eq!(tally(&[yes, Vote::Taken, Vote::Taken, Vote::Taken]).verdict(), Verdict::Beaten);
@@ -256,11 +256,11 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_is_kept_lost_or_unknown() {
+    fn renewal_is_kept_lost_or_unknown() {
         let kept = |left| RenewalVote::Kept(ms(left));
-        assert_eq!(upshot(3, &[kept(5), kept(4)]), Upshot::Kept(ms(4)));
-        assert_eq!(upshot(3, &[kept(5), RenewalVote::Lost]), Upshot::Open);
-        assert_eq!(upshot(3, &[RenewalVote::Lost, RenewalVote::Lost]), Upshot::Lost);
-        assert_eq!(upshot(3, &[kept(5), RenewalVote::Lost, RenewalVote::Silent]), Upshot::Unknown);
+        assert_eq!(renewal_outcome(3, &[kept(5), kept(4)]), RenewalOutcome::Kept(ms(4)));
+        assert_eq!(renewal_outcome(3, &[kept(5), RenewalVote::Lost]), RenewalOutcome::Open);
+        assert_eq!(renewal_outcome(3, &[RenewalVote::Lost, RenewalVote::Lost]), RenewalOutcome::Lost);
+        assert_eq!(renewal_outcome(3, &[kept(5), RenewalVote::Lost, RenewalVote::Silent]), RenewalOutcome::Unknown);
     }
 }

@@ -171,7 +171,7 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// # Cancel safety
     ///
     /// The claim may or may not have been released; call again.
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release>;
+    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release>;
 
     /// Ends the cooldown of a name early and wakes its waiters, if `by` started it (compared by
     /// [`Owner::id`]). Returns whether a cooldown ended. Holders and waiters are not touched.

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_stay_inside_what_json_can_carry() {
+    fn tokens_stay_below_2_pow_53() {
         assert_eq!(Token::new(0), None);
         assert_eq!(Token::new(1 << 53), None);
         let last = Token::new((1 << 53) - 1).unwrap();
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_does_not_print_what_is_in_it() {
+    fn cursor_is_redacted() {
         assert_eq!(format!("{:?}", Cursor::new(vec![1, 2, 3])), "Cursor(3 bytes)");
     }
 }

@@ -8,7 +8,7 @@ use std::fmt::{self, Write as _};
 
 use percent_encoding::percent_decode_str;
 pub use scheme::Scheme;
-use scheme::Shape;
+use scheme::Syntax;
 
 /// A string that is never printed, such as a password.
 #[derive(Clone, PartialEq, Eq)]
@@ -111,10 +111,10 @@ impl fmt::Display for UrlError {
 impl std::error::Error for UrlError {}
 
 /// The advice for errors where the offending part of the URL may belong to its password.
-const IN_PASSWORDS: &str =
+const PASSWORD_ESCAPING_HELP: &str =
     "write / ? and @ in a password as %2F %3F %40, or use a password_file; write any other @ as %40 too";
 
-fn wrong<T>(message: impl Into<String>, help: impl Into<String>) -> Result<T, UrlError> {
+fn invalid<T>(message: impl Into<String>, help: impl Into<String>) -> Result<T, UrlError> {
     Err(UrlError::new(message, help))
 }
 
@@ -131,11 +131,11 @@ impl std::str::FromStr for StoreUrl {
         let text = text.trim();
         // The text may contain a password, so no message quotes more than its scheme.
         let Some((name, rest)) = text.split_once(':') else {
-            return wrong("invalid store URL: it has no scheme", known());
+            return invalid("invalid store URL: it has no scheme", known());
         };
         let Some(scheme) = Scheme::named(name) else {
             let shown: String = name.chars().filter(|c| !c.is_control()).take(40).collect();
-            return wrong(format!("unknown store type {shown:?}"), known());
+            return invalid(format!("unknown store type {shown:?}"), known());
         };
         let (rest, query) = rest.split_once('?').map_or((rest, None), |(rest, query)| (rest, Some(query)));
         let mut url = Self {
@@ -146,16 +146,16 @@ impl std::str::FromStr for StoreUrl {
             path: String::new(),
             options: query.map_or(Ok(BTreeMap::new()), |query| parse_options(scheme, query))?,
         };
-        match scheme.shape() {
-            Shape::Bare if rest.is_empty() || rest == "//" => {}
-            Shape::Bare => {
-                return wrong(
+        match scheme.syntax() {
+            Syntax::Empty if rest.is_empty() || rest == "//" => {}
+            Syntax::Empty => {
+                return invalid(
                     format!("invalid store URL: expected nothing after {name}:"),
                     format!("{name}:"),
                 );
             }
-            Shape::Path => url.path = decode(scheme, rest.strip_prefix("//").unwrap_or(rest))?,
-            Shape::Hosts => url.parse_hosts(rest)?,
+            Syntax::Path => url.path = decode(scheme, rest.strip_prefix("//").unwrap_or(rest))?,
+            Syntax::Hosts => url.parse_hosts(rest)?,
         }
         Ok(url)
     }
@@ -166,11 +166,11 @@ impl StoreUrl {
         let scheme = self.scheme;
         let example = || format!("for example {}://host1", scheme.as_str());
         let Some(rest) = rest.strip_prefix("//") else {
-            return wrong(format!("invalid store URL: expected // after {}:", scheme.as_str()), example());
+            return invalid(format!("invalid store URL: expected // after {}:", scheme.as_str()), example());
         };
-        let (place, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         let (login, hosts) =
-            place.rsplit_once('@').map_or((None, place), |(login, hosts)| (Some(login), hosts));
+            authority.rsplit_once('@').map_or((None, authority), |(login, hosts)| (Some(login), hosts));
         if let Some(login) = login {
             let (user, password) = login.split_once(':').map_or((login, None), |(u, p)| (u, Some(p)));
             self.user = (!user.is_empty()).then(|| decode(scheme, user)).transpose()?;
@@ -179,7 +179,7 @@ impl StoreUrl {
         // This usually means that the URL was split at a `/` in the password, so the host and path are both
         // wrong.
         if path.contains('@') {
-            return wrong(format!("there is an @ in the path of the {} URL", scheme.as_str()), IN_PASSWORDS);
+            return invalid(format!("there is an @ in the path of the {} URL", scheme.as_str()), PASSWORD_ESCAPING_HELP);
         }
         self.path = decode(scheme, path)?;
         for text in hosts.split(',') {
@@ -194,14 +194,14 @@ fn parse_endpoint(scheme: Scheme, text: &str, example: &str) -> Result<Endpoint,
         Some(rest) => match rest.split_once(']') {
             Some((host, "")) => (host, None),
             Some((host, port)) if port.starts_with(':') => (host, port.strip_prefix(':')),
-            _ => return wrong("invalid IPv6 address: expected brackets, as in [::1]:6379", example),
+            _ => return invalid("invalid IPv6 address: expected brackets, as in [::1]:6379", example),
         },
         None => text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port))),
     };
-    let fine =
+    let valid =
         !host.is_empty() && !host.contains(|c: char| c.is_whitespace() || c.is_control() || "[]".contains(c));
-    if !fine {
-        return wrong(format!("a host is missing in the {} URL", scheme.as_str()), example);
+    if !valid {
+        return invalid(format!("a host is missing in the {} URL", scheme.as_str()), example);
     }
     let port = match port {
         None => None,
@@ -209,7 +209,7 @@ fn parse_endpoint(scheme: Scheme, text: &str, example: &str) -> Result<Endpoint,
             Ok(port) if port > 0 => Some(port),
             // Do not quote the port: it may be part of a password.
             _ => {
-                return wrong(
+                return invalid(
                     format!("invalid port for host {host}: expected 1 to 65535"),
                     "write host:port, or omit the port to use the default",
                 );
@@ -226,16 +226,16 @@ fn parse_options(scheme: Scheme, query: &str) -> Result<BTreeMap<String, String>
         if !scheme.options().contains(&name) {
             if query.contains('@') {
                 let message = format!("the {} URL has an unknown option", scheme.as_str());
-                return wrong(message, IN_PASSWORDS);
+                return invalid(message, PASSWORD_ESCAPING_HELP);
             }
             let help = match scheme.options() {
                 [] => format!("{}: takes no options", scheme.as_str()),
                 known => format!("known: {}", known.join(", ")),
             };
-            return wrong(format!("{}: has no option {name:?}", scheme.as_str()), help);
+            return invalid(format!("{}: has no option {name:?}", scheme.as_str()), help);
         }
         if options.insert(name.to_owned(), decode(scheme, value)?).is_some() {
-            return wrong(format!("the option {name} appears twice in the URL"), "write it once");
+            return invalid(format!("the option {name} appears twice in the URL"), "write it once");
         }
     }
     Ok(options)
@@ -245,7 +245,7 @@ fn decode(scheme: Scheme, text: &str) -> Result<String, UrlError> {
     let decoded = percent_decode_str(text).decode_utf8().map(|text| text.into_owned());
     match decoded {
         Ok(text) if !text.contains('\0') => Ok(text),
-        _ => wrong(
+        _ => invalid(
             format!("the {} URL is not valid UTF-8 text after percent-decoding", scheme.as_str()),
             "percent-encode special characters as UTF-8 bytes",
         ),
@@ -258,7 +258,7 @@ impl fmt::Display for StoreUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { scheme, user, password, hosts, path, options } = self;
         write!(f, "{}:", scheme.as_str())?;
-        if scheme.shape() == Shape::Hosts {
+        if scheme.syntax() == Syntax::Hosts {
             f.write_str("//")?;
             encode(f, user.as_deref().unwrap_or(""), ":/?@")?;
             if password.is_some() {
@@ -287,13 +287,13 @@ impl fmt::Display for StoreUrl {
     }
 }
 
-/// Writes `text`, percent-encoding `signs`, `%`, control characters and trailing whitespace. [`decode`]
+/// Writes `text`, percent-encoding `reserved`, `%`, control characters and trailing whitespace. [`decode`]
 /// reverses it.
-fn encode(f: &mut fmt::Formatter<'_>, text: &str, signs: &str) -> fmt::Result {
+fn encode(f: &mut fmt::Formatter<'_>, text: &str, reserved: &str) -> fmt::Result {
     for (index, c) in text.char_indices() {
         // The parser would trim it from the end of the URL.
         let trailing_blank = c.is_whitespace() && index + c.len_utf8() == text.len();
-        if c == '%' || c.is_control() || trailing_blank || signs.contains(c) {
+        if c == '%' || c.is_control() || trailing_blank || reserved.contains(c) {
             c.encode_utf8(&mut [0; 4]).bytes().try_for_each(|byte| write!(f, "%{byte:02X}"))?;
         } else {
             f.write_char(c)?;
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_may_be_anywhere_and_the_default_has_no_path() {
+    fn parses_file_paths() {
         for (text, path) in [
             ("sqlite:", ""),
             ("sqlite:locks.db", "locks.db"),
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn several_servers_with_and_without_ports() {
+    fn parses_several_hosts() {
         let url = parse("redlock+redis://r1,r2:6380,[::1]:7000").unwrap();
         let shown: Vec<_> = url.hosts.iter().map(Endpoint::to_string).collect();
         assert_eq!(shown, ["r1", "r2:6380", "[::1]:7000"]);
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn no_error_and_no_print_shows_a_password() {
+    fn password_is_never_printed() {
         let url = parse("rediss://me:hun%3ater2@h/0").unwrap();
         assert_eq!(url.password.as_ref().unwrap().expose(), "hun:ter2");
         assert!(!format!("{url} {url:?}").contains("hun"));
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_that_is_cut_in_two_by_its_own_signs_is_not_shown() {
+    fn password_with_unescaped_delimiters_is_not_printed() {
         for bad in [
             "redis://me:hun/ter2@h",
             "redis://me:1/ter2@h",
@@ -368,14 +368,14 @@ mod tests {
             "redis://me:h@un/ter2@h",
         ] {
             let error = parse(bad).unwrap_err();
-            let told = format!("{error} {error:?} {}", error.help());
-            assert!(!told.contains("hun") && !told.contains("er2") && told.contains("%2F"), "{bad}: {told}");
+            let printed = format!("{error} {error:?} {}", error.help());
+            assert!(!printed.contains("hun") && !printed.contains("er2") && printed.contains("%2F"), "{bad}: {printed}");
         }
         assert_eq!(parse("redis://me:hun%2Fter2@h").unwrap().password.unwrap().expose(), "hun/ter2");
     }
 
     #[test]
-    fn what_is_printed_reads_back() {
+    fn display_round_trips() {
         for text in [
             "sqlite:/srv/a%3Fb%25.db",
             "sqlite:////srv/x.db",

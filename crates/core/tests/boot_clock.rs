@@ -19,7 +19,7 @@ fn uptime() -> f64 {
 }
 
 #[test]
-fn time_counts_on_while_the_machine_sleeps() {
+fn clock_counts_time_in_suspend() {
     if std::env::var_os(INSIDE).is_some() {
         return counts_like_the_kernel();
     }
@@ -52,7 +52,7 @@ fn inside(rights: &[&str]) -> Option<bool> {
     if !unshare().arg("true").status().ok()?.success() {
         return None;
     }
-    let again = ["--exact", "time_counts_on_while_the_machine_sleeps", "--nocapture"];
+    let again = ["--exact", "clock_counts_time_in_suspend", "--nocapture"];
     let status = unshare().arg(test).args(again).env(INSIDE, "1").status().ok()?;
     Some(status.success())
 }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use leasehold_core::{BootTime, LockName, QueuePolicy, Token};
 
-use crate::timeline::{Stories, Story};
+use crate::timeline::{Timelines, Timeline};
 use crate::{Check, ClaimKey, Failure, Record, Violation, ensure};
 
 /// The result of a check: coverage counts and violations.
@@ -40,7 +40,7 @@ pub struct Report {
 
 /// The minimum activity for a history to be conclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Least {
+pub struct MinActivity {
     /// The minimum number of grants.
     pub grants: u64,
     /// The minimum number of grants requested while the lock was held.
@@ -68,36 +68,36 @@ impl Report {
     ///
     /// # Errors
     ///
-    /// Returns an error if there are violations, or if there was less activity than `least` requires.
-    pub fn judge(&self, least: &Least) -> Check {
+    /// Returns an error if there are violations, or if there was less activity than `min` requires.
+    pub fn judge(&self, min: &MinActivity) -> Check {
         let first: Vec<String> = self.violations.iter().take(5).map(|found| format!("{found:?}")).collect();
         ensure!(first.is_empty(), "{self}, such as {}", first.join(", "));
-        let Least { grants, contended, faults } = *least;
+        let MinActivity { grants, contended, faults } = *min;
         let enough = self.grants >= grants && self.contended >= contended && self.faults >= faults;
-        if enough { Ok(()) } else { Err(Failure::new(format!("too little happened ({least:?}): {self}"))) }
+        if enough { Ok(()) } else { Err(Failure::new(format!("too little happened ({min:?}): {self}"))) }
     }
 }
 
 /// Checks a history: the records of all processes on one host, in any order.
 #[must_use]
 pub fn check(records: &[Record]) -> Report {
-    let Stories { all, renewals, faults, violations } = Stories::from_records(records);
+    let Timelines { all, renewals, faults, violations } = Timelines::from_records(records);
     let mut report = Report { renewals, faults, violations, ..Report::default() };
     report.records = records.len() as u64;
     report.claims = all.len() as u64;
-    report.processes = all.iter().map(|story| story.key.0).collect::<HashSet<_>>().len() as u64;
-    let mut names: HashMap<&LockName, Vec<&Story>> = HashMap::new();
-    for story in &all {
-        names.entry(&story.name).or_default().push(story);
+    report.processes = all.iter().map(|timeline| timeline.key.0).collect::<HashSet<_>>().len() as u64;
+    let mut names: HashMap<&LockName, Vec<&Timeline>> = HashMap::new();
+    for timeline in &all {
+        names.entry(&timeline.name).or_default().push(timeline);
     }
     report.names = names.len() as u64;
-    for stories in names.values() {
-        let granted: Vec<&Story> = stories.iter().copied().filter(|story| story.granted.is_some()).collect();
+    for timelines in names.values() {
+        let granted: Vec<&Timeline> = timelines.iter().copied().filter(|timeline| timeline.granted.is_some()).collect();
         report.grants += granted.len() as u64;
-        exclusion(&granted, &mut report);
-        tokens_once(&granted, &mut report);
-        token_order(&granted, &mut report);
-        line_order(&granted, &mut report);
+        check_exclusion(&granted, &mut report);
+        check_unique_tokens(&granted, &mut report);
+        check_token_order(&granted, &mut report);
+        check_queue_order(&granted, &mut report);
     }
     report
 }
@@ -105,31 +105,31 @@ pub fn check(records: &[Record]) -> Report {
 /// An event in the sweep. At equal times, the end of a lease sorts before the start of the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Edge {
-    Leaves,
-    Asks,
-    Comes,
+    End,
+    Request,
+    Start,
 }
 
-fn exclusion(granted: &[&Story], report: &mut Report) {
+fn check_exclusion(granted: &[&Timeline], report: &mut Report) {
     let mut edges = Vec::with_capacity(3 * granted.len());
-    for (index, story) in granted.iter().enumerate() {
-        let Some((from, _, end)) = story.held() else { continue };
-        edges.push((story.asked, Edge::Asks, index));
+    for (index, timeline) in granted.iter().enumerate() {
+        let Some((from, _, end)) = timeline.held() else { continue };
+        edges.push((timeline.asked, Edge::Request, index));
         if end > from {
-            edges.push((from, Edge::Comes, index));
-            edges.push((end, Edge::Leaves, index));
+            edges.push((from, Edge::Start, index));
+            edges.push((end, Edge::End, index));
         }
     }
     edges.sort_unstable();
-    let mut inside: BTreeSet<usize> = BTreeSet::new();
+    let mut holders: BTreeSet<usize> = BTreeSet::new();
     let mut limits: BTreeMap<u32, usize> = BTreeMap::new();
     let mut taken: u64 = 0;
     for (_, edge, index) in edges {
         let (take, of) = (u64::from(granted[index].share.take()), granted[index].share.of());
         match edge {
-            Edge::Asks => report.contended += u64::from(!inside.is_empty()),
-            Edge::Leaves => {
-                inside.remove(&index);
+            Edge::Request => report.contended += u64::from(!holders.is_empty()),
+            Edge::End => {
+                holders.remove(&index);
                 taken -= take;
                 if let Some(left) = limits.get_mut(&of) {
                     *left -= 1;
@@ -138,27 +138,27 @@ fn exclusion(granted: &[&Story], report: &mut Report) {
                     }
                 }
             }
-            Edge::Comes => {
-                report.together += u64::from(!inside.is_empty());
+            Edge::Start => {
+                report.together += u64::from(!holders.is_empty());
                 taken += take;
                 *limits.entry(of).or_insert(0) += 1;
                 let limit = limits.first_key_value().map_or(of, |(limit, _)| *limit);
                 if taken > u64::from(limit) {
-                    let others = inside.iter().take(3).map(|other| granted[*other].key).collect();
+                    let others = holders.iter().take(3).map(|other| granted[*other].key).collect();
                     report.violations.push(Violation::Overlap { key: granted[index].key, others });
                 }
-                inside.insert(index);
+                holders.insert(index);
             }
         }
     }
 }
 
-fn tokens_once(granted: &[&Story], report: &mut Report) {
+fn check_unique_tokens(granted: &[&Timeline], report: &mut Report) {
     let mut by_token: HashMap<Token, ClaimKey> = HashMap::new();
-    for story in granted {
-        let Some((_, token, _)) = story.held() else { continue };
-        if let Some(other) = by_token.insert(token, story.key) {
-            report.violations.push(Violation::TokenTwice { keys: [other, story.key] });
+    for timeline in granted {
+        let Some((_, token, _)) = timeline.held() else { continue };
+        if let Some(other) = by_token.insert(token, timeline.key) {
+            report.violations.push(Violation::TokenTwice { keys: [other, timeline.key] });
         }
     }
 }
@@ -166,12 +166,12 @@ fn tokens_once(granted: &[&Story], report: &mut Report) {
 /// The highest token so far, and its claim.
 type Highest = Option<(Token, ClaimKey)>;
 
-fn token_order(granted: &[&Story], report: &mut Report) {
+fn check_token_order(granted: &[&Timeline], report: &mut Report) {
     let mut returned: Vec<(BootTime, Token, ClaimKey)> =
-        granted.iter().filter_map(|story| story.granted.map(|(at, token)| (at, token, story.key))).collect();
+        granted.iter().filter_map(|timeline| timeline.granted.map(|(at, token)| (at, token, timeline.key))).collect();
     returned.sort_unstable();
-    let mut asked: Vec<&Story> = granted.to_vec();
-    asked.sort_unstable_by_key(|story| story.since);
+    let mut asked: Vec<&Timeline> = granted.to_vec();
+    asked.sort_unstable_by_key(|timeline| timeline.since);
     let mut returned = returned.into_iter().peekable();
     let mut highest: Highest = None;
     for later in asked {
@@ -188,25 +188,25 @@ fn token_order(granted: &[&Story], report: &mut Report) {
 
 /// Checks queue order. Waiters are grouped by lock mode and queue policy, and there are few such groups, so
 /// comparing a grant with each is cheap.
-fn line_order(granted: &[&Story], report: &mut Report) {
-    let mut queued: Vec<(BootTime, &Story)> =
-        granted.iter().filter_map(|story| Some((story.queued?, *story))).collect();
+fn check_queue_order(granted: &[&Timeline], report: &mut Report) {
+    let mut queued: Vec<(BootTime, &Timeline)> =
+        granted.iter().filter_map(|timeline| Some((timeline.queued?, *timeline))).collect();
     queued.sort_unstable_by_key(|(at, _)| *at);
-    let mut asked: Vec<&Story> = granted.to_vec();
-    asked.sort_unstable_by_key(|story| story.asked);
+    let mut asked: Vec<&Timeline> = granted.to_vec();
+    asked.sort_unstable_by_key(|timeline| timeline.asked);
     let mut queued = queued.into_iter().peekable();
-    let mut classes: HashMap<(u32, u32, bool), (Token, &Story)> = HashMap::new();
+    let mut classes: HashMap<(u32, u32, bool), (Token, &Timeline)> = HashMap::new();
     for later in asked {
-        while let Some((_, story)) = queued.next_if(|(at, _)| *at < later.asked) {
-            let (Some((_, token)), true) = (story.granted, story.steady) else { continue };
-            let class = (story.share.take(), story.share.of(), story.turn == QueuePolicy::Fifo);
-            let highest = classes.entry(class).or_insert((token, story));
+        while let Some((_, timeline)) = queued.next_if(|(at, _)| *at < later.asked) {
+            let (Some((_, token)), true) = (timeline.granted, timeline.never_expired) else { continue };
+            let class = (timeline.share.take(), timeline.share.of(), timeline.turn == QueuePolicy::Fifo);
+            let highest = classes.entry(class).or_insert((token, timeline));
             if token > highest.0 {
-                *highest = (token, story);
+                *highest = (token, timeline);
             }
         }
         let Some((_, token)) = later.granted else { continue };
-        let mut before = classes.values().filter(|(_, early)| early.goes_before(later)).peekable();
+        let mut before = classes.values().filter(|(_, early)| early.must_precede(later)).peekable();
         report.turns_compared += u64::from(before.peek().is_some());
         if let Some((_, early)) = before.find(|(early, _)| *early > token) {
             report.violations.push(Violation::LineOrder { keys: [early.key, later.key] });

@@ -107,15 +107,15 @@ fn parse(text: &[u8]) -> Result<Vec<Record>, FileError> {
 mod tests {
     use leasehold_core::BootTime;
 
-    use super::super::Happened;
+    use super::super::EventKind;
     use super::*;
 
     fn record(at: u64) -> Record {
-        Record { at: BootTime::from_nanos(at), process: 1, claim: 1, what: Happened::Queued }
+        Record { at: BootTime::from_nanos(at), process: 1, claim: 1, what: EventKind::Queued }
     }
 
     #[test]
-    fn a_file_goes_on_where_it_ended_and_a_torn_last_line_is_dropped() {
+    fn reopening_appends_and_a_torn_last_line_is_dropped() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("1.history");
         HistoryWriter::open(&path).unwrap().write(&record(1)).unwrap();
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_torn_in_the_middle_or_of_another_version_is_refused() {
+    fn corrupt_line_or_wrong_header_is_an_error() {
         let middle = format!("{HEADER}1 1 1 queu\n2 1 1 queued\n");
         assert!(matches!(parse(middle.as_bytes()), Err(FileError::Line { number: 2, .. })));
         assert!(matches!(parse(b"leasehold-history 2\n"), Err(FileError::Header(_))));

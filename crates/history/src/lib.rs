@@ -19,9 +19,13 @@ mod tests;
 mod timeline;
 mod violation;
 
-pub use checker::{Least, Report, check as check_history};
+pub use checker::{MinActivity, Report, check as check_history};
 pub use failure::{Check, Failure};
 pub use file::{FileError, HistoryWriter, read_history};
-pub use record::{FaultKind, Happened, Record, RecordError};
+pub use record::{FaultKind, EventKind, Record, RecordError};
 pub use recorder::Recorder;
 pub use violation::{ClaimKey, Violation};
+
+// Released names. They are not deprecated, because users build with `-D warnings`.
+#[doc(hidden)]
+pub use self::{EventKind as Happened, MinActivity as Least};

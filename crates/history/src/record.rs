@@ -7,7 +7,7 @@ use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 /// The characters to percent-encode: field and line separators, and `%` itself.
-const BLANKS: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 /// One event in a history.
 ///
@@ -23,12 +23,12 @@ pub struct Record {
     /// process.
     pub claim: u64,
     /// The event.
-    pub what: Happened,
+    pub what: EventKind,
 }
 
 /// The kind of an event, with its details.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Happened {
+pub enum EventKind {
     /// The claim is about to be sent.
     Asked {
         /// The lock name.
@@ -96,8 +96,8 @@ impl fmt::Display for Record {
         let Self { at, process, claim, what } = self;
         write!(f, "{} {process} {claim} ", at.as_nanos())?;
         match what {
-            Happened::Asked { name, attempt, turn, share } => {
-                let name = utf8_percent_encode(name.as_str(), BLANKS);
+            EventKind::Asked { name, attempt, turn, share } => {
+                let name = utf8_percent_encode(name.as_str(), ESCAPED);
                 let turn = match turn {
                     QueuePolicy::Now => "now",
                     QueuePolicy::Any => "any",
@@ -105,20 +105,20 @@ impl fmt::Display for Record {
                 };
                 write!(f, "asked {name} {attempt} {turn} {} {}", share.take(), share.of())
             }
-            Happened::Queued => f.write_str("queued"),
-            Happened::Granted { token, valid_until } => {
+            EventKind::Queued => f.write_str("queued"),
+            EventKind::Granted { token, valid_until } => {
                 write!(f, "granted {token} {}", valid_until.as_nanos())
             }
-            Happened::Renewed { valid_until } => write!(f, "renewed {}", valid_until.as_nanos()),
-            Happened::ReleaseCalled => f.write_str("release_called"),
-            Happened::Released => f.write_str("released"),
-            Happened::Lost => f.write_str("lost"),
-            Happened::GaveUp => f.write_str("gave_up"),
-            Happened::Fault(kind) => match kind {
+            EventKind::Renewed { valid_until } => write!(f, "renewed {}", valid_until.as_nanos()),
+            EventKind::ReleaseCalled => f.write_str("release_called"),
+            EventKind::Released => f.write_str("released"),
+            EventKind::Lost => f.write_str("lost"),
+            EventKind::GaveUp => f.write_str("gave_up"),
+            EventKind::Fault(kind) => match kind {
                 FaultKind::Killed => f.write_str("fault killed"),
                 FaultKind::Stopped => f.write_str("fault stopped"),
                 FaultKind::Continued => f.write_str("fault continued"),
-                FaultKind::Other(word) => write!(f, "fault {}", utf8_percent_encode(word, BLANKS)),
+                FaultKind::Other(word) => write!(f, "fault {}", utf8_percent_encode(word, ESCAPED)),
             },
         }
     }
@@ -128,17 +128,17 @@ impl fmt::Display for Record {
 struct Fields<'a>(std::str::Split<'a, char>);
 
 impl<'a> Fields<'a> {
-    fn word(&mut self, what: &str) -> Result<&'a str, RecordError> {
+    fn field(&mut self, what: &str) -> Result<&'a str, RecordError> {
         self.0.next().filter(|word| !word.is_empty()).ok_or_else(|| RecordError(format!("no {what}")))
     }
 
     fn number<T: FromStr>(&mut self, what: &str) -> Result<T, RecordError> {
-        let word = self.word(what)?;
+        let word = self.field(what)?;
         word.parse().map_err(|_| RecordError(format!("{word:?} is no {what}")))
     }
 
     fn text(&mut self, what: &str) -> Result<String, RecordError> {
-        let word = self.word(what)?;
+        let word = self.field(what)?;
         let text = percent_decode_str(word).decode_utf8();
         Ok(text.map_err(|_| RecordError(format!("{word:?} is no {what}")))?.into_owned())
     }
@@ -147,11 +147,11 @@ impl<'a> Fields<'a> {
         self.number(what).map(BootTime::from_nanos)
     }
 
-    fn asked(&mut self) -> Result<Happened, RecordError> {
+    fn asked(&mut self) -> Result<EventKind, RecordError> {
         let name = self.text("name")?;
         let name = LockName::parse(&name).map_err(|error| RecordError(error.to_string()))?;
         let attempt = self.number("attempt")?;
-        let turn = match self.word("turn")? {
+        let turn = match self.field("turn")? {
             "now" => QueuePolicy::Now,
             "any" => QueuePolicy::Any,
             "fifo" => QueuePolicy::Fifo,
@@ -159,23 +159,23 @@ impl<'a> Fields<'a> {
         };
         let share = LockMode::from_parts(self.number("share")?, self.number("size")?);
         let share = share.map_err(|error| RecordError(error.to_string()))?;
-        Ok(Happened::Asked { name, attempt, turn, share })
+        Ok(EventKind::Asked { name, attempt, turn, share })
     }
 
-    fn granted(&mut self) -> Result<Happened, RecordError> {
+    fn granted(&mut self) -> Result<EventKind, RecordError> {
         let number = self.number("token")?;
         let token = Token::new(number).ok_or_else(|| RecordError(format!("{number} is no token")))?;
-        Ok(Happened::Granted { token, valid_until: self.time("time")? })
+        Ok(EventKind::Granted { token, valid_until: self.time("time")? })
     }
 
-    fn fault(&mut self) -> Result<Happened, RecordError> {
+    fn fault(&mut self) -> Result<EventKind, RecordError> {
         let kind = match self.text("fault")?.as_str() {
             "killed" => FaultKind::Killed,
             "stopped" => FaultKind::Stopped,
             "continued" => FaultKind::Continued,
             other => FaultKind::Other(other.to_owned()),
         };
-        Ok(Happened::Fault(kind))
+        Ok(EventKind::Fault(kind))
     }
 }
 
@@ -186,15 +186,15 @@ impl FromStr for Record {
         let mut fields = Fields(line.split(' '));
         let (at, process) = (fields.time("time")?, fields.number("process")?);
         let claim = fields.number("claim")?;
-        let what = match fields.word("kind")? {
+        let what = match fields.field("kind")? {
             "asked" => fields.asked()?,
-            "queued" => Happened::Queued,
+            "queued" => EventKind::Queued,
             "granted" => fields.granted()?,
-            "renewed" => Happened::Renewed { valid_until: fields.time("time")? },
-            "release_called" => Happened::ReleaseCalled,
-            "released" => Happened::Released,
-            "lost" => Happened::Lost,
-            "gave_up" => Happened::GaveUp,
+            "renewed" => EventKind::Renewed { valid_until: fields.time("time")? },
+            "release_called" => EventKind::ReleaseCalled,
+            "released" => EventKind::Released,
+            "lost" => EventKind::Lost,
+            "gave_up" => EventKind::GaveUp,
             "fault" => fields.fault()?,
             other => return Err(RecordError(format!("{other:?} is no kind"))),
         };
@@ -209,28 +209,28 @@ impl FromStr for Record {
 mod tests {
     use super::*;
 
-    fn record(what: Happened) -> Record {
+    fn record(what: EventKind) -> Record {
         Record { at: BootTime::from_nanos(123), process: 4, claim: 5, what }
     }
 
     #[test]
-    fn every_kind_of_record_reads_back_as_it_was_written() {
+    fn every_record_round_trips() {
         let name = LockName::parse("daily report 100%").unwrap();
         let (turn, share) = (QueuePolicy::Fifo, LockMode::permits(2, 5).unwrap());
         let valid_until = BootTime::from_nanos(999);
         let all = [
-            Happened::Asked { name, attempt: 2, turn, share },
-            Happened::Queued,
-            Happened::Granted { token: Token::new(77).unwrap(), valid_until },
-            Happened::Renewed { valid_until },
-            Happened::ReleaseCalled,
-            Happened::Released,
-            Happened::Lost,
-            Happened::GaveUp,
-            Happened::Fault(FaultKind::Killed),
-            Happened::Fault(FaultKind::Stopped),
-            Happened::Fault(FaultKind::Continued),
-            Happened::Fault(FaultKind::Other("reply lost".to_owned())),
+            EventKind::Asked { name, attempt: 2, turn, share },
+            EventKind::Queued,
+            EventKind::Granted { token: Token::new(77).unwrap(), valid_until },
+            EventKind::Renewed { valid_until },
+            EventKind::ReleaseCalled,
+            EventKind::Released,
+            EventKind::Lost,
+            EventKind::GaveUp,
+            EventKind::Fault(FaultKind::Killed),
+            EventKind::Fault(FaultKind::Stopped),
+            EventKind::Fault(FaultKind::Continued),
+            EventKind::Fault(FaultKind::Other("reply lost".to_owned())),
         ];
         for what in all {
             let record = record(what);
@@ -240,8 +240,8 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_not_whole_is_not_a_record() {
-        let line = record(Happened::Granted {
+    fn malformed_lines_are_rejected() {
+        let line = record(EventKind::Granted {
             token: Token::new(77).unwrap(),
             valid_until: BootTime::from_nanos(999),
         })

@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use leasehold_core::{BootTime, Claim, Clock};
 
-use crate::{FaultKind, Happened, Record};
+use crate::{FaultKind, EventKind, Record};
 
 /// Collects records with strictly increasing timestamps. Otherwise, on a frozen clock, all events would be
 /// simultaneous and their order could not be checked.
@@ -26,7 +26,7 @@ impl Recorder {
     }
 
     /// Records an event of a claim and returns its timestamp.
-    pub fn tell(&self, process: u32, claim: u64, what: Happened) -> BootTime {
+    pub fn tell(&self, process: u32, claim: u64, what: EventKind) -> BootTime {
         let mut records = self.lock();
         let last = records.last().map_or(0, |record| record.at.as_nanos());
         let at = BootTime::from_nanos(self.clock.now().as_nanos().max(last + 1));
@@ -38,12 +38,12 @@ impl Recorder {
     pub fn asked(&self, process: u32, number: u64, attempt: u32, claim: &Claim) {
         let Claim { name, share, turn, .. } = claim;
         let (name, turn, share) = (name.clone(), *turn, *share);
-        self.tell(process, number, Happened::Asked { name, attempt, turn, share });
+        self.tell(process, number, EventKind::Asked { name, attempt, turn, share });
     }
 
     /// Records an injected fault.
     pub fn fault(&self, process: u32, what: &str) {
-        self.tell(process, 0, Happened::Fault(FaultKind::Other(what.to_owned())));
+        self.tell(process, 0, EventKind::Fault(FaultKind::Other(what.to_owned())));
     }
 
     /// Returns the records so far, oldest first.

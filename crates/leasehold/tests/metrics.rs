@@ -74,7 +74,7 @@ impl Recorder for Recording {
 }
 
 #[tokio::test]
-async fn everything_is_counted_under_labels_of_few_values() {
+async fn metrics_are_recorded_with_low_cardinality_labels() {
     let recording = Recording::default();
     metrics::set_global_recorder(recording.clone()).unwrap();
     let sim = Sim::new();

@@ -90,7 +90,7 @@ fn fields(seen: &Seen) -> Vec<(&'static str, &str)> {
 }
 
 #[tokio::test]
-async fn acquires_leases_and_work_have_spans_that_say_how_they_ended() {
+async fn spans_record_the_outcome() {
     let spans = Spans::default();
     let _scope = tracing::subscriber::set_default(spans.clone());
     let client = Leasehold::memory();
@@ -118,7 +118,7 @@ async fn acquires_leases_and_work_have_spans_that_say_how_they_ended() {
 }
 
 #[tokio::test]
-async fn a_lost_lease_says_so_in_its_span() {
+async fn span_records_a_lost_lease() {
     let spans = Spans::default();
     let _scope = tracing::subscriber::set_default(spans.clone());
     let sim = Sim::new();

@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use leasehold::{BootTime, Clock, Error, Event, Lease, Leasehold, Lock, LockMode, LockName, Observer, Token};
 use leasehold_core::QueuePolicy;
-use leasehold_history::{Happened, HistoryWriter, Record};
+use leasehold_history::{EventKind, HistoryWriter, Record};
 
-use crate::Trouble;
+use crate::BoxError;
 
 /// The delay before retrying after a store error.
-const AFTER_FAILURE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The command-line arguments of a contender.
 #[derive(Debug, Clone, clap::Args)]
-pub struct Part {
+pub struct ContenderArgs {
     /// The lock name.
     #[arg(long)]
     pub name: String,
@@ -53,7 +53,7 @@ pub struct Part {
 
 /// A contender's history recorder. It writes each record immediately, so a kill loses none.
 #[derive(Debug)]
-pub struct Diary {
+pub struct FileRecorder {
     writer: Mutex<HistoryWriter>,
     clock: Clock,
     process: u32,
@@ -62,7 +62,7 @@ pub struct Diary {
     held: Mutex<Option<(Token, BootTime)>>,
 }
 
-impl Diary {
+impl FileRecorder {
     fn held(&self) -> MutexGuard<'_, Option<(Token, BootTime)>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -70,14 +70,14 @@ impl Diary {
     fn granted(&self, lease: &Lease) {
         let (mut held, now) = (self.held(), self.clock.now());
         let (token, valid_until) = *held.insert((lease.token(), now.after(lease.remaining())));
-        self.write_at(now, Happened::Granted { token, valid_until });
+        self.write_at(now, EventKind::Granted { token, valid_until });
     }
 
-    fn write(&self, what: Happened) {
+    fn write(&self, what: EventKind) {
         self.write_at(self.clock.now(), what);
     }
 
-    fn write_at(&self, at: BootTime, what: Happened) {
+    fn write_at(&self, at: BootTime, what: EventKind) {
         let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         let claim = self.claim.load(Ordering::SeqCst);
         let record = Record { at, process: self.process, claim, what };
@@ -88,7 +88,7 @@ impl Diary {
     }
 }
 
-impl Observer for Diary {
+impl Observer for FileRecorder {
     fn on(&self, event: &Event) {
         match event {
             Event::Renewed { token, left, remaining, .. } => {
@@ -99,15 +99,15 @@ impl Observer for Diary {
                 // Likewise, backdate a renewal that succeeded in time but was reported late.
                 let at = if left.is_zero() { self.clock.now() } else { self.clock.now().min(*until) };
                 *until = now.after(*remaining);
-                self.write_at(at, Happened::Renewed { valid_until: *until });
+                self.write_at(at, EventKind::Renewed { valid_until: *until });
             }
-            Event::Waiting { .. } => self.write(Happened::Queued),
+            Event::Waiting { .. } => self.write(EventKind::Queued),
             _ => {}
         }
     }
 }
 
-impl Part {
+impl ContenderArgs {
     /// Converts back to command-line arguments.
     #[must_use]
     pub fn words(&self) -> Vec<OsString> {
@@ -139,17 +139,17 @@ impl Part {
     /// Panics if a write to the history file fails.
     pub async fn fight(
         &self,
-        open: impl AsyncFn(Arc<Diary>) -> Result<Leasehold, Trouble>,
-    ) -> Result<(), Trouble> {
+        open: impl AsyncFn(Arc<FileRecorder>) -> Result<Leasehold, BoxError>,
+    ) -> Result<(), BoxError> {
         fastrand::seed(self.seed);
         let (clock, until) = (Clock::system(), BootTime::from_nanos(self.until_ns));
-        let diary = Arc::new(self.diary(&clock)?);
+        let recorder = Arc::new(self.open_recorder(&clock)?);
         let client = loop {
-            match open(diary.clone()).await {
+            match open(recorder.clone()).await {
                 Ok(client) => break client,
                 Err(error) if !self.patient => return Err(error),
                 Err(_) if clock.now() >= until => return Ok(()),
-                Err(_) => clock.sleep_until(clock.now().after(AFTER_FAILURE)).await,
+                Err(_) => clock.sleep_until(clock.now().after(RETRY_DELAY)).await,
             }
         };
         let lock = client.lock(&self.name).ttl(Duration::from_millis(self.ttl_ms));
@@ -159,12 +159,12 @@ impl Part {
                 let rest = Duration::from_micros(fastrand::u64(0..=self.rest_us));
                 clock.sleep_until(clock.now().after(rest)).await;
             }
-            match self.tenure(&lock, &diary, &clock, until).await {
+            match self.hold_once(&lock, &recorder, &clock, until).await {
                 Ok(()) => {}
                 Err(Error::Store(_) | Error::Lost(_) | Error::Busy(_) | Error::TimedOut { .. })
                     if self.patient =>
                 {
-                    clock.sleep_until(clock.now().after(AFTER_FAILURE)).await;
+                    clock.sleep_until(clock.now().after(RETRY_DELAY)).await;
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -175,9 +175,9 @@ impl Part {
         }
     }
 
-    fn diary(&self, clock: &Clock) -> io::Result<Diary> {
+    fn open_recorder(&self, clock: &Clock) -> io::Result<FileRecorder> {
         let writer = Mutex::new(HistoryWriter::open(&self.history)?);
-        Ok(Diary {
+        Ok(FileRecorder {
             writer,
             clock: clock.clone(),
             process: self.process,
@@ -187,44 +187,48 @@ impl Part {
     }
 
     /// Acquires the lock once, holds it and releases it.
-    async fn tenure(&self, lock: &Lock, diary: &Diary, clock: &Clock, until: BootTime) -> Result<(), Error> {
-        diary.claim.fetch_add(1, Ordering::SeqCst);
+    async fn hold_once(&self, lock: &Lock, recorder: &FileRecorder, clock: &Clock, until: BootTime) -> Result<(), Error> {
+        recorder.claim.fetch_add(1, Ordering::SeqCst);
         let (name, share) = (LockName::parse(&self.name)?, LockMode::EXCLUSIVE);
         let turn = if self.fair { QueuePolicy::Fifo } else { QueuePolicy::Any };
-        diary.write(Happened::Asked { name, attempt: 1, turn, share });
-        let asked = tokio::select! {
+        recorder.write(EventKind::Asked { name, attempt: 1, turn, share });
+        let acquired = tokio::select! {
             lease = lock.acquire() => lease.map(Some),
             () = clock.sleep_until(until) => Ok(None),
         };
-        let Ok(Some(lease)) = asked else {
-            diary.write(Happened::GaveUp);
-            return asked.map(drop);
+        let Ok(Some(lease)) = acquired else {
+            recorder.write(EventKind::GaveUp);
+            return acquired.map(drop);
         };
-        diary.granted(&lease);
+        recorder.granted(&lease);
         // Occasionally hold long enough to need a renewal, so that renewing holders are killed and frozen
         // too.
         let long = fastrand::u32(..200) == 0;
-        let most = if long { self.ttl_ms * 600 } else { self.hold_us };
-        let hold = Duration::from_micros(if long { most } else { fastrand::u64(0..=most) });
+        let max_hold = if long { self.ttl_ms * 600 } else { self.hold_us };
+        let hold = Duration::from_micros(if long { max_hold } else { fastrand::u64(0..=max_hold) });
         clock.sleep_until(clock.now().after(hold)).await;
-        give_back(lease, diary).await
+        release(lease, recorder).await
     }
 }
 
-async fn give_back(lease: Lease, diary: &Diary) -> Result<(), Error> {
-    diary.held().take();
+async fn release(lease: Lease, recorder: &FileRecorder) -> Result<(), Error> {
+    recorder.held().take();
     if lease.check().is_err() {
-        diary.write(Happened::Lost);
+        recorder.write(EventKind::Lost);
         return Ok(());
     }
-    diary.write(Happened::ReleaseCalled);
+    recorder.write(EventKind::ReleaseCalled);
     match lease.release().await {
-        Ok(()) => diary.write(Happened::Released),
-        Err(Error::Lost(_)) => diary.write(Happened::Lost),
+        Ok(()) => recorder.write(EventKind::Released),
+        Err(Error::Lost(_)) => recorder.write(EventKind::Lost),
         Err(error) => return Err(error),
     }
     Ok(())
 }
+
+// Released names. They are not deprecated, because users build with `-D warnings`.
+#[doc(hidden)]
+pub use self::{ContenderArgs as Part, FileRecorder as Diary};
 
 #[cfg(test)]
 mod tests {
@@ -233,33 +237,33 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Words {
+    struct Cli {
         #[command(flatten)]
-        part: Part,
+        part: ContenderArgs,
     }
 
     #[tokio::test]
-    async fn a_renewal_counts_until_the_lease_is_given_back() {
+    async fn renewals_are_recorded_only_before_the_release() {
         let path = std::env::temp_dir().join(format!("leasehold-diary-{}", fastrand::u64(..)));
         let writer = Mutex::new(HistoryWriter::open(&path).unwrap());
-        let diary =
-            Diary { writer, clock: Clock::system(), process: 1, claim: 1.into(), held: Mutex::default() };
+        let recorder =
+            FileRecorder { writer, clock: Clock::system(), process: 1, claim: 1.into(), held: Mutex::default() };
         let lease = Leasehold::memory().lock("x").acquire().await.unwrap();
         let (name, token, left) = (lease.name().clone(), lease.token(), lease.remaining());
         let renewed = Event::Renewed { name, token, left, remaining: left };
-        diary.granted(&lease);
-        diary.on(&renewed);
-        give_back(lease, &diary).await.unwrap();
-        diary.on(&renewed);
+        recorder.granted(&lease);
+        recorder.on(&renewed);
+        release(lease, &recorder).await.unwrap();
+        recorder.on(&renewed);
         let history = leasehold_history::read_history(&path).unwrap();
         std::fs::remove_file(path).unwrap();
-        let renewals = history.iter().map(|record| matches!(record.what, Happened::Renewed { .. }));
+        let renewals = history.iter().map(|record| matches!(record.what, EventKind::Renewed { .. }));
         assert_eq!(renewals.collect::<Vec<_>>(), [false, true, false, false]);
     }
 
     #[test]
-    fn what_is_told_arrives_as_it_was() {
-        let part = Part {
+    fn arguments_round_trip() {
+        let args = ContenderArgs {
             name: "a b".to_owned(),
             history: "/tmp/1.history".into(),
             process: 1,
@@ -271,7 +275,7 @@ mod tests {
             patient: false,
             seed: u64::MAX,
         };
-        let words = [vec!["contender".into()], part.words()].concat();
-        assert_eq!(format!("{:?}", Words::parse_from(words).part), format!("{part:?}"));
+        let words = [vec!["contender".into()], args.words()].concat();
+        assert_eq!(format!("{:?}", Cli::parse_from(words).part), format!("{args:?}"));
     }
 }

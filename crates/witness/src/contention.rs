@@ -7,24 +7,24 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use leasehold::{BootTime, Clock, Leasehold, Snapshot};
-use leasehold_history::{FaultKind, Happened, HistoryWriter, Least, Record, Report, read_history};
+use leasehold_history::{FaultKind, EventKind, HistoryWriter, MinActivity, Record, Report, read_history};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-use crate::Trouble;
-use crate::contender::Part;
-use crate::latency::after_deaths;
+use crate::BoxError;
+use crate::contender::ContenderArgs;
+use crate::latency::takeovers;
 
 /// How long to retry a request before concluding that the store is down.
-const PATIENCE: Duration = Duration::from_secs(10);
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum attempts to stop a process while it holds the lock.
-const TRIES: u32 = 50;
+const MAX_STOP_ATTEMPTS: u32 = 50;
 /// The extra delay that a dead waiter's queue entry can cause, whatever the TTL.
-const LAPSED: Duration = Duration::from_secs(2);
+const DEAD_WAITER_DELAY: Duration = Duration::from_secs(2);
 
 /// The parameters of a contention test.
 #[derive(Debug, Clone)]
-pub struct Fight {
+pub struct ContentionTest {
     /// The lock name.
     pub name: String,
     /// The number of concurrent contenders.
@@ -52,7 +52,7 @@ pub struct Fight {
 
 /// The result of a contention test.
 #[derive(Debug)]
-pub struct Fought {
+pub struct ContentionResult {
     /// The records of all processes.
     pub history: Vec<Record>,
     /// The number of holders and waiters killed.
@@ -65,16 +65,16 @@ pub struct Fought {
     pub orphans: usize,
 }
 
-impl Fought {
+impl ContentionResult {
     /// Checks that the guarantees held, and that there was enough activity to tell.
     ///
     /// # Errors
     ///
     /// Returns an error for overlapping leases, decreasing tokens, orphans or a late recovery. Also fails a
     /// run with too little activity, because uncontended leases cannot overlap.
-    pub fn judge(&self, report: &Report, fight: &Fight) -> Result<(), Trouble> {
-        self.check_recovery(fight)?;
-        report.judge(&fight.least()).map_err(|failure| failure.to_string().into())
+    pub fn judge(&self, report: &Report, test: &ContentionTest) -> Result<(), BoxError> {
+        self.check_recovery(test)?;
+        report.judge(&test.least()).map_err(|failure| failure.to_string().into())
     }
 
     /// Checks that nothing was left in the store, and that every killed holder was succeeded in time.
@@ -82,32 +82,32 @@ impl Fought {
     /// # Errors
     ///
     /// Describes the first check that failed.
-    pub fn check_recovery(&self, fight: &Fight) -> Result<(), Trouble> {
+    pub fn check_recovery(&self, test: &ContentionTest) -> Result<(), BoxError> {
         if self.orphans > 0 {
             return Err(format!("{} holders or waiters were left behind", self.orphans).into());
         }
-        let late = after_deaths(&self.history).pop().unwrap_or_default();
-        if late > fight.most_after_death() {
+        let late = takeovers(&self.history).pop().unwrap_or_default();
+        if late > test.most_after_death() {
             return Err(format!("takeover from a killed holder was too slow: {late:.2?}").into());
         }
         Ok(())
     }
 }
 
-impl Fight {
+impl ContentionTest {
     /// Returns the counts that a run must reach to be conclusive: half of what is usual.
     #[must_use]
-    pub fn least(&self) -> Least {
+    pub fn least(&self) -> MinActivity {
         let seconds = self.lasting.as_secs();
         let faults = (self.lasting.as_millis() / (2 * self.calm).as_millis().max(1)) as u64;
-        Least { grants: 5 * seconds, contended: seconds, faults }
+        MinActivity { grants: 5 * seconds, contended: seconds, faults }
     }
 
     /// Returns the maximum time from a holder's death to the next grant, if no other process dies. Some
     /// stores notice a death only after twice the TTL.
     #[must_use]
     pub fn most_after_death(&self) -> Duration {
-        self.ttl * 2 + LAPSED
+        self.ttl * 2 + DEAD_WAITER_DELAY
     }
 }
 
@@ -120,26 +120,26 @@ struct Contender {
 }
 
 /// The state of a running contention test.
-struct Ring<'a> {
-    fight: &'a Fight,
+struct Supervisor<'a> {
+    test: &'a ContentionTest,
     folder: &'a Path,
-    command: &'a dyn Fn(&Part) -> Command,
+    command: &'a dyn Fn(&ContenderArgs) -> Command,
     until: BootTime,
     clock: Clock,
     contenders: HashMap<u32, Contender>,
     next: u32,
-    pen: HistoryWriter,
-    random: fastrand::Rng,
+    recorder: HistoryWriter,
+    rng: fastrand::Rng,
     frozen: Option<(u32, BootTime)>,
     /// Whether a takeover from a killed holder has been observed with no other fault in between.
-    followed: bool,
+    takeover_seen: bool,
     kills: u32,
     freezes: u32,
     starved: Duration,
 }
 
 /// Runs a contention test and collects its history. `client` inspects the same store meanwhile, the history
-/// files stay in `folder`, and `command` builds a process that runs [`Part::fight`].
+/// files stay in `folder`, and `command` builds a process that runs [`ContenderArgs::fight`].
 ///
 /// # Cancel safety
 ///
@@ -148,48 +148,48 @@ struct Ring<'a> {
 /// # Errors
 ///
 /// Returns an error if a contender cannot be started or does not exit successfully.
-pub async fn fight(
-    fight: &Fight,
+pub async fn run(
+    test: &ContentionTest,
     client: &Leasehold,
     folder: &Path,
-    command: &dyn Fn(&Part) -> Command,
-) -> Result<Fought, Trouble> {
+    command: &dyn Fn(&ContenderArgs) -> Command,
+) -> Result<ContentionResult, BoxError> {
     let clock = Clock::system();
-    let mut ring = Ring {
-        fight,
+    let mut supervisor = Supervisor {
+        test,
         folder,
         command,
-        until: clock.now().after(fight.lasting),
+        until: clock.now().after(test.lasting),
         clock: clock.clone(),
         contenders: HashMap::new(),
         next: 1,
-        pen: HistoryWriter::open(folder.join("0.history"))?,
-        random: fastrand::Rng::with_seed(fight.seed),
+        fault_log: HistoryWriter::open(folder.join("0.history"))?,
+        rng: fastrand::Rng::with_seed(test.seed),
         frozen: None,
-        followed: false,
+        takeover_seen: false,
         kills: 0,
         freezes: 0,
         starved: Duration::ZERO,
     };
-    for _ in 0..fight.processes {
-        ring.start()?;
+    for _ in 0..test.processes {
+        supervisor.start()?;
     }
-    while clock.now() < ring.until {
-        if fight.disturbed {
-            ring.disturb(client).await?;
+    while clock.now() < supervisor.until {
+        if test.disturbed {
+            supervisor.inject_fault(client).await?;
         } else {
-            clock.sleep_until(ring.until).await;
+            clock.sleep_until(supervisor.until).await;
         }
     }
-    ring.thaw(true)?;
-    ring.wait().await?;
-    let orphans = orphans(client, fight).await?;
-    let Ring { kills, freezes, starved, .. } = ring;
-    Ok(Fought { history: histories(folder)?, kills, freezes, starved, orphans })
+    supervisor.thaw(true)?;
+    supervisor.wait().await?;
+    let orphans = orphans(client, test).await?;
+    let Supervisor { kills, freezes, starved, .. } = supervisor;
+    Ok(ContentionResult { history: read_histories(folder)?, kills, freezes, starved, orphans })
 }
 
 /// Reads the records that all processes have written so far.
-fn histories(folder: &Path) -> Result<Vec<Record>, Trouble> {
+fn read_histories(folder: &Path) -> Result<Vec<Record>, BoxError> {
     let mut history = Vec::new();
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
@@ -200,24 +200,24 @@ fn histories(folder: &Path) -> Result<Vec<Record>, Trouble> {
     Ok(history)
 }
 
-impl Ring<'_> {
-    fn start(&mut self) -> Result<(), Trouble> {
+impl Supervisor<'_> {
+    fn start(&mut self) -> Result<(), BoxError> {
         let number = self.next;
         self.next += 1;
-        let fight = self.fight;
-        let part = Part {
-            name: fight.name.clone(),
+        let test = self.test;
+        let args = ContenderArgs {
+            name: test.name.clone(),
             history: self.folder.join(format!("{number}.history")),
             process: number,
-            ttl_ms: in_u64(fight.ttl.as_millis()),
+            ttl_ms: saturating_u64(test.ttl.as_millis()),
             until_ns: self.until.as_nanos(),
-            hold_us: in_u64(fight.hold.as_micros()),
-            rest_us: in_u64(fight.rest.as_micros()),
-            fair: fight.fair,
-            patient: fight.patient,
-            seed: self.random.u64(..),
+            hold_us: saturating_u64(test.hold.as_micros()),
+            rest_us: saturating_u64(test.rest.as_micros()),
+            fair: test.fair,
+            patient: test.patient,
+            seed: self.rng.u64(..),
         };
-        let mut command = (self.command)(&part);
+        let mut command = (self.command)(&args);
         command.stdin(Stdio::null()).kill_on_drop(true);
         let child = command.spawn()?;
         let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or("no process id")?;
@@ -225,13 +225,13 @@ impl Ring<'_> {
         Ok(())
     }
 
-    fn note(&mut self, at: BootTime, process: u32, kind: FaultKind) -> Result<(), Trouble> {
-        Ok(self.pen.write(&Record { at, process, claim: 0, what: Happened::Fault(kind) })?)
+    fn record_fault(&mut self, at: BootTime, process: u32, kind: FaultKind) -> Result<(), BoxError> {
+        Ok(self.fault_log.write(&Record { at, process, claim: 0, what: EventKind::Fault(kind) })?)
     }
 
     /// Waits for a random time, then kills or freezes a contender.
-    async fn disturb(&mut self, client: &Leasehold) -> Result<(), Trouble> {
-        let pause = self.fight.calm.mul_f64(0.04 + 0.96 * self.random.f64());
+    async fn inject_fault(&mut self, client: &Leasehold) -> Result<(), BoxError> {
+        let pause = self.test.calm.mul_f64(0.04 + 0.96 * self.rng.f64());
         let wanted = self.clock.now().after(pause);
         self.clock.sleep_until(wanted).await;
         self.starved = self.starved.max(self.clock.now().since(wanted));
@@ -239,16 +239,16 @@ impl Ring<'_> {
         // Holder deaths matter most, but each leaves the lock idle for a TTL, so target the holder only
         // sometimes.
         let holder =
-            if !self.followed || self.random.u8(..) < 80 { self.holder(client).await? } else { None };
+            if !self.takeover_seen || self.rng.u8(..) < 80 { self.stop_holder(client).await? } else { None };
         let others: Vec<u32> = self.contenders.keys().copied().filter(|pid| !self.is_frozen(*pid)).collect();
-        let Some(pid) = holder.or_else(|| self.random.choice(others)) else { return Ok(()) };
+        let Some(pid) = holder.or_else(|| self.rng.choice(others)) else { return Ok(()) };
         let left = self.until.since(self.clock.now());
-        if self.frozen.is_none() && self.random.u8(..) < 40 && left > self.fight.ttl * 2 {
+        if self.frozen.is_none() && self.rng.u8(..) < 40 && left > self.test.ttl * 2 {
             return self.freeze(pid);
         }
         self.kill(pid).await?;
-        if holder.is_some() && !self.followed {
-            self.follow(client).await?;
+        if holder.is_some() && !self.takeover_seen {
+            self.await_takeover(client).await?;
         }
         Ok(())
     }
@@ -258,11 +258,11 @@ impl Ring<'_> {
     }
 
     /// Returns the holder's process id, if it is a contender that is alive and not frozen.
-    async fn running_holder(&self, client: &Leasehold) -> Result<Option<u32>, Trouble> {
-        let snapshot = match look(client, &self.fight.name).await {
+    async fn running_holder(&self, client: &Leasehold) -> Result<Option<u32>, BoxError> {
+        let snapshot = match inspect(client, &self.test.name).await {
             Ok(snapshot) => snapshot,
             // The store was stopped on purpose, and the test continues.
-            Err(_) if self.fight.patient => return Ok(None),
+            Err(_) if self.test.patient => return Ok(None),
             Err(error) => return Err(error),
         };
         let pid = snapshot.holders.first().map(|holder| holder.owner.pid);
@@ -271,8 +271,8 @@ impl Ring<'_> {
 
     /// Stops the current holder and returns its process id. Leases are held so briefly that a running holder
     /// would release before it could be killed.
-    async fn holder(&self, client: &Leasehold) -> Result<Option<u32>, Trouble> {
-        for _ in 0..TRIES {
+    async fn stop_holder(&self, client: &Leasehold) -> Result<Option<u32>, BoxError> {
+        for _ in 0..MAX_STOP_ATTEMPTS {
             let Some(pid) = self.running_holder(client).await? else { return Ok(None) };
             let process = self.contenders[&pid].pid;
             kill_process(process, Signal::STOP)?;
@@ -287,40 +287,40 @@ impl Ring<'_> {
     }
 
     /// Injects no faults until another process holds the lock, so that the takeover time can be measured.
-    async fn follow(&mut self, client: &Leasehold) -> Result<(), Trouble> {
-        let end = self.clock.now().after(self.fight.most_after_death()).min(self.until);
-        while !self.followed && self.clock.now() < end {
+    async fn await_takeover(&mut self, client: &Leasehold) -> Result<(), BoxError> {
+        let end = self.clock.now().after(self.test.most_after_death()).min(self.until);
+        while !self.takeover_seen && self.clock.now() < end {
             // The killed process is no longer a contender, so any match is a new holder.
-            self.followed = self.running_holder(client).await?.is_some();
+            self.takeover_seen = self.running_holder(client).await?.is_some();
             self.clock.sleep_until(self.clock.now().after(Duration::from_millis(20))).await;
         }
         // The killed process may not have seen its grant yet, or may have been releasing. Then the history
         // shows no holder death, and another is needed. A starting process's file may be unreadable.
-        self.followed &= histories(self.folder).is_ok_and(|history| !after_deaths(&history).is_empty());
+        self.takeover_seen &= read_histories(self.folder).is_ok_and(|history| !takeovers(&history).is_empty());
         Ok(())
     }
 
-    async fn kill(&mut self, pid: u32) -> Result<(), Trouble> {
+    async fn kill(&mut self, pid: u32) -> Result<(), BoxError> {
         let Some(mut contender) = self.contenders.remove(&pid) else { return Ok(()) };
         let before = self.clock.now();
         kill_process(contender.pid, Signal::KILL)?;
-        self.note(before, contender.number, FaultKind::Killed)?;
+        self.record_fault(before, contender.number, FaultKind::Killed)?;
         contender.child.wait().await?;
         self.kills += 1;
         self.start()
     }
 
-    fn freeze(&mut self, pid: u32) -> Result<(), Trouble> {
+    fn freeze(&mut self, pid: u32) -> Result<(), BoxError> {
         let Some(contender) = self.contenders.get(&pid) else { return Ok(()) };
         let (process, number) = (contender.pid, contender.number);
         let before = self.clock.now();
         kill_process(process, Signal::STOP)?;
         self.freezes += 1;
-        self.frozen = Some((pid, before.after(self.fight.ttl.mul_f64(1.3))));
-        self.note(before, number, FaultKind::Stopped)
+        self.frozen = Some((pid, before.after(self.test.ttl.mul_f64(1.3))));
+        self.record_fault(before, number, FaultKind::Stopped)
     }
 
-    fn thaw(&mut self, now: bool) -> Result<(), Trouble> {
+    fn thaw(&mut self, now: bool) -> Result<(), BoxError> {
         let Some((pid, until)) = self.frozen else { return Ok(()) };
         if !now && self.clock.now() < until {
             return Ok(());
@@ -330,14 +330,14 @@ impl Ring<'_> {
         let (process, number) = (contender.pid, contender.number);
         let before = self.clock.now();
         kill_process(process, Signal::CONT)?;
-        self.note(before, number, FaultKind::Continued)
+        self.record_fault(before, number, FaultKind::Continued)
     }
 
     /// Waits for all contenders to exit on their own.
-    async fn wait(&mut self) -> Result<(), Trouble> {
-        let most = self.fight.ttl * 20 + Duration::from_secs(30);
+    async fn wait(&mut self) -> Result<(), BoxError> {
+        let timeout = self.test.ttl * 20 + Duration::from_secs(30);
         for (pid, mut contender) in self.contenders.drain() {
-            let ended = tokio::time::timeout(most, contender.child.wait()).await;
+            let ended = tokio::time::timeout(timeout, contender.child.wait()).await;
             let status = ended.map_err(|_| format!("process {pid} did not exit"))??;
             if !status.success() {
                 return Err(format!("process {pid} failed: {status}").into());
@@ -347,14 +347,14 @@ impl Ring<'_> {
     }
 }
 
-fn in_u64(number: u128) -> u64 {
+fn saturating_u64(number: u128) -> u64 {
     u64::try_from(number).unwrap_or(u64::MAX)
 }
 
 /// Inspects the lock, with retries because requests can time out on a busy machine.
-async fn look(client: &Leasehold, name: &str) -> Result<Snapshot, Trouble> {
+async fn inspect(client: &Leasehold, name: &str) -> Result<Snapshot, BoxError> {
     let clock = client.clock();
-    let end = clock.now().after(PATIENCE);
+    let end = clock.now().after(INSPECT_TIMEOUT);
     loop {
         match client.inspect(name).await {
             Ok(snapshot) => return Ok(snapshot),
@@ -365,11 +365,11 @@ async fn look(client: &Leasehold, name: &str) -> Result<Snapshot, Trouble> {
 }
 
 /// Returns how many holders and waiters remain after the leases of dead processes should have expired.
-async fn orphans(client: &Leasehold, fight: &Fight) -> Result<usize, Trouble> {
+async fn orphans(client: &Leasehold, test: &ContentionTest) -> Result<usize, BoxError> {
     let clock = client.clock();
-    let end = clock.now().after(fight.ttl * 2 + LAPSED);
+    let end = clock.now().after(test.ttl * 2 + DEAD_WAITER_DELAY);
     loop {
-        let snapshot = look(client, &fight.name).await?;
+        let snapshot = inspect(client, &test.name).await?;
         let left = snapshot.holders.len() + snapshot.waiters.len();
         if left == 0 || clock.now() >= end {
             return Ok(left);
@@ -377,3 +377,7 @@ async fn orphans(client: &Leasehold, fight: &Fight) -> Result<usize, Trouble> {
         clock.sleep_until(clock.now().after(Duration::from_millis(20))).await;
     }
 }
+
+// Released names. They are not deprecated, because users build with `-D warnings`.
+#[doc(hidden)]
+pub use self::{ContentionResult as Fought, ContentionTest as Fight, run as fight};

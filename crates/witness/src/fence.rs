@@ -14,7 +14,7 @@ struct Sets {
     /// The highest token seen on a read or a write.
     highest: Option<Token>,
     fenced: Vec<u64>,
-    open: Vec<u64>,
+    unfenced: Vec<u64>,
     /// The writes that the fenced set acknowledged. `written` has those of the unfenced set.
     accepted: Vec<(Token, u64)>,
     written: Vec<u64>,
@@ -26,12 +26,12 @@ struct Sets {
 pub struct Read {
     /// `None` if the reader's token was stale.
     fenced: Option<Vec<u64>>,
-    open: Vec<u64>,
+    unfenced: Vec<u64>,
 }
 
 /// The totals of accepted, rejected and lost writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Books {
+pub struct WriteTotals {
     /// Writes that the fenced resource accepted.
     pub accepted: u64,
     /// Reads and writes that the fenced resource rejected.
@@ -61,18 +61,18 @@ impl Fence {
     /// Panics if `name` is out of range, as [`write`](Self::write) does.
     pub fn read(&self, name: usize, token: Token) -> Read {
         let sets = &mut self.sets()[name];
-        let fenced = sets.shows(token).then(|| sets.fenced.clone());
-        Read { fenced, open: sets.open.clone() }
+        let fenced = sets.accepts_token(token).then(|| sets.fenced.clone());
+        Read { fenced, unfenced: sets.unfenced.clone() }
     }
 
     /// Writes back what was read, with `new` added.
     pub fn write(&self, name: usize, token: Token, read: Read, new: u64) {
         let sets = &mut self.sets()[name];
-        let Read { fenced, mut open } = read;
-        open.push(new);
-        sets.open = open;
+        let Read { fenced, mut unfenced } = read;
+        unfenced.push(new);
+        sets.unfenced = unfenced;
         sets.written.push(new);
-        if let Some(mut fenced) = fenced.filter(|_| sets.shows(token)) {
+        if let Some(mut fenced) = fenced.filter(|_| sets.accepts_token(token)) {
             fenced.push(new);
             sets.fenced = fenced;
             sets.accepted.push((token, new));
@@ -81,23 +81,23 @@ impl Fence {
 
     /// Returns the current totals.
     #[must_use]
-    pub fn books(&self) -> Books {
-        let mut books = Books::default();
+    pub fn books(&self) -> WriteTotals {
+        let mut totals = WriteTotals::default();
         for sets in self.sets().iter() {
-            let Sets { highest: _, fenced, open, accepted, written, refused } = sets;
+            let Sets { highest: _, fenced, unfenced, accepted, written, refused } = sets;
             let missing = |of: &[u64], one: &u64| !of.contains(one);
-            books.accepted += accepted.len() as u64;
-            books.refused += refused;
-            books.lost += accepted.iter().filter(|(_, one)| missing(fenced, one)).count() as u64;
-            books.lost += accepted.windows(2).filter(|two| two[0].0 > two[1].0).count() as u64;
-            books.lost_open += written.iter().filter(|one| missing(open, one)).count() as u64;
+            totals.accepted += accepted.len() as u64;
+            totals.refused += refused;
+            totals.lost += accepted.iter().filter(|(_, one)| missing(fenced, one)).count() as u64;
+            totals.lost += accepted.windows(2).filter(|two| two[0].0 > two[1].0).count() as u64;
+            totals.lost_open += written.iter().filter(|one| missing(unfenced, one)).count() as u64;
         }
-        books
+        totals
     }
 }
 
 impl Sets {
-    fn shows(&mut self, token: Token) -> bool {
+    fn accepts_token(&mut self, token: Token) -> bool {
         let fresh = self.highest.is_none_or(|highest| token >= highest);
         if fresh {
             self.highest = Some(token);
@@ -117,32 +117,32 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_of_before_loses_nothing_where_tokens_are_checked() {
+    fn stale_holder_is_fenced_off() {
         let fence = Fence::new(1);
         let old = fence.read(0, token(1));
         let new = fence.read(0, token(2));
         fence.write(0, token(2), new, 20);
         fence.write(0, token(1), old, 10);
-        assert_eq!(fence.books(), Books { accepted: 1, refused: 1, lost: 0, lost_open: 1 });
+        assert_eq!(fence.books(), WriteTotals { accepted: 1, refused: 1, lost: 0, lost_open: 1 });
     }
 
     #[test]
-    fn two_holders_with_one_token_lose_a_write_and_it_is_seen() {
+    fn duplicate_token_loses_a_write() {
         let fence = Fence::new(1);
         let (one, two) = (fence.read(0, token(1)), fence.read(0, token(1)));
         fence.write(0, token(1), one, 10);
         fence.write(0, token(1), two, 20);
-        assert_eq!(fence.books(), Books { accepted: 2, refused: 0, lost: 1, lost_open: 1 });
+        assert_eq!(fence.books(), WriteTotals { accepted: 2, refused: 0, lost: 1, lost_open: 1 });
     }
 
     #[test]
-    fn one_after_the_other_nothing_is_lost() {
+    fn sequential_holders_lose_nothing() {
         let fence = Fence::new(2);
         for number in 1..=4 {
             let name = usize::try_from(number % 2).unwrap();
             let read = fence.read(name, token(number));
             fence.write(name, token(number), read, number);
         }
-        assert_eq!(fence.books(), Books { accepted: 4, refused: 0, lost: 0, lost_open: 0 });
+        assert_eq!(fence.books(), WriteTotals { accepted: 4, refused: 0, lost: 0, lost_open: 0 });
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_core::BootTime;
-use leasehold_history::{FaultKind, Happened, Record};
+use leasehold_history::{FaultKind, EventKind, Record};
 
 /// Returns the sorted times from just before a release to just after the next process is granted the lease.
 /// Consecutive leases in one process are skipped, because they do not measure a cross-process wake-up.
@@ -15,8 +15,8 @@ pub fn handovers(history: &[Record]) -> Vec<Duration> {
     let mut times = Vec::new();
     for record in history {
         match record.what {
-            Happened::ReleaseCalled => released = Some(record),
-            Happened::Granted { .. } => {
+            EventKind::ReleaseCalled => released = Some(record),
+            EventKind::Granted { .. } => {
                 if let Some(before) = released.take().filter(|before| before.process != record.process) {
                     times.push(record.at.since(before.at));
                 }
@@ -31,19 +31,19 @@ pub fn handovers(history: &[Record]) -> Vec<Duration> {
 /// Returns the sorted times from the kill of a holder to the next grant. Skips a kill if another fault came
 /// before that grant, because the fault adds its own delay.
 #[must_use]
-pub fn after_deaths(history: &[Record]) -> Vec<Duration> {
+pub fn takeovers(history: &[Record]) -> Vec<Duration> {
     let mut history: Vec<&Record> = history.iter().collect();
     history.sort_by_key(|record| record.at);
     let (mut holder, mut death): (Option<u32>, Option<BootTime>) = (None, None);
     let mut times = Vec::new();
     for record in history {
         match &record.what {
-            Happened::Granted { .. } => {
+            EventKind::Granted { .. } => {
                 times.extend(death.take().map(|death| record.at.since(death)));
                 holder = Some(record.process);
             }
-            Happened::ReleaseCalled | Happened::Lost if holder == Some(record.process) => holder = None,
-            Happened::Fault(kind) => {
+            EventKind::ReleaseCalled | EventKind::Lost if holder == Some(record.process) => holder = None,
+            EventKind::Fault(kind) => {
                 let killed = *kind == FaultKind::Killed && holder == Some(record.process);
                 death = killed.then_some(record.at);
             }
@@ -54,14 +54,18 @@ pub fn after_deaths(history: &[Record]) -> Vec<Duration> {
     times
 }
 
-/// Returns the quantile `share` of a sorted slice, or zero if it is empty.
+/// Returns the quantile `fraction` of a sorted slice, or zero if it is empty.
 #[must_use]
-pub fn quantile(sorted: &[Duration], share: f64) -> Duration {
+pub fn quantile(sorted: &[Duration], fraction: f64) -> Duration {
     let last = sorted.len().saturating_sub(1);
     // The result is a small non-negative index, so the casts lose nothing that matters.
-    let index = (last as f64 * share).round() as usize;
+    let index = (last as f64 * fraction).round() as usize;
     sorted.get(index).copied().unwrap_or_default()
 }
+
+// Released names. They are not deprecated, because users build with `-D warnings`.
+#[doc(hidden)]
+pub use self::{takeovers as after_deaths};
 
 #[cfg(test)]
 mod tests {
@@ -70,19 +74,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_changes_of_process_count() {
+    fn handovers_count_only_between_processes() {
         let record = |at, process, what| Record { at: BootTime::from_nanos(at), process, claim: 1, what };
-        let granted = |token| Happened::Granted {
+        let granted = |token| EventKind::Granted {
             token: Token::new(token).unwrap(),
             valid_until: BootTime::from_nanos(u64::MAX),
         };
         let history = [
             record(1, 1, granted(1)),
-            record(10, 1, Happened::ReleaseCalled),
+            record(10, 1, EventKind::ReleaseCalled),
             record(15, 2, granted(2)),
-            record(20, 2, Happened::ReleaseCalled),
+            record(20, 2, EventKind::ReleaseCalled),
             record(21, 2, granted(3)),
-            record(30, 2, Happened::ReleaseCalled),
+            record(30, 2, EventKind::ReleaseCalled),
             record(50, 1, granted(4)),
         ];
         let times = handovers(&history);
@@ -92,25 +96,25 @@ mod tests {
     }
 
     #[test]
-    fn only_the_death_of_a_holder_counts_and_only_where_nobody_else_dies() {
+    fn takeovers_count_only_isolated_holder_deaths() {
         let record = |at, process, what| Record { at: BootTime::from_nanos(at), process, claim: 1, what };
-        let granted = |token| Happened::Granted {
+        let granted = |token| EventKind::Granted {
             token: Token::new(token).unwrap(),
             valid_until: BootTime::from_nanos(u64::MAX),
         };
-        let killed = Happened::Fault(FaultKind::Killed);
+        let killed = EventKind::Fault(FaultKind::Killed);
         let history = [
             record(1, 1, granted(1)),
             record(10, 1, killed.clone()),
             record(40, 2, granted(2)),
             record(50, 3, killed.clone()),
-            record(60, 2, Happened::ReleaseCalled),
+            record(60, 2, EventKind::ReleaseCalled),
             record(70, 2, killed.clone()),
             record(80, 4, granted(3)),
             record(90, 4, killed.clone()),
             record(95, 5, killed),
             record(99, 6, granted(4)),
         ];
-        assert_eq!(after_deaths(&history), [Duration::from_nanos(30)]);
+        assert_eq!(takeovers(&history), [Duration::from_nanos(30)]);
     }
 }

@@ -1,7 +1,7 @@
 //! Contention workloads that record their histories, for testing a store's guarantees.
 //!
-//! [`Fighter`]s are clients within one process, for chaos tests and simulations. In a
-//! [`fight`](contention::fight), each contender is a separate process that can be killed or frozen.
+//! [`Worker`]s are clients within one process, for chaos tests and simulations. In a
+//! [contention test](contention::run), each contender is a separate process that can be killed or frozen.
 #![forbid(unsafe_code)]
 
 pub mod contender;
@@ -11,9 +11,13 @@ pub mod latency;
 mod recorder;
 mod worker;
 
-pub use fence::{Books, Fence, Read};
-pub use recorder::Pen;
-pub use worker::{Fighter, Ground};
+pub use fence::{WriteTotals, Fence, Read};
+pub use recorder::MemoryRecorder;
+pub use worker::{Worker, Workload};
 
 /// A boxed error.
-pub type Trouble = Box<dyn std::error::Error + Send + Sync>;
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+// Released names. They are not deprecated, because users build with `-D warnings`.
+#[doc(hidden)]
+pub use self::{MemoryRecorder as Pen, Worker as Fighter, Workload as Ground, WriteTotals as Books, BoxError as Trouble, contention as fight, latency as handover};

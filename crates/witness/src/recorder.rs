@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use leasehold::{Clock, Event, Lease, LockMode, LockName, Observer, Token};
 use leasehold_core::{BootTime, QueuePolicy};
-use leasehold_history::{Happened, Record};
+use leasehold_history::{EventKind, Record};
 
 /// The history recorder of a client that acquires one lock at a time.
 #[derive(Debug)]
-pub struct Pen {
+pub struct MemoryRecorder {
     clock: Clock,
     pace: f64,
     process: u32,
@@ -26,13 +26,13 @@ struct Inner {
 }
 
 impl Inner {
-    fn write(&mut self, at: BootTime, process: u32, what: Happened) {
+    fn write(&mut self, at: BootTime, process: u32, what: EventKind) {
         let claim = self.claim;
         self.records.push(Record { at, process, claim, what });
     }
 }
 
-impl Pen {
+impl MemoryRecorder {
     /// Creates a recorder for `process` that uses the system clock.
     #[must_use]
     pub fn new(process: u32) -> Self {
@@ -63,13 +63,13 @@ impl Pen {
         inner.write(
             self.clock.now(),
             self.process,
-            Happened::Asked { name, attempt: 1, turn: QueuePolicy::Any, share },
+            EventKind::Asked { name, attempt: 1, turn: QueuePolicy::Any, share },
         );
     }
 
     /// Records that the acquire was abandoned.
     pub fn gives_up(&self) {
-        self.lock().write(self.clock.now(), self.process, Happened::GaveUp);
+        self.lock().write(self.clock.now(), self.process, EventKind::GaveUp);
     }
 
     /// Records a grant.
@@ -78,14 +78,14 @@ impl Pen {
         let at = self.clock.now();
         let (token, valid_until) = (lease.token(), self.until(at, lease.remaining()));
         inner.held = Some((token, valid_until));
-        inner.write(at, self.process, Happened::Granted { token, valid_until });
+        inner.write(at, self.process, EventKind::Granted { token, valid_until });
     }
 
     /// Records the loss of the lease, unless it is already recorded.
     pub fn loses(&self) {
         let mut inner = self.lock();
         if inner.held.take().is_some() {
-            inner.write(self.clock.now(), self.process, Happened::Lost);
+            inner.write(self.clock.now(), self.process, EventKind::Lost);
         }
     }
 
@@ -95,14 +95,14 @@ impl Pen {
         let mut inner = self.lock();
         let held = inner.held.take().is_some();
         if held {
-            inner.write(self.clock.now(), self.process, Happened::ReleaseCalled);
+            inner.write(self.clock.now(), self.process, EventKind::ReleaseCalled);
         }
         held
     }
 
     /// Records that the store acknowledged the release.
     pub fn given_back(&self) {
-        self.lock().write(self.clock.now(), self.process, Happened::Released);
+        self.lock().write(self.clock.now(), self.process, EventKind::Released);
     }
 
     /// Returns the time from `moment` to the first grant after it.
@@ -112,7 +112,7 @@ impl Pen {
         let later = inner.records.iter().rev().take_while(|record| record.at >= moment);
         let mut grants: Vec<BootTime> = Vec::new();
         for record in later {
-            if matches!(record.what, Happened::Granted { .. }) {
+            if matches!(record.what, EventKind::Granted { .. }) {
                 grants.push(record.at);
             }
         }
@@ -132,7 +132,7 @@ impl Pen {
     }
 }
 
-impl Observer for Pen {
+impl Observer for MemoryRecorder {
     fn on(&self, event: &Event) {
         let mut inner = self.lock();
         let now = self.clock.now();
@@ -144,11 +144,11 @@ impl Observer for Pen {
                 inner.held = Some((held, valid_until));
                 // If any time was left, the renewal was timely, however late this thread reports it.
                 let at = if left.is_zero() { now } else { now.min(until) };
-                inner.write(at, self.process, Happened::Renewed { valid_until });
+                inner.write(at, self.process, EventKind::Renewed { valid_until });
             }
             Event::Lost { token, .. } if *token == held => {
                 inner.held = None;
-                inner.write(now, self.process, Happened::Lost);
+                inner.write(now, self.process, EventKind::Lost);
             }
             Event::Endangered { .. } => inner.endangered += 1,
             _ => {}

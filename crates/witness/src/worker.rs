@@ -9,11 +9,11 @@ use leasehold::{Error, Lease, Leasehold, LockName};
 use leasehold_history::Check;
 use tokio::sync::watch;
 
-use crate::{Fence, Pen};
+use crate::{Fence, MemoryRecorder};
 
 /// The state that all contenders share.
 #[derive(Debug)]
-pub struct Ground {
+pub struct Workload {
     /// The lock names.
     pub names: Vec<&'static str>,
     /// The number of clients that each hold one lock for long periods, so that every fault hits a holder that
@@ -27,7 +27,7 @@ pub struct Ground {
     pub stop: watch::Sender<bool>,
 }
 
-impl Ground {
+impl Workload {
     /// Creates the shared state. The first `keepers` clients each hold one of `names`, and the others mostly
     /// compete for the rest.
     #[must_use]
@@ -36,7 +36,7 @@ impl Ground {
         Arc::new(Self { names: names.to_vec(), keepers, ttl, fence, stop: watch::Sender::new(false) })
     }
 
-    fn goes_on(&self) -> bool {
+    fn is_running(&self) -> bool {
         !*self.stop.borrow()
     }
 
@@ -49,20 +49,20 @@ impl Ground {
 
 /// One contending client.
 #[derive(Debug)]
-pub struct Fighter {
+pub struct Worker {
     number: usize,
-    ground: Arc<Ground>,
+    workload: Arc<Workload>,
     seed: u64,
     brief: AtomicBool,
     /// Its history recorder, which must observe the client passed to [`fight`](Self::fight).
-    pub pen: Arc<Pen>,
+    pub pen: Arc<MemoryRecorder>,
 }
 
-impl Fighter {
+impl Worker {
     /// Creates the contender with the given zero-based number.
     #[must_use]
-    pub fn new(number: usize, ground: Arc<Ground>, seed: u64, pen: Pen) -> Arc<Self> {
-        Arc::new(Self { number, ground, seed, brief: AtomicBool::new(false), pen: Arc::new(pen) })
+    pub fn new(number: usize, workload: Arc<Workload>, seed: u64, recorder: MemoryRecorder) -> Arc<Self> {
+        Arc::new(Self { number, workload, seed, brief: AtomicBool::new(false), pen: Arc::new(recorder) })
     }
 
     /// Keeps every later hold short. Behind long holds, a client that times out and queues again can be unlucky for
@@ -71,27 +71,27 @@ impl Fighter {
         self.brief.store(true, Ordering::Relaxed);
     }
 
-    async fn tenure(&self, name: usize, lease: Lease, dice: &mut fastrand::Rng, new: u64) -> Check {
+    async fn hold(&self, name: usize, lease: Lease, rng: &mut fastrand::Rng, new: u64) -> Check {
         self.pen.got(&lease);
-        let read = self.ground.fence.read(name, lease.token());
+        let read = self.workload.fence.read(name, lease.token());
         // Occasionally hold long enough for another holder to overlap, or to need a renewal.
-        let hold = match dice.u8(..20) {
-            _ if self.brief.load(Ordering::Relaxed) => self.ground.ttl / 100,
-            _ if self.number < self.ground.keepers => self.ground.ttl.mul_f64(1.0 + 1.5 * dice.f64()),
-            0 => self.ground.ttl.mul_f64(0.5 + 1.5 * dice.f64()),
-            1 | 2 => self.ground.ttl.mul_f64(0.1 + 0.3 * dice.f64()),
-            _ => (self.ground.ttl / 100).mul_f64(dice.f64()),
+        let hold = match rng.u8(..20) {
+            _ if self.brief.load(Ordering::Relaxed) => self.workload.ttl / 100,
+            _ if self.number < self.workload.keepers => self.workload.ttl.mul_f64(1.0 + 1.5 * rng.f64()),
+            0 => self.workload.ttl.mul_f64(0.5 + 1.5 * rng.f64()),
+            1 | 2 => self.workload.ttl.mul_f64(0.1 + 0.3 * rng.f64()),
+            _ => (self.workload.ttl / 100).mul_f64(rng.f64()),
         };
         tokio::select! {
             () = tokio::time::sleep(hold) => {}
             _ = lease.lost() => {}
-            () = self.ground.stopped() => {}
+            () = self.workload.stopped() => {}
         }
         let Ok(token) = lease.check() else {
             self.pen.loses();
             return Ok(());
         };
-        self.ground.fence.write(name, token, read, new);
+        self.workload.fence.write(name, token, read, new);
         if !self.pen.gives_back() {
             return Ok(());
         }
@@ -110,23 +110,23 @@ impl Fighter {
     ///
     /// Returns any error that a store fault does not explain.
     pub async fn fight(&self, client: &Leasehold) -> Check {
-        let Self { number, ground, seed, pen, .. } = self;
-        let Ground { names, keepers, ttl, .. } = &**ground;
-        let mut dice = fastrand::Rng::with_seed(*seed);
+        let Self { number, workload, seed, pen: recorder, .. } = self;
+        let Workload { names, keepers, ttl, .. } = &**workload;
+        let mut rng = fastrand::Rng::with_seed(*seed);
         let mut written = 0_u64;
-        while ground.goes_on() {
+        while workload.is_running() {
             // Mostly pick a lock that has no long-term holder, or all clients would be waiting for those.
-            let name = match dice.u8(..6) {
+            let name = match rng.u8(..6) {
                 _ if number < keepers => *number,
-                0 if *keepers > 0 => dice.usize(..keepers),
-                _ => dice.usize(keepers..&names.len()),
+                0 if *keepers > 0 => rng.usize(..keepers),
+                _ => rng.usize(keepers..&names.len()),
             };
             let lock = client.lock(names[name]).ttl(*ttl);
-            pen.asks(&LockName::parse(names[name])?);
+            recorder.asks(&LockName::parse(names[name])?);
             let acquired = tokio::select! {
                 acquired = lock.acquire_within(*ttl * 2) => acquired,
-                () = ground.stopped() => {
-                    pen.gives_up();
+                () = workload.stopped() => {
+                    recorder.gives_up();
                     break;
                 }
             };
@@ -134,16 +134,16 @@ impl Fighter {
                 Ok(lease) => {
                     written += 1;
                     let new = written * 1000 + *number as u64;
-                    self.tenure(name, lease, &mut dice, new).await?;
+                    self.hold(name, lease, &mut rng, new).await?;
                 }
                 // Back off before retrying, as a real program would.
                 Err(Error::TimedOut { .. } | Error::Busy(_) | Error::Store(_) | Error::Lost(_)) => {
-                    pen.gives_up();
+                    recorder.gives_up();
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
                 Err(error) => return Err(error.into()),
             }
-            tokio::time::sleep(Duration::from_micros(dice.u64(..2000))).await;
+            tokio::time::sleep(Duration::from_micros(rng.u64(..2000))).await;
         }
         Ok(())
     }

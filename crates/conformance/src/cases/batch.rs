@@ -4,57 +4,57 @@ use leasehold_core::{Claim, ClaimStatus, Code, LockMode, LockName, Op, State};
 
 use super::cancellation::{at_every_poll, chaos, unknown};
 use super::waits::wakes;
-use crate::chaos::Mishap;
-use crate::context::{Bench, name};
+use crate::chaos::InjectedFault;
+use crate::context::{Context, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
-    c16_all_are_granted_in_one_step [Together],
-    c16_one_that_is_taken_leaves_nothing_of_the_others [Together],
-    c16_whoever_waits_keeps_no_place_in_the_other_lines [Together, Line],
-    c16_a_place_that_stood_before_is_left_alone [Together, Line],
-    c16_nobody_who_waits_is_passed [Together, Line],
-    c16_a_shut_name_is_in_the_way [Together, Closing],
-    c16_a_spent_id_is_in_the_way [Together],
-    c16_asked_again_it_repeats_the_grants [Together],
-    c16_two_claims_of_one_name_are_refused [Together],
-    c16_a_late_one_ends_the_step [Together],
-    c16_another_number_of_permits_ends_the_step [Together, Shares],
-    c16_the_wait_for_what_was_in_the_way_ends [Together],
-    c16_who_waits_for_one_of_them_is_woken [Together, Line],
-    c16_readers_of_several_names_hold_together [Together, Shares],
-    c16_two_in_opposite_order_never_hold_half_of_it [Together],
-    c16_sixty_four_names_are_one_step [Together],
-    c16_no_claim_at_all_is_granted [Together],
-    c16_dropped_at_any_poll_it_is_released_by_its_ids [Together],
-    c16_a_lost_reply_is_cured_by_asking_again [Together],
+    c16_all_are_granted_in_one_step [Batch],
+    c16_one_that_is_taken_leaves_nothing_of_the_others [Batch],
+    c16_whoever_waits_keeps_no_place_in_the_other_lines [Batch, Queue],
+    c16_a_place_that_stood_before_is_left_alone [Batch, Queue],
+    c16_nobody_who_waits_is_passed [Batch, Queue],
+    c16_a_shut_name_is_in_the_way [Batch, Cooldown],
+    c16_a_spent_id_is_in_the_way [Batch],
+    c16_asked_again_it_repeats_the_grants [Batch],
+    c16_two_claims_of_one_name_are_refused [Batch],
+    c16_a_late_one_ends_the_step [Batch],
+    c16_another_number_of_permits_ends_the_step [Batch, LockModes],
+    c16_the_wait_for_what_was_in_the_way_ends [Batch],
+    c16_who_waits_for_one_of_them_is_woken [Batch, Queue],
+    c16_readers_of_several_names_hold_together [Batch, LockModes],
+    c16_two_in_opposite_order_never_hold_half_of_it [Batch],
+    c16_sixty_four_names_are_one_step [Batch],
+    c16_no_claim_at_all_is_granted [Batch],
+    c16_dropped_at_any_poll_it_is_released_by_its_ids [Batch],
+    c16_a_lost_reply_is_cured_by_asking_again [Batch],
 }
 
 /// Returns a non-waiting claim for each name.
-fn step(bench: &Bench, names: &[&str]) -> Check<Vec<Claim>> {
-    names.iter().map(|text| Ok(bench.attempt(&name(text)?))).collect()
+fn batch(ctx: &Context, names: &[&str]) -> Check<Vec<Claim>> {
+    names.iter().map(|text| Ok(ctx.attempt(&name(text)?))).collect()
 }
 
-async fn deserted(bench: &Bench, claims: &[Claim]) -> Check {
+async fn expect_all_free(ctx: &Context, claims: &[Claim]) -> Check {
     for claim in claims {
-        bench.two.is_deserted(&claim.name).await?;
+        ctx.two.is_free(&claim.name).await?;
     }
     Ok(())
 }
 
-async fn give_back(bench: &Bench, claims: &[Claim]) -> Check {
+async fn release_all(ctx: &Context, claims: &[Claim]) -> Check {
     for claim in claims {
-        bench.one.give_back(claim).await?;
+        ctx.one.release_held(claim).await?;
     }
     Ok(())
 }
 
-async fn c16_all_are_granted_in_one_step(bench: &Bench) -> Check {
-    let claims = step(bench, &["c", "a", "b"])?;
-    let before = bench.one.granted(&bench.attempt(&name("other")?)).await?;
-    let grants = bench.one.all(&claims).await?;
+async fn c16_all_are_granted_in_one_step(ctx: &Context) -> Check {
+    let claims = batch(ctx, &["c", "a", "b"])?;
+    let before = ctx.one.granted(&ctx.attempt(&name("other")?)).await?;
+    let grants = ctx.one.all(&claims).await?;
     for (claim, grant) in claims.iter().zip(&grants) {
-        let holders = bench.two.inspect(&claim.name).await?.holders;
+        let holders = ctx.two.inspect(&claim.name).await?.holders;
         let shown: Vec<_> = holders.iter().map(|entry| (entry.id, entry.token)).collect();
         ensure!(
             shown == [(claim.id, Some(grant.token))],
@@ -62,217 +62,217 @@ async fn c16_all_are_granted_in_one_step(bench: &Bench) -> Check {
             claim.name
         );
         ensure!(grant.ttl == claim.ttl, "for the full ttl: {grant:?} after {before:?}");
-        bench.two.waits(&bench.attempt(&claim.name)).await?;
-        bench.one.kept(claim, grant.token).await?;
+        ctx.two.waits(&ctx.attempt(&claim.name)).await?;
+        ctx.one.renewed(claim, grant.token).await?;
     }
-    give_back(bench, &claims).await?;
-    let again = bench.two.all(&step(bench, &["a", "b", "c"])?).await?;
+    release_all(ctx, &claims).await?;
+    let again = ctx.two.all(&batch(ctx, &["a", "b", "c"])?).await?;
     ensure!(again[1].token > grants[2].token, "tokens rise here too: {again:?} after {grants:?}");
     Ok(())
 }
 
 /// Checks that the batch is blocked by the claim at index `at` and leaves no entry behind.
-async fn stopped_by(bench: &Bench, claims: &[Claim], at: usize) -> Check<ClaimStatus> {
-    let (index, standing) = bench.one.none(claims).await?;
-    ensure!(index == at, "number {index} is told to be in the way, not {at}: {standing:?}");
+async fn expect_blocked_at(ctx: &Context, claims: &[Claim], at: usize) -> Check<ClaimStatus> {
+    let (index, status) = ctx.one.none(claims).await?;
+    ensure!(index == at, "number {index} is told to be in the way, not {at}: {status:?}");
     for (other, claim) in claims.iter().enumerate() {
-        let seen = bench.two.inspect(&claim.name).await?;
+        let seen = ctx.two.inspect(&claim.name).await?;
         let ids: Vec<_> = seen.holders.iter().chain(&seen.waiters).map(|entry| entry.id).collect();
         ensure!(!ids.contains(&claim.id), "number {other} was left behind: {seen:?}");
     }
-    Ok(standing)
+    Ok(status)
 }
 
-async fn c16_one_that_is_taken_leaves_nothing_of_the_others(bench: &Bench) -> Check {
+async fn c16_one_that_is_taken_leaves_nothing_of_the_others(ctx: &Context) -> Check {
     for taken in 0..3 {
         let names = ["a", "b", "c"].map(|text| format!("{text}:{taken}"));
-        let claims = step(bench, &names.each_ref().map(String::as_str))?;
-        let holder = bench.attempt(&claims[taken].name);
-        bench.two.granted(&holder).await?;
-        let standing = stopped_by(bench, &claims, taken).await?;
-        ensure!(matches!(standing.state, State::Waiting { .. }), "it is taken: {standing:?}");
-        bench.two.give_back(&holder).await?;
-        deserted(bench, &claims).await?;
+        let claims = batch(ctx, &names.each_ref().map(String::as_str))?;
+        let holder = ctx.attempt(&claims[taken].name);
+        ctx.two.granted(&holder).await?;
+        let status = expect_blocked_at(ctx, &claims, taken).await?;
+        ensure!(matches!(status.state, State::Waiting { .. }), "it is taken: {status:?}");
+        ctx.two.release_held(&holder).await?;
+        expect_all_free(ctx, &claims).await?;
         // Reuse the ids. None was granted, so none is spent.
-        bench.one.all(&claims).await?;
-        give_back(bench, &claims).await?;
+        ctx.one.all(&claims).await?;
+        release_all(ctx, &claims).await?;
     }
     Ok(())
 }
 
 /// Keeping an entry in one queue while waiting for another lock would leave part of the batch behind.
-async fn c16_whoever_waits_keeps_no_place_in_the_other_lines(bench: &Bench) -> Check {
+async fn c16_whoever_waits_keeps_no_place_in_the_other_lines(ctx: &Context) -> Check {
     let names = [name("a")?, name("b")?];
-    let claims = [bench.fifo(&names[0]), bench.claim(&names[1])];
-    let holder = bench.attempt(&names[1]);
-    bench.two.granted(&holder).await?;
-    stopped_by(bench, &claims, 1).await?;
-    ensure!(bench.two.inspect(&names[1]).await?.waiters.is_empty(), "nor in the line of what was taken");
+    let claims = [ctx.fifo(&names[0]), ctx.claim(&names[1])];
+    let holder = ctx.attempt(&names[1]);
+    ctx.two.granted(&holder).await?;
+    expect_blocked_at(ctx, &claims, 1).await?;
+    ensure!(ctx.two.inspect(&names[1]).await?.waiters.is_empty(), "nor in the line of what was taken");
     Ok(())
 }
 
-async fn c16_a_place_that_stood_before_is_left_alone(bench: &Bench) -> Check {
-    let claims = [bench.fifo(&name("a")?), bench.fifo(&name("b")?)];
-    let holder = bench.attempt(&claims[1].name);
-    bench.two.granted(&holder).await?;
-    bench.one.waits(&claims[1]).await?;
-    let (index, _) = bench.one.none(&claims).await?;
+async fn c16_a_place_that_stood_before_is_left_alone(ctx: &Context) -> Check {
+    let claims = [ctx.fifo(&name("a")?), ctx.fifo(&name("b")?)];
+    let holder = ctx.attempt(&claims[1].name);
+    ctx.two.granted(&holder).await?;
+    ctx.one.waits(&claims[1]).await?;
+    let (index, _) = ctx.one.none(&claims).await?;
     ensure!(index == 1, "the taken one is in the way, not {index}");
-    bench.two.is_deserted(&claims[0].name).await?;
-    let waiters = bench.two.inspect(&claims[1].name).await?.waiters;
+    ctx.two.is_free(&claims[0].name).await?;
+    let waiters = ctx.two.inspect(&claims[1].name).await?.waiters;
     ensure!(waiters.len() == 1 && waiters[0].id == claims[1].id, "it waits as before: {waiters:?}");
-    bench.two.give_back(&holder).await?;
-    bench.one.all(&claims).await.map(drop)
+    ctx.two.release_held(&holder).await?;
+    ctx.one.all(&claims).await.map(drop)
 }
 
-async fn c16_nobody_who_waits_is_passed(bench: &Bench) -> Check {
-    let claims = step(bench, &["a", "b"])?;
-    let (holder, waiter) = (bench.claim(&claims[1].name), bench.fifo(&claims[1].name));
-    bench.one.granted(&holder).await?;
-    bench.two.waits(&waiter).await?;
-    bench.one.give_back(&holder).await?;
-    stopped_by(bench, &claims, 1).await?;
-    bench.two.granted(&waiter).await?;
-    bench.two.give_back(&waiter).await?;
-    bench.one.all(&claims).await.map(drop)
+async fn c16_nobody_who_waits_is_passed(ctx: &Context) -> Check {
+    let claims = batch(ctx, &["a", "b"])?;
+    let (holder, waiter) = (ctx.claim(&claims[1].name), ctx.fifo(&claims[1].name));
+    ctx.one.granted(&holder).await?;
+    ctx.two.waits(&waiter).await?;
+    ctx.one.release_held(&holder).await?;
+    expect_blocked_at(ctx, &claims, 1).await?;
+    ctx.two.granted(&waiter).await?;
+    ctx.two.release_held(&waiter).await?;
+    ctx.one.all(&claims).await.map(drop)
 }
 
-async fn c16_a_shut_name_is_in_the_way(bench: &Bench) -> Check {
-    let claims = step(bench, &["a", "b"])?;
-    let closes = bench.claim(&claims[1].name);
-    bench.two.granted(&closes).await?;
-    bench.two.give_back_shut(&closes, bench.long(), "shut").await?;
-    let standing = stopped_by(bench, &claims, 1).await?;
-    ensure!(matches!(standing.state, State::Closed(_)), "it is shut: {standing:?}");
+async fn c16_a_shut_name_is_in_the_way(ctx: &Context) -> Check {
+    let claims = batch(ctx, &["a", "b"])?;
+    let closes = ctx.claim(&claims[1].name);
+    ctx.two.granted(&closes).await?;
+    ctx.two.release_with_cooldown(&closes, ctx.long(), "shut").await?;
+    let status = expect_blocked_at(ctx, &claims, 1).await?;
+    ensure!(matches!(status.state, State::Closed(_)), "it is shut: {status:?}");
     Ok(())
 }
 
-async fn c16_a_spent_id_is_in_the_way(bench: &Bench) -> Check {
-    let claims = step(bench, &["a", "b"])?;
-    bench.two.end(&claims[1]).await?;
-    let standing = stopped_by(bench, &claims, 1).await?;
-    ensure!(standing.state == State::Spent, "it ended before: {standing:?}");
+async fn c16_a_spent_id_is_in_the_way(ctx: &Context) -> Check {
+    let claims = batch(ctx, &["a", "b"])?;
+    ctx.two.end(&claims[1]).await?;
+    let status = expect_blocked_at(ctx, &claims, 1).await?;
+    ensure!(status.state == State::Spent, "it ended before: {status:?}");
     // Repeating a batch does not restore a claim of it that was released.
-    let claims = step(bench, &["c", "d"])?;
-    bench.one.all(&claims).await?;
-    bench.one.give_back(&claims[0]).await?;
-    let (index, standing) = bench.one.none(&claims).await?;
-    ensure!((index, &standing.state) == (0, &State::Spent), "it was given back: {index}, {standing:?}");
-    bench.one.give_back(&claims[1]).await
+    let claims = batch(ctx, &["c", "d"])?;
+    ctx.one.all(&claims).await?;
+    ctx.one.release_held(&claims[0]).await?;
+    let (index, status) = ctx.one.none(&claims).await?;
+    ensure!((index, &status.state) == (0, &State::Spent), "it was given back: {index}, {status:?}");
+    ctx.one.release_held(&claims[1]).await
 }
 
-async fn c16_asked_again_it_repeats_the_grants(bench: &Bench) -> Check {
-    let claims = step(bench, &["a", "b"])?;
-    let first = bench.one.all(&claims).await?;
-    bench.pass(std::time::Duration::from_millis(20)).await;
-    for client in [&bench.one, &bench.two] {
+async fn c16_asked_again_it_repeats_the_grants(ctx: &Context) -> Check {
+    let claims = batch(ctx, &["a", "b"])?;
+    let first = ctx.one.all(&claims).await?;
+    ctx.advance(std::time::Duration::from_millis(20)).await;
+    for client in [&ctx.one, &ctx.two] {
         let again = client.all(&claims).await?;
         for (again, first) in again.iter().zip(&first) {
             ensure!(again.token == first.token, "another token: {again:?} after {first:?}");
             ensure!(again.ttl < first.ttl, "a repeat prolongs nothing: {again:?} after {first:?}");
         }
     }
-    give_back(bench, &claims).await
+    release_all(ctx, &claims).await
 }
 
-async fn c16_two_claims_of_one_name_are_refused(bench: &Bench) -> Check {
+async fn c16_two_claims_of_one_name_are_refused(ctx: &Context) -> Check {
     let mut names = vec!["a", "b", "a"];
     for _ in 0..2 {
-        let mut claims = step(bench, &names)?;
-        if bench.offer.capabilities.shares == leasehold_core::LockModeSupport::Any {
+        let mut claims = batch(ctx, &names)?;
+        if ctx.features.capabilities.shares == leasehold_core::LockModeSupport::Any {
             // Rejected even if the two modes are compatible, because a duplicate name is a caller's mistake.
             claims.iter_mut().for_each(|claim| claim.share = LockMode::SHARED);
         }
-        let Err(error) = bench.one.claim_all(&claims).await else {
+        let Err(error) = ctx.one.claim_all(&claims).await else {
             return Err(Failure::new("a name was claimed twice in one step"));
         };
         ensure!(!error.outcome_unknown() && !error.is_retryable(), "it is wrong for good: {error}");
         ensure!(error.to_string().contains("a:") && error.help().is_some(), "it says which: {error}");
-        deserted(bench, &claims).await?;
+        expect_all_free(ctx, &claims).await?;
         names.reverse();
         names.push("c");
     }
     Ok(())
 }
 
-async fn c16_a_late_one_ends_the_step(bench: &Bench) -> Check {
-    let mut claims = step(bench, &["a", "b", "c"])?;
-    claims[1].not_after = bench.one.inspect(&claims[0].name).await?.server_time;
+async fn c16_a_late_one_ends_the_step(ctx: &Context) -> Check {
+    let mut claims = batch(ctx, &["a", "b", "c"])?;
+    claims[1].not_after = ctx.one.inspect(&claims[0].name).await?.server_time;
     if claims[1].not_after.is_none() {
         // A store that does not report its time is never sent a deadline.
         return Ok(());
     }
-    bench.pass(std::time::Duration::from_millis(50)).await;
-    let Err(error) = bench.one.claim_all(&claims).await else {
+    ctx.advance(std::time::Duration::from_millis(50)).await;
+    let Err(error) = ctx.one.claim_all(&claims).await else {
         return Err(Failure::new("a claim was executed after its time"));
     };
     ensure!(!error.outcome_unknown(), "it is known not to have been executed: {error}");
-    deserted(bench, &claims).await
+    expect_all_free(ctx, &claims).await
 }
 
-async fn c16_another_number_of_permits_ends_the_step(bench: &Bench) -> Check {
-    let mut claims = step(bench, &["a", "b"])?;
+async fn c16_another_number_of_permits_ends_the_step(ctx: &Context) -> Check {
+    let mut claims = batch(ctx, &["a", "b"])?;
     claims[1].share = LockMode::permits(1, 5)?;
-    let three = Claim { share: LockMode::permits(1, 3)?, ..bench.attempt(&claims[1].name) };
-    bench.two.granted(&three).await?;
-    let Err(error) = bench.one.claim_all(&claims).await else {
+    let three = Claim { share: LockMode::permits(1, 3)?, ..ctx.attempt(&claims[1].name) };
+    ctx.two.granted(&three).await?;
+    let Err(error) = ctx.one.claim_all(&claims).await else {
         return Err(Failure::new("permits of 3 and of 5 on one name went together"));
     };
     ensure!(error.code() == Code::DISAGREES, "{error}");
-    bench.two.is_deserted(&claims[0].name).await.map(drop)
+    ctx.two.is_free(&claims[0].name).await.map(drop)
 }
 
-async fn c16_the_wait_for_what_was_in_the_way_ends(bench: &Bench) -> Check {
-    let claims = step(bench, &["a", "b"])?;
-    let holder = bench.attempt(&claims[1].name);
-    bench.one.granted(&holder).await?;
-    let (_, standing) = bench.two.none(&claims).await?;
-    let frees = async { bench.one.give_back(&holder).await };
-    wakes(bench, &claims[1], &standing.cursor, frees).await?;
-    bench.two.all(&claims).await?;
+async fn c16_the_wait_for_what_was_in_the_way_ends(ctx: &Context) -> Check {
+    let claims = batch(ctx, &["a", "b"])?;
+    let holder = ctx.attempt(&claims[1].name);
+    ctx.one.granted(&holder).await?;
+    let (_, status) = ctx.two.none(&claims).await?;
+    let frees = async { ctx.one.release_held(&holder).await };
+    wakes(ctx, &claims[1], &status.cursor, frees).await?;
+    ctx.two.all(&claims).await?;
     // Also test a release that happens before the wait starts.
-    let more = step(bench, &["a", "b"])?;
-    let (index, standing) = bench.one.none(&more).await?;
+    let more = batch(ctx, &["a", "b"])?;
+    let (index, status) = ctx.one.none(&more).await?;
     for claim in &claims {
-        bench.two.give_back(claim).await?;
+        ctx.two.release_held(claim).await?;
     }
-    let wait = bench.one.changed(&more[index].name, &standing.cursor);
-    bench.soon("a wait on what had changed before", wait).await??;
-    bench.one.all(&more).await.map(drop)
+    let wait = ctx.one.changed(&more[index].name, &status.cursor);
+    ctx.soon("a wait on what had changed before", wait).await??;
+    ctx.one.all(&more).await.map(drop)
 }
 
-async fn c16_who_waits_for_one_of_them_is_woken(bench: &Bench) -> Check {
-    let claims = step(bench, &["a", "b"])?;
-    bench.one.all(&claims).await?;
+async fn c16_who_waits_for_one_of_them_is_woken(ctx: &Context) -> Check {
+    let claims = batch(ctx, &["a", "b"])?;
+    ctx.one.all(&claims).await?;
     for claim in &claims {
-        let waiter = bench.fifo(&claim.name);
-        let cursor = bench.two.waits(&waiter).await?;
-        wakes(bench, &waiter, &cursor, async { bench.one.give_back(claim).await }).await?;
-        bench.two.granted(&waiter).await?;
+        let waiter = ctx.fifo(&claim.name);
+        let cursor = ctx.two.waits(&waiter).await?;
+        wakes(ctx, &waiter, &cursor, async { ctx.one.release_held(claim).await }).await?;
+        ctx.two.granted(&waiter).await?;
     }
     Ok(())
 }
 
-async fn c16_readers_of_several_names_hold_together(bench: &Bench) -> Check {
+async fn c16_readers_of_several_names_hold_together(ctx: &Context) -> Check {
     let readers = || -> Check<Vec<Claim>> {
-        let claims = step(bench, &["a", "b"])?.into_iter();
+        let claims = batch(ctx, &["a", "b"])?.into_iter();
         Ok(claims.map(|claim| Claim { share: LockMode::SHARED, ..claim }).collect())
     };
-    let (first, second, writers) = (readers()?, readers()?, step(bench, &["b", "a"])?);
-    bench.one.all(&first).await?;
-    bench.two.all(&second).await?;
-    stopped_by(bench, &writers, 0).await?;
-    give_back(bench, &first).await?;
-    give_back(bench, &second).await?;
-    bench.one.all(&writers).await.map(drop)
+    let (first, second, writers) = (readers()?, readers()?, batch(ctx, &["b", "a"])?);
+    ctx.one.all(&first).await?;
+    ctx.two.all(&second).await?;
+    expect_blocked_at(ctx, &writers, 0).await?;
+    release_all(ctx, &first).await?;
+    release_all(ctx, &second).await?;
+    ctx.one.all(&writers).await.map(drop)
 }
 
 /// If locks were taken one at a time, each batch would sometimes get one, and both would have to back out.
-async fn c16_two_in_opposite_order_never_hold_half_of_it(bench: &Bench) -> Check {
+async fn c16_two_in_opposite_order_never_hold_half_of_it(ctx: &Context) -> Check {
     for round in 0..50 * crate::seed::scale() {
-        let (first, second) = (step(bench, &["a", "m", "b"])?, step(bench, &["b", "m", "a"])?);
-        let (one, two) = tokio::join!(bench.one.claim_all(&first), bench.two.claim_all(&second));
-        let all = |answer| matches!(answer, leasehold_core::BatchResult::All(_));
+        let (first, second) = (batch(ctx, &["a", "m", "b"])?, batch(ctx, &["b", "m", "a"])?);
+        let (one, two) = tokio::join!(ctx.one.claim_all(&first), ctx.two.claim_all(&second));
+        let all = |response| matches!(response, leasehold_core::BatchResult::All(_));
         let (winner, loser) = match (all(one?), all(two?)) {
             (true, false) => (first, second),
             (false, true) => (second, first),
@@ -281,63 +281,63 @@ async fn c16_two_in_opposite_order_never_hold_half_of_it(bench: &Bench) -> Check
             }
         };
         for (claim, lost) in winner.iter().zip(loser.iter().rev()) {
-            let seen = bench.one.inspect(&claim.name).await?;
+            let seen = ctx.one.inspect(&claim.name).await?;
             let ids: Vec<_> = seen.holders.iter().chain(&seen.waiters).map(|entry| entry.id).collect();
             ensure!(ids == [claim.id], "{:?} holds, {:?} left nothing: {seen:?}", claim.id, lost.id);
         }
-        give_back(bench, &winner).await?;
+        release_all(ctx, &winner).await?;
     }
     Ok(())
 }
 
-async fn c16_sixty_four_names_are_one_step(bench: &Bench) -> Check {
-    let claims = (0..64).map(|n| Ok(bench.attempt(&name(&format!("n:{n:02}"))?)));
+async fn c16_sixty_four_names_are_one_step(ctx: &Context) -> Check {
+    let claims = (0..64).map(|n| Ok(ctx.attempt(&name(&format!("n:{n:02}"))?)));
     let claims: Vec<Claim> = claims.collect::<Check<_>>()?;
-    let holder = bench.attempt(&claims[63].name);
-    bench.two.granted(&holder).await?;
-    stopped_by(bench, &claims, 63).await?;
-    ensure!(bench.two.list("n:", None).await? == [holder.name.clone()], "nothing of it is listed");
-    bench.two.give_back(&holder).await?;
-    bench.one.all(&claims).await?;
+    let holder = ctx.attempt(&claims[63].name);
+    ctx.two.granted(&holder).await?;
+    expect_blocked_at(ctx, &claims, 63).await?;
+    ensure!(ctx.two.list("n:", None).await? == [holder.name.clone()], "nothing of it is listed");
+    ctx.two.release_held(&holder).await?;
+    ctx.one.all(&claims).await?;
     let names: Vec<LockName> = claims.iter().map(|claim| claim.name.clone()).collect();
-    ensure!(bench.two.list("n:", None).await? == names, "all of them are listed");
-    give_back(bench, &claims).await
+    ensure!(ctx.two.list("n:", None).await? == names, "all of them are listed");
+    release_all(ctx, &claims).await
 }
 
-async fn c16_no_claim_at_all_is_granted(bench: &Bench) -> Check {
-    let grants = bench.one.all(&[]).await?;
+async fn c16_no_claim_at_all_is_granted(ctx: &Context) -> Check {
+    let grants = ctx.one.all(&[]).await?;
     ensure!(grants.is_empty(), "{grants:?}");
     Ok(())
 }
 
-async fn c16_dropped_at_any_poll_it_is_released_by_its_ids(bench: &Bench) -> Check {
+async fn c16_dropped_at_any_poll_it_is_released_by_its_ids(ctx: &Context) -> Check {
     at_every_poll(async |polls| {
-        let claims = step(bench, &["a", "b"])?;
-        let finished = drop_after(polls, bench.one.claim_all(&claims)).await.transpose()?.is_some();
+        let claims = batch(ctx, &["a", "b"])?;
+        let finished = drop_after(polls, ctx.one.claim_all(&claims)).await.transpose()?.is_some();
         for claim in &claims {
-            bench.one.end(claim).await?;
-            bench.one.spent(claim).await?;
+            ctx.one.end(claim).await?;
+            ctx.one.spent(claim).await?;
         }
-        deserted(bench, &claims).await?;
+        expect_all_free(ctx, &claims).await?;
         Ok(finished)
     })
     .await
 }
 
-async fn c16_a_lost_reply_is_cured_by_asking_again(bench: &Bench) -> Check {
-    let (chaos, client) = chaos(bench);
-    for mishap in [Mishap::LosesReply, Mishap::LosesRequest] {
-        let claims = step(bench, &["a", "b"])?;
+async fn c16_a_lost_reply_is_cured_by_asking_again(ctx: &Context) -> Check {
+    let (chaos, client) = chaos(ctx);
+    for fault in [InjectedFault::LosesReply, InjectedFault::LosesRequest] {
+        let claims = batch(ctx, &["a", "b"])?;
         for _ in 0..3 {
-            chaos.order(Op::Claim, mishap);
+            chaos.order(Op::Claim, fault);
             unknown(client.claim_all(&claims).await)?;
         }
         client.all(&claims).await?;
         for claim in &claims {
-            let holders = bench.two.inspect(&claim.name).await?.holders;
+            let holders = ctx.two.inspect(&claim.name).await?.holders;
             ensure!(holders.len() == 1, "one claim: {holders:?}");
         }
-        give_back(bench, &claims).await?;
+        release_all(ctx, &claims).await?;
     }
     Ok(())
 }

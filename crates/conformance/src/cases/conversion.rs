@@ -5,158 +5,158 @@ use leasehold_core::{Claim, Code, LockMode, Op, Renewal, State};
 
 use super::cancellation::{at_every_poll, chaos, unknown};
 use super::waits::wakes;
-use crate::chaos::Mishap;
+use crate::chaos::InjectedFault;
 use crate::client::Client;
-use crate::context::{Bench, name};
+use crate::context::{Context, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
-    c17_less_is_granted_at_once_under_the_same_token [Reshaping, Shares],
-    c17_a_step_down_lets_readers_in_and_no_writer [Reshaping, Shares, Line],
-    c17_a_step_down_asked_again_is_one_step [Reshaping, Shares],
-    c17_upgradeable_readers_exclude_each_other_and_no_plain_one [Reshaping, Shares],
-    c17_a_plain_reader_cannot_grow [Reshaping, Shares],
-    c17_only_permits_that_exclude_their_kind_grow [Reshaping, Shares],
-    c17_a_share_stays_a_part_of_the_same_whole [Reshaping, Shares],
-    c17_who_waits_keeps_its_share [Reshaping, Shares, Line],
-    c17_an_old_statement_makes_no_writer_a_reader [Reshaping, Shares],
-    c17_an_old_statement_brings_no_wish_back [Reshaping, Shares],
-    c17_a_lost_reply_to_a_change_is_cured_by_asking_again [Reshaping, Shares],
-    c17_a_change_dropped_at_any_poll_can_be_taken_back [Reshaping, Shares],
+    c17_less_is_granted_at_once_under_the_same_token [Conversion, LockModes],
+    c17_a_step_down_lets_readers_in_and_no_writer [Conversion, LockModes, Queue],
+    c17_a_step_down_asked_again_is_one_step [Conversion, LockModes],
+    c17_upgradeable_readers_exclude_each_other_and_no_plain_one [Conversion, LockModes],
+    c17_a_plain_reader_cannot_grow [Conversion, LockModes],
+    c17_only_permits_that_exclude_their_kind_grow [Conversion, LockModes],
+    c17_a_share_stays_a_part_of_the_same_whole [Conversion, LockModes],
+    c17_who_waits_keeps_its_share [Conversion, LockModes, Queue],
+    c17_an_old_statement_makes_no_writer_a_reader [Conversion, LockModes],
+    c17_an_old_statement_brings_no_wish_back [Conversion, LockModes],
+    c17_a_lost_reply_to_a_change_is_cured_by_asking_again [Conversion, LockModes],
+    c17_a_change_dropped_at_any_poll_can_be_taken_back [Conversion, LockModes],
 }
 
 /// Returns the claim's next conversion request, to `share`.
-pub(super) fn changed(claim: &Claim, share: LockMode) -> Claim {
+pub(super) fn converted(claim: &Claim, share: LockMode) -> Claim {
     Claim { share, reshape: claim.reshape + 1, ..claim.clone() }
 }
 
 /// Acquires a claim in the given mode.
-pub(super) async fn holds(client: &Client, bench: &Bench, text: &str, share: LockMode) -> Check<Claim> {
-    let claim = Claim { share, ..bench.claim(&name(text)?) };
+pub(super) async fn acquire(client: &Client, ctx: &Context, text: &str, share: LockMode) -> Check<Claim> {
+    let claim = Claim { share, ..ctx.claim(&name(text)?) };
     client.granted(&claim).await?;
     Ok(claim)
 }
 
-pub(super) fn reader(bench: &Bench, text: &str) -> Check<Claim> {
-    Ok(Claim { share: LockMode::SHARED, ..bench.attempt(&name(text)?) })
+pub(super) fn reader(ctx: &Context, text: &str) -> Check<Claim> {
+    Ok(Claim { share: LockMode::SHARED, ..ctx.attempt(&name(text)?) })
 }
 
-async fn c17_less_is_granted_at_once_under_the_same_token(bench: &Bench) -> Check {
-    let writer = bench.claim(&name("rw")?);
-    let grant = bench.one.granted(&writer).await?;
-    bench.two.waits(&reader(bench, "rw")?).await?;
+async fn c17_less_is_granted_at_once_under_the_same_token(ctx: &Context) -> Check {
+    let writer = ctx.claim(&name("rw")?);
+    let grant = ctx.one.granted(&writer).await?;
+    ctx.two.waits(&reader(ctx, "rw")?).await?;
     for (less, beside) in
         [(LockMode::UPGRADEABLE, LockMode::SHARED), (LockMode::SHARED, LockMode::UPGRADEABLE)]
     {
         let less = Claim { reshape: 1 + u32::from(less == LockMode::SHARED), share: less, ..writer.clone() };
-        let again = bench.one.granted(&less).await?;
+        let again = ctx.one.granted(&less).await?;
         ensure!(again.token == grant.token, "less needs no new token: {again:?} after {grant:?}");
         ensure!(again.ttl <= grant.ttl, "it prolongs nothing: {again:?} after {grant:?}");
-        bench.one.kept(&less, again.token).await?;
-        bench.two.granted(&Claim { share: beside, ..bench.attempt(&writer.name) }).await?;
-        bench.two.waits(&bench.attempt(&writer.name)).await?;
+        ctx.one.renewed(&less, again.token).await?;
+        ctx.two.granted(&Claim { share: beside, ..ctx.attempt(&writer.name) }).await?;
+        ctx.two.waits(&ctx.attempt(&writer.name)).await?;
     }
-    let holders = bench.two.inspect(&writer.name).await?.holders;
+    let holders = ctx.two.inspect(&writer.name).await?.holders;
     ensure!(holders.len() == 3 && holders[0].share == LockMode::SHARED, "{holders:?}");
-    bench.one.give_back(&writer).await
+    ctx.one.release_held(&writer).await
 }
 
-async fn c17_a_step_down_lets_readers_in_and_no_writer(bench: &Bench) -> Check {
-    let writer = holds(&bench.one, bench, "rw", LockMode::EXCLUSIVE).await?;
-    let waiter = Claim { share: LockMode::SHARED, ..bench.fifo(&writer.name) };
-    let cursor = bench.two.waits(&waiter).await?;
-    let next = bench.fifo(&writer.name);
-    bench.two.waits(&next).await?;
-    let less = changed(&writer, LockMode::SHARED);
-    wakes(bench, &waiter, &cursor, async { bench.one.granted(&less).await.map(drop) }).await?;
-    bench.two.waits(&next).await?;
-    bench.two.granted(&waiter).await?;
+async fn c17_a_step_down_lets_readers_in_and_no_writer(ctx: &Context) -> Check {
+    let writer = acquire(&ctx.one, ctx, "rw", LockMode::EXCLUSIVE).await?;
+    let waiter = Claim { share: LockMode::SHARED, ..ctx.fifo(&writer.name) };
+    let cursor = ctx.two.waits(&waiter).await?;
+    let next = ctx.fifo(&writer.name);
+    ctx.two.waits(&next).await?;
+    let less = converted(&writer, LockMode::SHARED);
+    wakes(ctx, &waiter, &cursor, async { ctx.one.granted(&less).await.map(drop) }).await?;
+    ctx.two.waits(&next).await?;
+    ctx.two.granted(&waiter).await?;
     // Also test a downgrade that happens before the wait starts.
-    let again = holds(&bench.one, bench, "before", LockMode::EXCLUSIVE).await?;
-    let waiter = Claim { share: LockMode::SHARED, ..bench.fifo(&again.name) };
-    let cursor = bench.two.waits(&waiter).await?;
-    bench.one.granted(&changed(&again, LockMode::SHARED)).await?;
-    bench.soon("a wait on what had changed before", bench.two.changed(&again.name, &cursor)).await??;
-    bench.two.granted(&waiter).await.map(drop)
+    let again = acquire(&ctx.one, ctx, "before", LockMode::EXCLUSIVE).await?;
+    let waiter = Claim { share: LockMode::SHARED, ..ctx.fifo(&again.name) };
+    let cursor = ctx.two.waits(&waiter).await?;
+    ctx.one.granted(&converted(&again, LockMode::SHARED)).await?;
+    ctx.soon("a wait on what had changed before", ctx.two.changed(&again.name, &cursor)).await??;
+    ctx.two.granted(&waiter).await.map(drop)
 }
 
-async fn c17_a_step_down_asked_again_is_one_step(bench: &Bench) -> Check {
-    let writer = holds(&bench.one, bench, "rw", LockMode::EXCLUSIVE).await?;
-    let less = changed(&writer, LockMode::UPGRADEABLE);
-    let first = bench.one.granted(&less).await?;
-    for client in [&bench.one, &bench.two] {
+async fn c17_a_step_down_asked_again_is_one_step(ctx: &Context) -> Check {
+    let writer = acquire(&ctx.one, ctx, "rw", LockMode::EXCLUSIVE).await?;
+    let less = converted(&writer, LockMode::UPGRADEABLE);
+    let first = ctx.one.granted(&less).await?;
+    for client in [&ctx.one, &ctx.two] {
         let again = client.granted(&less).await?;
         ensure!(again.token == first.token, "{again:?} after {first:?}");
     }
-    let holders = bench.two.inspect(&writer.name).await?.holders;
+    let holders = ctx.two.inspect(&writer.name).await?.holders;
     ensure!(holders.len() == 1 && holders[0].share == LockMode::UPGRADEABLE, "{holders:?}");
     Ok(())
 }
 
-async fn c17_upgradeable_readers_exclude_each_other_and_no_plain_one(bench: &Bench) -> Check {
-    let upgradeable = holds(&bench.one, bench, "rw", LockMode::UPGRADEABLE).await?;
+async fn c17_upgradeable_readers_exclude_each_other_and_no_plain_one(ctx: &Context) -> Check {
+    let upgradeable = acquire(&ctx.one, ctx, "rw", LockMode::UPGRADEABLE).await?;
     for _ in 0..3 {
-        bench.two.granted(&reader(bench, "rw")?).await?;
+        ctx.two.granted(&reader(ctx, "rw")?).await?;
     }
-    let second = Claim { share: LockMode::UPGRADEABLE, ..bench.attempt(&upgradeable.name) };
-    bench.two.waits(&second).await?;
-    bench.two.waits(&bench.attempt(&upgradeable.name)).await?;
-    bench.one.give_back(&upgradeable).await?;
-    bench.two.granted(&second).await.map(drop)
+    let second = Claim { share: LockMode::UPGRADEABLE, ..ctx.attempt(&upgradeable.name) };
+    ctx.two.waits(&second).await?;
+    ctx.two.waits(&ctx.attempt(&upgradeable.name)).await?;
+    ctx.one.release_held(&upgradeable).await?;
+    ctx.two.granted(&second).await.map(drop)
 }
 
-async fn c17_a_plain_reader_cannot_grow(bench: &Bench) -> Check {
-    let plain = holds(&bench.one, bench, "rw", LockMode::SHARED).await?;
+async fn c17_a_plain_reader_cannot_grow(ctx: &Context) -> Check {
+    let plain = acquire(&ctx.one, ctx, "rw", LockMode::SHARED).await?;
     // Rejected even for a sole reader, or code that was tested without contention would rely on it.
     for more in [LockMode::EXCLUSIVE, LockMode::UPGRADEABLE] {
-        let error = bench.one.refused(&changed(&plain, more)).await?;
+        let error = ctx.one.refused(&converted(&plain, more)).await?;
         ensure!(error.to_string().contains("shared"), "it says what it is: {error}");
     }
-    let holders = bench.two.inspect(&plain.name).await?.holders;
+    let holders = ctx.two.inspect(&plain.name).await?.holders;
     let as_before = holders.len() == 1 && holders[0].share == LockMode::SHARED && holders[0].wanted.is_none();
     ensure!(as_before, "what is refused changes nothing: {holders:?}");
-    bench.two.granted(&reader(bench, "rw")?).await?;
-    bench.one.give_back(&plain).await
+    ctx.two.granted(&reader(ctx, "rw")?).await?;
+    ctx.one.release_held(&plain).await
 }
 
-async fn c17_only_permits_that_exclude_their_kind_grow(bench: &Bench) -> Check {
+async fn c17_only_permits_that_exclude_their_kind_grow(ctx: &Context) -> Check {
     let permits = |take| LockMode::permits(take, 3);
-    let one = holds(&bench.one, bench, "permits", permits(1)?).await?;
-    bench.one.refused(&changed(&one, permits(2)?)).await?;
-    let two = holds(&bench.two, bench, "permits", permits(2)?).await?;
-    let three = changed(&two, permits(3)?);
-    bench.two.waits(&three).await?;
-    bench.one.give_back(&one).await?;
-    bench.two.granted(&three).await?;
-    bench.one.waits(&Claim { share: permits(1)?, ..bench.attempt(&two.name) }).await?;
-    bench.two.granted(&changed(&three, permits(1)?)).await?;
-    bench.one.granted(&Claim { share: permits(2)?, ..bench.attempt(&two.name) }).await.map(drop)
+    let one = acquire(&ctx.one, ctx, "permits", permits(1)?).await?;
+    ctx.one.refused(&converted(&one, permits(2)?)).await?;
+    let two = acquire(&ctx.two, ctx, "permits", permits(2)?).await?;
+    let three = converted(&two, permits(3)?);
+    ctx.two.waits(&three).await?;
+    ctx.one.release_held(&one).await?;
+    ctx.two.granted(&three).await?;
+    ctx.one.waits(&Claim { share: permits(1)?, ..ctx.attempt(&two.name) }).await?;
+    ctx.two.granted(&converted(&three, permits(1)?)).await?;
+    ctx.one.granted(&Claim { share: permits(2)?, ..ctx.attempt(&two.name) }).await.map(drop)
 }
 
-async fn c17_a_share_stays_a_part_of_the_same_whole(bench: &Bench) -> Check {
-    let upgradeable = holds(&bench.one, bench, "rw", LockMode::UPGRADEABLE).await?;
+async fn c17_a_share_stays_a_part_of_the_same_whole(ctx: &Context) -> Check {
+    let upgradeable = acquire(&ctx.one, ctx, "rw", LockMode::UPGRADEABLE).await?;
     for _ in 0..5 {
-        bench.two.granted(&reader(bench, "rw")?).await?;
+        ctx.two.granted(&reader(ctx, "rw")?).await?;
     }
     // Two of three permits is a smaller take than an upgradeable read, but does not fit beside five readers.
-    bench.one.refused(&changed(&upgradeable, LockMode::permits(2, 3)?)).await?;
-    let three = holds(&bench.one, bench, "permits", LockMode::permits(3, 3)?).await?;
-    let error = bench.one.refused(&changed(&three, LockMode::permits(1, 5)?)).await?;
+    ctx.one.refused(&converted(&upgradeable, LockMode::permits(2, 3)?)).await?;
+    let three = acquire(&ctx.one, ctx, "permits", LockMode::permits(3, 3)?).await?;
+    let error = ctx.one.refused(&converted(&three, LockMode::permits(1, 5)?)).await?;
     ensure!(error.code() == Code::DISAGREES, "{error}");
-    bench.one.refused(&changed(&three, LockMode::SHARED)).await.map(drop)
+    ctx.one.refused(&converted(&three, LockMode::SHARED)).await.map(drop)
 }
 
-async fn c17_who_waits_keeps_its_share(bench: &Bench) -> Check {
-    let holder = holds(&bench.one, bench, "rw", LockMode::SHARED).await?;
-    let waiter = bench.fifo(&holder.name);
-    bench.two.waits(&waiter).await?;
+async fn c17_who_waits_keeps_its_share(ctx: &Context) -> Check {
+    let holder = acquire(&ctx.one, ctx, "rw", LockMode::SHARED).await?;
+    let waiter = ctx.fifo(&holder.name);
+    ctx.two.waits(&waiter).await?;
     // Otherwise it would be granted as a reader but stored as a writer.
-    bench.two.refused(&changed(&waiter, LockMode::SHARED)).await?;
-    bench.two.refused(&Claim { share: LockMode::SHARED, ..waiter.clone() }).await?;
-    bench.two.waits(&waiter).await?;
-    bench.one.give_back(&holder).await?;
-    bench.two.granted(&waiter).await?;
-    bench.one.waits(&reader(bench, "rw")?).await.map(drop)
+    ctx.two.refused(&converted(&waiter, LockMode::SHARED)).await?;
+    ctx.two.refused(&Claim { share: LockMode::SHARED, ..waiter.clone() }).await?;
+    ctx.two.waits(&waiter).await?;
+    ctx.one.release_held(&holder).await?;
+    ctx.two.granted(&waiter).await?;
+    ctx.one.waits(&reader(ctx, "rw")?).await.map(drop)
 }
 
 /// Checks that a request is rejected because a later one has already been executed.
@@ -168,76 +168,76 @@ async fn outdated(client: &Client, claim: &Claim) -> Check {
 }
 
 /// A retry of the first request, sent because its response was late, arrives after the conversion.
-async fn c17_an_old_statement_makes_no_writer_a_reader(bench: &Bench) -> Check {
-    let upgradeable = holds(&bench.one, bench, "rw", LockMode::UPGRADEABLE).await?;
-    let writer = changed(&upgradeable, LockMode::EXCLUSIVE);
-    let token = bench.one.granted(&writer).await?.token;
-    outdated(&bench.two, &upgradeable).await?;
-    bench.two.waits(&reader(bench, "rw")?).await?;
-    let less = changed(&writer, LockMode::UPGRADEABLE);
-    bench.one.granted(&less).await?;
-    outdated(&bench.two, &writer).await?;
-    bench.two.granted(&reader(bench, "rw")?).await?;
-    ensure!(bench.one.granted(&less).await?.token == token, "less needs no new token");
-    bench.one.give_back(&less).await
+async fn c17_an_old_statement_makes_no_writer_a_reader(ctx: &Context) -> Check {
+    let upgradeable = acquire(&ctx.one, ctx, "rw", LockMode::UPGRADEABLE).await?;
+    let writer = converted(&upgradeable, LockMode::EXCLUSIVE);
+    let token = ctx.one.granted(&writer).await?.token;
+    outdated(&ctx.two, &upgradeable).await?;
+    ctx.two.waits(&reader(ctx, "rw")?).await?;
+    let less = converted(&writer, LockMode::UPGRADEABLE);
+    ctx.one.granted(&less).await?;
+    outdated(&ctx.two, &writer).await?;
+    ctx.two.granted(&reader(ctx, "rw")?).await?;
+    ensure!(ctx.one.granted(&less).await?.token == token, "less needs no new token");
+    ctx.one.release_held(&less).await
 }
 
-async fn c17_an_old_statement_brings_no_wish_back(bench: &Bench) -> Check {
-    let upgradeable = holds(&bench.one, bench, "rw", LockMode::UPGRADEABLE).await?;
-    let other = reader(bench, "rw")?;
-    bench.two.granted(&other).await?;
-    let writer = changed(&upgradeable, LockMode::EXCLUSIVE);
+async fn c17_an_old_statement_brings_no_wish_back(ctx: &Context) -> Check {
+    let upgradeable = acquire(&ctx.one, ctx, "rw", LockMode::UPGRADEABLE).await?;
+    let other = reader(ctx, "rw")?;
+    ctx.two.granted(&other).await?;
+    let writer = converted(&upgradeable, LockMode::EXCLUSIVE);
     // The upgrade is cancelled before its request arrives.
-    let given_up = changed(&writer, LockMode::UPGRADEABLE);
-    bench.one.granted(&given_up).await?;
-    outdated(&bench.one, &writer).await?;
-    bench.two.give_back(&other).await?;
-    outdated(&bench.one, &writer).await?;
-    bench.two.granted(&reader(bench, "rw")?).await.map(drop)
+    let cancelled = converted(&writer, LockMode::UPGRADEABLE);
+    ctx.one.granted(&cancelled).await?;
+    outdated(&ctx.one, &writer).await?;
+    ctx.two.release_held(&other).await?;
+    outdated(&ctx.one, &writer).await?;
+    ctx.two.granted(&reader(ctx, "rw")?).await.map(drop)
 }
 
-async fn c17_a_lost_reply_to_a_change_is_cured_by_asking_again(bench: &Bench) -> Check {
-    let (chaos, client) = chaos(bench);
-    for mishap in [Mishap::LosesReply, Mishap::LosesRequest] {
-        let mut claim = holds(&client, bench, &format!("lost:{mishap:?}"), LockMode::UPGRADEABLE).await?;
+async fn c17_a_lost_reply_to_a_change_is_cured_by_asking_again(ctx: &Context) -> Check {
+    let (chaos, client) = chaos(ctx);
+    for fault in [InjectedFault::LosesReply, InjectedFault::LosesRequest] {
+        let mut claim = acquire(&client, ctx, &format!("lost:{fault:?}"), LockMode::UPGRADEABLE).await?;
         let mut last = client.granted(&claim).await?;
         for share in [LockMode::EXCLUSIVE, LockMode::UPGRADEABLE, LockMode::EXCLUSIVE, LockMode::SHARED] {
             let grows = share == LockMode::EXCLUSIVE;
-            claim = changed(&claim, share);
+            claim = converted(&claim, share);
             for _ in 0..2 {
-                chaos.order(Op::Claim, mishap);
+                chaos.order(Op::Claim, fault);
                 unknown(client.claim(&claim).await)?;
             }
             let grant = client.granted(&claim).await?;
             ensure!((grant.token > last.token) == grows, "{share}: {grant:?} after {last:?}");
-            let holders = bench.two.inspect(&claim.name).await?.holders;
+            let holders = ctx.two.inspect(&claim.name).await?.holders;
             ensure!(holders.len() == 1 && holders[0].share == share, "{share}: {holders:?}");
             last = grant;
         }
-        client.give_back(&claim).await?;
+        client.release_held(&claim).await?;
     }
     Ok(())
 }
 
-async fn c17_a_change_dropped_at_any_poll_can_be_taken_back(bench: &Bench) -> Check {
+async fn c17_a_change_dropped_at_any_poll_can_be_taken_back(ctx: &Context) -> Check {
     for alone in [true, false] {
         let text = format!("drop:{alone}");
-        let mut claim = holds(&bench.one, bench, &text, LockMode::UPGRADEABLE).await?;
+        let mut claim = acquire(&ctx.one, ctx, &text, LockMode::UPGRADEABLE).await?;
         if !alone {
-            bench.two.granted(&reader(bench, &text)?).await?;
+            ctx.two.granted(&reader(ctx, &text)?).await?;
         }
         at_every_poll(async |polls| {
-            let more = changed(&claim, LockMode::EXCLUSIVE);
-            let finished = drop_after(polls, bench.one.claim(&more)).await.transpose()?.is_some();
-            claim = changed(&more, LockMode::UPGRADEABLE);
-            let State::Granted(grant) = bench.one.claim(&claim).await?.state else {
+            let more = converted(&claim, LockMode::EXCLUSIVE);
+            let finished = drop_after(polls, ctx.one.claim(&more)).await.transpose()?.is_some();
+            claim = converted(&more, LockMode::UPGRADEABLE);
+            let State::Granted(grant) = ctx.one.claim(&claim).await?.state else {
                 return Err(Failure::new("less is granted at once"));
             };
-            let renewed = bench.one.prolong(&claim, grant.token).await?;
+            let renewed = ctx.one.renew_one(&claim, grant.token).await?;
             ensure!(matches!(renewed, Renewal::Kept { .. }), "it held all the time: {renewed:?}");
-            let newcomer = reader(bench, &text)?;
-            bench.two.granted(&newcomer).await?;
-            bench.two.give_back(&newcomer).await?;
+            let newcomer = reader(ctx, &text)?;
+            ctx.two.granted(&newcomer).await?;
+            ctx.two.release_held(&newcomer).await?;
             Ok(finished)
         })
         .await?;

@@ -5,156 +5,156 @@ use std::time::Duration;
 
 use leasehold_core::{Claim, LockMode, Note, Release, ReleaseMode, State};
 
-use crate::context::{Bench, name};
-use crate::retry::Asking;
+use crate::context::{Context, name};
+use crate::retry::RetryingClaim;
 use crate::{Check, Failure, ensure};
 
 super::cases! {
-    c13_a_shut_name_lets_nobody_in [Closing],
-    c13_a_shut_name_opens_by_itself [Closing],
-    c13_who_waits_hears_that_it_opens [Closing, Line],
-    c13_who_came_first_goes_first_when_it_opens [Closing, Line],
-    c13_a_try_on_a_shut_name_leaves_nothing [Closing],
-    c13_a_closure_is_shown [Closing],
-    c13_only_a_holder_shuts [Closing],
-    c13_a_closure_for_no_time_is_none [Closing],
-    c13_a_shorter_closure_opens_nothing_early [Closing, Shares],
-    c14_another_number_of_permits_is_refused [Shares],
-    c14_another_number_is_refused_while_somebody_waits [Shares, Line],
-    c14_another_number_is_fine_once_all_have_left [Shares],
+    c13_a_shut_name_lets_nobody_in [Cooldown],
+    c13_a_shut_name_opens_by_itself [Cooldown],
+    c13_who_waits_hears_that_it_opens [Cooldown, Queue],
+    c13_who_came_first_goes_first_when_it_opens [Cooldown, Queue],
+    c13_a_try_on_a_shut_name_leaves_nothing [Cooldown],
+    c13_a_closure_is_shown [Cooldown],
+    c13_only_a_holder_shuts [Cooldown],
+    c13_a_closure_for_no_time_is_none [Cooldown],
+    c13_a_shorter_closure_opens_nothing_early [Cooldown, LockModes],
+    c14_another_number_of_permits_is_refused [LockModes],
+    c14_another_number_is_refused_while_somebody_waits [LockModes, Queue],
+    c14_another_number_is_fine_once_all_have_left [LockModes],
 }
 
-async fn shuts(bench: &Bench, text: &str, lasting: Duration) -> Check<Claim> {
-    let claim = bench.claim(&name(text)?);
-    bench.one.granted(&claim).await?;
-    bench.one.give_back_shut(&claim, lasting, "cooling down").await?;
+async fn start_cooldown(ctx: &Context, text: &str, lasting: Duration) -> Check<Claim> {
+    let claim = ctx.claim(&name(text)?);
+    ctx.one.granted(&claim).await?;
+    ctx.one.release_with_cooldown(&claim, lasting, "cooling down").await?;
     Ok(claim)
 }
 
-async fn c13_a_shut_name_lets_nobody_in(bench: &Bench) -> Check {
-    let shut = shuts(bench, "shut", bench.long()).await?;
-    let mut claims = vec![bench.attempt(&shut.name), bench.claim(&shut.name)];
-    let may = &bench.offer.capabilities;
-    if may.queueing != leasehold_core::Queueing::Never {
-        claims.push(bench.fifo(&shut.name));
+async fn c13_a_shut_name_lets_nobody_in(ctx: &Context) -> Check {
+    let released = start_cooldown(ctx, "shut", ctx.long()).await?;
+    let mut claims = vec![ctx.attempt(&released.name), ctx.claim(&released.name)];
+    let capabilities = &ctx.features.capabilities;
+    if capabilities.queueing != leasehold_core::Queueing::Never {
+        claims.push(ctx.fifo(&released.name));
     }
-    if may.shares == leasehold_core::LockModeSupport::Any {
-        claims.push(Claim { share: LockMode::SHARED, ..bench.attempt(&shut.name) });
+    if capabilities.shares == leasehold_core::LockModeSupport::Any {
+        claims.push(Claim { share: LockMode::SHARED, ..ctx.attempt(&released.name) });
     }
     for claim in &claims {
-        for client in [&bench.one, &bench.two] {
-            let closure = client.shut(claim).await?;
-            ensure!(closure.left <= bench.long(), "shut for longer than was asked for: {closure:?}");
-            ensure!(closure.note.text() == Some("cooling down"), "the note is kept: {closure:?}");
-            ensure!(closure.by == *shut.owner, "it says who shut it: {closure:?}");
+        for client in [&ctx.one, &ctx.two] {
+            let cooldown = client.in_cooldown(claim).await?;
+            ensure!(cooldown.left <= ctx.long(), "shut for longer than was asked for: {cooldown:?}");
+            ensure!(cooldown.note.text() == Some("cooling down"), "the note is kept: {cooldown:?}");
+            ensure!(cooldown.by == *released.owner, "it says who shut it: {cooldown:?}");
         }
     }
     Ok(())
 }
 
-async fn opens(bench: &Bench, claim: &Claim) -> Check {
-    let asking = Asking::new(bench, &bench.two, claim.clone());
-    bench.in_time("the opening of a name", bench.cooldown(), || asking.granted()).await.map(drop)
+async fn await_cooldown_end(ctx: &Context, claim: &Claim) -> Check {
+    let retrying = RetryingClaim::new(ctx, &ctx.two, claim.clone());
+    ctx.eventually("the opening of a name", ctx.cooldown(), || retrying.granted()).await.map(drop)
 }
 
-async fn c13_a_shut_name_opens_by_itself(bench: &Bench) -> Check {
-    let closed = bench.clock().now();
-    let shut = shuts(bench, "shut", bench.cooldown()).await?;
-    opens(bench, &bench.attempt(&shut.name)).await?;
-    let after = bench.since(closed);
-    ensure!(after >= bench.cooldown(), "shut for {:?}, it opened after {after:?}", bench.cooldown());
+async fn c13_a_shut_name_opens_by_itself(ctx: &Context) -> Check {
+    let closed = ctx.clock().now();
+    let released = start_cooldown(ctx, "shut", ctx.cooldown()).await?;
+    await_cooldown_end(ctx, &ctx.attempt(&released.name)).await?;
+    let after = ctx.since(closed);
+    ensure!(after >= ctx.cooldown(), "shut for {:?}, it opened after {after:?}", ctx.cooldown());
     Ok(())
 }
 
-async fn c13_who_waits_hears_that_it_opens(bench: &Bench) -> Check {
-    let shut = shuts(bench, "shut", bench.cooldown()).await?;
-    let waiter = bench.fifo(&shut.name);
-    let standing = bench.two.claim(&waiter).await?;
-    ensure!(matches!(standing.state, State::Closed(_)), "it is shut: {standing:?}");
-    let waits = bench.two.changed(&shut.name, &standing.cursor);
-    super::waits::ends_within(bench, "the end of a wait on a shut name", bench.cooldown(), waits).await?;
-    opens(bench, &waiter).await
+async fn c13_who_waits_hears_that_it_opens(ctx: &Context) -> Check {
+    let released = start_cooldown(ctx, "shut", ctx.cooldown()).await?;
+    let waiter = ctx.fifo(&released.name);
+    let status = ctx.two.claim(&waiter).await?;
+    ensure!(matches!(status.state, State::Closed(_)), "it is shut: {status:?}");
+    let waits = ctx.two.changed(&released.name, &status.cursor);
+    super::waits::ends_within(ctx, "the end of a wait on a shut name", ctx.cooldown(), waits).await?;
+    await_cooldown_end(ctx, &waiter).await
 }
 
-async fn c13_who_came_first_goes_first_when_it_opens(bench: &Bench) -> Check {
-    let shut = shuts(bench, "shut", bench.cooldown()).await?;
-    let (first, second) = (bench.fifo(&shut.name), bench.fifo(&shut.name));
-    bench.one.shut(&first).await?;
-    bench.one.shut(&second).await?;
-    let opens = || async {
+async fn c13_who_came_first_goes_first_when_it_opens(ctx: &Context) -> Check {
+    let released = start_cooldown(ctx, "shut", ctx.cooldown()).await?;
+    let (first, second) = (ctx.fifo(&released.name), ctx.fifo(&released.name));
+    ctx.one.in_cooldown(&first).await?;
+    ctx.one.in_cooldown(&second).await?;
+    let await_cooldown_end = || async {
         // The second waiter always asks first.
-        let second = bench.peer().claim(&second).await?.state;
+        let second = ctx.peer().claim(&second).await?.state;
         ensure!(!matches!(second, State::Granted(_)), "who came second goes first: {second:?}");
-        let first = bench.peer().claim(&first).await?.state;
+        let first = ctx.peer().claim(&first).await?.state;
         Ok(matches!(first, State::Granted(_)).then_some(()))
     };
-    bench.in_time("the opening of a name", bench.cooldown(), opens).await
+    ctx.eventually("the opening of a name", ctx.cooldown(), await_cooldown_end).await
 }
 
-async fn c13_a_try_on_a_shut_name_leaves_nothing(bench: &Bench) -> Check {
-    let shut = shuts(bench, "shut", bench.long()).await?;
-    bench.one.shut(&bench.attempt(&shut.name)).await?;
-    bench.one.is_deserted(&shut.name).await?;
+async fn c13_a_try_on_a_shut_name_leaves_nothing(ctx: &Context) -> Check {
+    let released = start_cooldown(ctx, "shut", ctx.long()).await?;
+    ctx.one.in_cooldown(&ctx.attempt(&released.name)).await?;
+    ctx.one.is_free(&released.name).await?;
     Ok(())
 }
 
-async fn c13_a_closure_is_shown(bench: &Bench) -> Check {
-    let shut = shuts(bench, "shut", bench.cooldown()).await?;
-    let Some(closure) = bench.two.is_deserted(&shut.name).await?.closed else {
+async fn c13_a_closure_is_shown(ctx: &Context) -> Check {
+    let released = start_cooldown(ctx, "shut", ctx.cooldown()).await?;
+    let Some(cooldown) = ctx.two.is_free(&released.name).await?.closed else {
         return Err(Failure::new("a closure is not shown"));
     };
-    ensure!(closure.by == *shut.owner && closure.left <= bench.cooldown(), "{closure:?}");
-    ensure!(bench.two.list("sh", None).await? == [shut.name.clone()], "a shut name is listed");
-    let gone = || async { Ok(bench.two.inspect(&shut.name).await?.closed.is_none().then_some(())) };
-    bench.in_time("the opening of a name", bench.cooldown(), gone).await?;
-    if bench.offer.of_several {
-        let unlisted = || async { Ok(bench.two.list("sh", None).await?.is_empty().then_some(())) };
-        bench.in_time("the opening of a name in each", bench.cooldown(), unlisted).await?;
+    ensure!(cooldown.by == *released.owner && cooldown.left <= ctx.cooldown(), "{cooldown:?}");
+    ensure!(ctx.two.list("sh", None).await? == [released.name.clone()], "a shut name is listed");
+    let gone = || async { Ok(ctx.two.inspect(&released.name).await?.closed.is_none().then_some(())) };
+    ctx.eventually("the opening of a name", ctx.cooldown(), gone).await?;
+    if ctx.features.quorum {
+        let unlisted = || async { Ok(ctx.two.list("sh", None).await?.is_empty().then_some(())) };
+        ctx.eventually("the opening of a name in each", ctx.cooldown(), unlisted).await?;
     }
-    ensure!(bench.two.list("sh", None).await?.is_empty(), "a name that has opened is not listed");
+    ensure!(ctx.two.list("sh", None).await?.is_empty(), "a name that has opened is not listed");
     Ok(())
 }
 
-async fn c13_only_a_holder_shuts(bench: &Bench) -> Check {
+async fn c13_only_a_holder_shuts(ctx: &Context) -> Check {
     let name = name("shut")?;
-    let leave = || ReleaseMode::Closed { lasting: bench.long(), note: Note::NONE };
-    let never = bench.claim(&name);
-    let ended = bench.one.release(&name, never.id, leave()).await?;
+    let mode = || ReleaseMode::Closed { lasting: ctx.long(), note: Note::NONE };
+    let never = ctx.claim(&name);
+    let ended = ctx.one.release(&name, never.id, mode()).await?;
     ensure!(ended == Release::NotHeld, "it never held: {ended:?}");
-    bench.one.granted(&bench.claim(&name)).await?;
-    let stranger = bench.two.release(&name, bench.claim(&name).id, leave()).await?;
-    ensure!(stranger == Release::NotHeld, "a stranger holds nothing: {stranger:?}");
-    let closed = bench.one.inspect(&name).await?.closed;
+    ctx.one.granted(&ctx.claim(&name)).await?;
+    let other_claim = ctx.two.release(&name, ctx.claim(&name).id, mode()).await?;
+    ensure!(other_claim == Release::NotHeld, "a stranger holds nothing: {other_claim:?}");
+    let closed = ctx.one.inspect(&name).await?.closed;
     ensure!(closed.is_none(), "somebody who holds nothing has shut it: {closed:?}");
     Ok(())
 }
 
-async fn c13_a_closure_for_no_time_is_none(bench: &Bench) -> Check {
-    let shut = shuts(bench, "shut", Duration::ZERO).await?;
-    bench.two.granted(&bench.attempt(&shut.name)).await?;
+async fn c13_a_closure_for_no_time_is_none(ctx: &Context) -> Check {
+    let released = start_cooldown(ctx, "shut", Duration::ZERO).await?;
+    ctx.two.granted(&ctx.attempt(&released.name)).await?;
     Ok(())
 }
 
-async fn c13_a_shorter_closure_opens_nothing_early(bench: &Bench) -> Check {
+async fn c13_a_shorter_closure_opens_nothing_early(ctx: &Context) -> Check {
     let name = name("shut")?;
-    let reader = || Claim { share: LockMode::SHARED, ..bench.attempt(&name) };
+    let reader = || Claim { share: LockMode::SHARED, ..ctx.attempt(&name) };
     let (long, short) = (reader(), reader());
-    bench.one.granted(&long).await?;
-    bench.one.granted(&short).await?;
-    bench.one.give_back_shut(&long, bench.long(), "long").await?;
-    bench.one.give_back_shut(&short, bench.cooldown() / 10, "short").await?;
-    bench.pass(bench.cooldown() / 5).await;
-    let closure = bench.two.shut(&bench.attempt(&name)).await?;
-    ensure!(closure.note.text() == Some("long"), "the longer closure holds: {closure:?}");
+    ctx.one.granted(&long).await?;
+    ctx.one.granted(&short).await?;
+    ctx.one.release_with_cooldown(&long, ctx.long(), "long").await?;
+    ctx.one.release_with_cooldown(&short, ctx.cooldown() / 10, "short").await?;
+    ctx.advance(ctx.cooldown() / 5).await;
+    let cooldown = ctx.two.in_cooldown(&ctx.attempt(&name)).await?;
+    ensure!(cooldown.note.text() == Some("long"), "the longer closure holds: {cooldown:?}");
     Ok(())
 }
 
-fn permits(bench: &Bench, text: &str, take: u32, of: u32) -> Check<Claim> {
-    Ok(Claim { share: LockMode::permits(take, of)?, ..bench.claim(&name(text)?) })
+fn permits(ctx: &Context, text: &str, take: u32, of: u32) -> Check<Claim> {
+    Ok(Claim { share: LockMode::permits(take, of)?, ..ctx.claim(&name(text)?) })
 }
 
-async fn refused(bench: &Bench, claim: &Claim) -> Check {
-    for client in [&bench.one, &bench.two] {
+async fn refused(ctx: &Context, claim: &Claim) -> Check {
+    for client in [&ctx.one, &ctx.two] {
         let Err(error) = client.claim(claim).await else {
             return Err(Failure::new("permits of 3 and of 5 on one name went together"));
         };
@@ -164,27 +164,27 @@ async fn refused(bench: &Bench, claim: &Claim) -> Check {
     Ok(())
 }
 
-async fn c14_another_number_of_permits_is_refused(bench: &Bench) -> Check {
-    let (three, five) = (permits(bench, "size", 1, 3)?, permits(bench, "size", 1, 5)?);
-    bench.one.granted(&three).await?;
-    refused(bench, &five).await?;
-    let snapshot = bench.one.inspect(&three.name).await?;
+async fn c14_another_number_of_permits_is_refused(ctx: &Context) -> Check {
+    let (three, five) = (permits(ctx, "size", 1, 3)?, permits(ctx, "size", 1, 5)?);
+    ctx.one.granted(&three).await?;
+    refused(ctx, &five).await?;
+    let snapshot = ctx.one.inspect(&three.name).await?;
     ensure!(snapshot.waiters.is_empty(), "what is refused leaves no place: {snapshot:?}");
-    bench.one.granted(&permits(bench, "size", 2, 3)?).await?;
+    ctx.one.granted(&permits(ctx, "size", 2, 3)?).await?;
     Ok(())
 }
 
-async fn c14_another_number_is_refused_while_somebody_waits(bench: &Bench) -> Check {
-    let holder = bench.claim(&name("size")?);
-    bench.one.granted(&holder).await?;
-    bench.one.waits(&permits(bench, "size", 1, 3)?).await?;
-    refused(bench, &permits(bench, "size", 1, 5)?).await
+async fn c14_another_number_is_refused_while_somebody_waits(ctx: &Context) -> Check {
+    let holder = ctx.claim(&name("size")?);
+    ctx.one.granted(&holder).await?;
+    ctx.one.waits(&permits(ctx, "size", 1, 3)?).await?;
+    refused(ctx, &permits(ctx, "size", 1, 5)?).await
 }
 
-async fn c14_another_number_is_fine_once_all_have_left(bench: &Bench) -> Check {
-    let three = permits(bench, "size", 1, 3)?;
-    bench.one.granted(&three).await?;
-    bench.one.give_back(&three).await?;
-    bench.one.granted(&permits(bench, "size", 5, 5)?).await?;
+async fn c14_another_number_is_fine_once_all_have_left(ctx: &Context) -> Check {
+    let three = permits(ctx, "size", 1, 3)?;
+    ctx.one.granted(&three).await?;
+    ctx.one.release_held(&three).await?;
+    ctx.one.granted(&permits(ctx, "size", 5, 5)?).await?;
     Ok(())
 }

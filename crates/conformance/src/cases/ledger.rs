@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
 
-use crate::context::{Bench, name};
+use crate::context::{Context, name};
 use crate::{Check, Failure, ensure};
 
 super::cases! {
@@ -21,45 +21,45 @@ super::cases! {
 }
 
 /// How many times two clients race.
-const TRIES: u64 = 125;
+const RACES: u64 = 125;
 
-fn ledger(bench: &Bench) -> Check<(&dyn Ledger, &dyn Ledger)> {
-    match (bench.one.ledger(), bench.two.ledger()) {
+fn ledger(ctx: &Context) -> Check<(&dyn Ledger, &dyn Ledger)> {
+    match (ctx.one.ledger(), ctx.two.ledger()) {
         (Some(one), Some(two)) => Ok((one, two)),
         _ => Err(Failure::new("one client has a ledger and the other has none")),
     }
 }
 
-fn mark(bench: &Bench, name: &LockName, key: &str) -> Marker {
+fn mark(ctx: &Context, name: &LockName, key: &str) -> Marker {
     Marker {
         kind: MarkerKind::Once,
         name: name.clone(),
         key: key.to_owned(),
         by: "bench/1/c1".to_owned(),
         text: r#"{"exit": 0}"#.to_owned(),
-        lasting: bench.long(),
+        lasting: ctx.long(),
         age: Duration::ZERO,
     }
 }
 
-async fn ledger_a_mark_is_made_once(bench: &Bench) -> Check {
-    let (one, two) = ledger(bench)?;
-    let first = mark(bench, &name("report")?, "2025-06-03");
+async fn ledger_a_mark_is_made_once(ctx: &Context) -> Check {
+    let (one, two) = ledger(ctx)?;
+    let first = mark(ctx, &name("report")?, "2025-06-03");
     ensure!(one.mark(&first).await? == MarkerOutcome::Made, "nothing stands yet");
     let second = Marker { by: "bench/2/c2".to_owned(), text: String::new(), ..first.clone() };
     for ledger in [one, two] {
-        let MarkerOutcome::Already(stands) = ledger.mark(&second).await? else {
+        let MarkerOutcome::Already(existing) = ledger.mark(&second).await? else {
             return Err(Failure::new("a mark was made although one stands"));
         };
-        ensure!(stands.by == first.by && stands.text == first.text, "the first one stands: {stands:?}");
-        ensure!(stands.lasting <= first.lasting, "it says for how much longer: {stands:?}");
+        ensure!(existing.by == first.by && existing.text == first.text, "the first one stands: {existing:?}");
+        ensure!(existing.lasting <= first.lasting, "it says for how much longer: {existing:?}");
     }
     Ok(())
 }
 
-async fn ledger_marks_differ_by_kind_name_and_key(bench: &Bench) -> Check {
-    let (one, two) = ledger(bench)?;
-    let first = mark(bench, &name("report")?, "k");
+async fn ledger_marks_differ_by_kind_name_and_key(ctx: &Context) -> Check {
+    let (one, two) = ledger(ctx)?;
+    let first = mark(ctx, &name("report")?, "k");
     let others = [
         Marker { kind: MarkerKind::Pause, ..first.clone() },
         Marker { kind: MarkerKind::Overdue, ..first.clone() },
@@ -76,17 +76,17 @@ async fn ledger_marks_differ_by_kind_name_and_key(bench: &Bench) -> Check {
     Ok(())
 }
 
-async fn ledger_a_mark_ends_by_itself(bench: &Bench) -> Check {
-    let (one, two) = ledger(bench)?;
-    let short = Marker { lasting: Duration::from_secs(1), ..mark(bench, &name("report")?, "k") };
+async fn ledger_a_mark_ends_by_itself(ctx: &Context) -> Check {
+    let (one, two) = ledger(ctx)?;
+    let short = Marker { lasting: Duration::from_secs(1), ..mark(ctx, &name("report")?, "k") };
     one.mark(&short).await?;
     let again = || async { Ok((two.mark(&short).await? == MarkerOutcome::Made).then_some(())) };
-    bench.in_time("the end of a mark", short.lasting, again).await
+    ctx.eventually("the end of a mark", short.lasting, again).await
 }
 
-async fn ledger_a_mark_can_be_taken_away(bench: &Bench) -> Check {
-    let (one, two) = ledger(bench)?;
-    let mark = mark(bench, &name("report")?, "k");
+async fn ledger_a_mark_can_be_taken_away(ctx: &Context) -> Check {
+    let (one, two) = ledger(ctx)?;
+    let mark = mark(ctx, &name("report")?, "k");
     one.mark(&mark).await?;
     ensure!(two.unmark(mark.kind, &mark.name, &mark.key).await?, "one stood");
     ensure!(!one.unmark(mark.kind, &mark.name, &mark.key).await?, "none stands any more");
@@ -97,19 +97,19 @@ async fn ledger_a_mark_can_be_taken_away(bench: &Bench) -> Check {
 
 /// Races `unmark` against `mark`. A non-atomic read and delete would remove a marker created in between, and
 /// report that there was none.
-async fn ledger_no_mark_is_taken_away_unheard(bench: &Bench) -> Check {
-    let (one, two) = ledger(bench)?;
-    let wanted = mark(bench, &name("report")?, "k");
+async fn ledger_no_mark_is_taken_away_unheard(ctx: &Context) -> Check {
+    let (one, two) = ledger(ctx)?;
+    let wanted = mark(ctx, &name("report")?, "k");
     let makes = async {
         let mut made = 0;
-        for _ in 0..TRIES * crate::seed::scale() {
+        for _ in 0..RACES * crate::seed::scale() {
             made += u32::from(one.mark(&wanted).await? == MarkerOutcome::Made);
         }
         Ok::<_, Failure>(made)
     };
     let takes = async {
         let mut taken = 0;
-        for _ in 0..TRIES * crate::seed::scale() {
+        for _ in 0..RACES * crate::seed::scale() {
             taken += u32::from(two.unmark(wanted.kind, &wanted.name, &wanted.key).await?);
         }
         Ok::<_, Failure>(taken)
@@ -121,12 +121,12 @@ async fn ledger_no_mark_is_taken_away_unheard(bench: &Bench) -> Check {
     Ok(())
 }
 
-async fn ledger_marks_are_read_newest_first(bench: &Bench) -> Check {
-    let (one, two) = ledger(bench)?;
+async fn ledger_marks_are_read_newest_first(ctx: &Context) -> Check {
+    let (one, two) = ledger(ctx)?;
     let name = name("report")?;
     for key in ["b", "a", "c"] {
-        one.mark(&mark(bench, &name, key)).await?;
-        bench.pass(Duration::from_millis(20)).await;
+        one.mark(&mark(ctx, &name, key)).await?;
+        ctx.advance(Duration::from_millis(20)).await;
     }
     let marks = two.marks(MarkerKind::Once, &name).await?;
     let keys: Vec<_> = marks.iter().map(|mark| mark.key.as_str()).collect();
@@ -135,13 +135,13 @@ async fn ledger_marks_are_read_newest_first(bench: &Bench) -> Check {
     Ok(())
 }
 
-async fn ledger_marks_are_no_locks(bench: &Bench) -> Check {
-    let (one, _) = ledger(bench)?;
+async fn ledger_marks_are_no_locks(ctx: &Context) -> Check {
+    let (one, _) = ledger(ctx)?;
     let name = name("report")?;
-    one.mark(&mark(bench, &name, "k")).await?;
-    ensure!(bench.two.list("", None).await?.is_empty(), "a mark is not listed as a lock");
-    bench.two.is_deserted(&name).await?;
-    bench.two.granted(&bench.attempt(&name)).await?;
+    one.mark(&mark(ctx, &name, "k")).await?;
+    ensure!(ctx.two.list("", None).await?.is_empty(), "a mark is not listed as a lock");
+    ctx.two.is_free(&name).await?;
+    ctx.two.granted(&ctx.attempt(&name)).await?;
     Ok(())
 }
 
@@ -150,8 +150,8 @@ fn record(name: &LockName, text: String) -> Record {
     Record { kind: RecordKind::Run, name: name.clone(), by, text, age: Duration::ZERO }
 }
 
-async fn ledger_records_are_read_in_their_order(bench: &Bench) -> Check {
-    let (one, two) = ledger(bench)?;
+async fn ledger_records_are_read_in_their_order(ctx: &Context) -> Check {
+    let (one, two) = ledger(ctx)?;
     let (a, b) = (name("a")?, name("b")?);
     let mut ids = Vec::new();
     for number in 0..6 {
@@ -169,8 +169,8 @@ async fn ledger_records_are_read_in_their_order(bench: &Bench) -> Check {
     Ok(())
 }
 
-async fn ledger_the_newest_records_of_a_page(bench: &Bench) -> Check {
-    let (one, two) = ledger(bench)?;
+async fn ledger_the_newest_records_of_a_page(ctx: &Context) -> Check {
+    let (one, two) = ledger(ctx)?;
     let name = name("a")?;
     let mut ids = Vec::new();
     for number in 0..5 {
@@ -181,8 +181,8 @@ async fn ledger_the_newest_records_of_a_page(bench: &Bench) -> Check {
     Ok(())
 }
 
-async fn ledger_the_last_thousand_records_are_kept(bench: &Bench) -> Check {
-    let (one, two) = ledger(bench)?;
+async fn ledger_the_last_thousand_records_are_kept(ctx: &Context) -> Check {
+    let (one, two) = ledger(ctx)?;
     let (busy, quiet) = (name("busy")?, name("quiet")?);
     one.record(&record(&quiet, "kept".to_owned())).await?;
     for number in 0..1010 {

@@ -7,28 +7,28 @@ use leasehold_core::{
 };
 
 use super::waits::ends_within;
-use crate::context::{Bench, name};
-use crate::retry::Asking;
+use crate::context::{Context, name};
+use crate::retry::RetryingClaim;
 use crate::{Check, Failure, ensure};
 
 super::cases! {
-    c19_a_lease_that_ran_out_leaves_the_name_shut [Aftermath, Expiry],
-    c19_a_lease_that_was_given_back_leaves_it_open [Aftermath],
-    c19_a_lease_that_somebody_else_ended_leaves_it_open [Aftermath],
-    c19_the_least_counts_from_the_grant [Aftermath, Expiry],
-    c19_the_delay_counts_from_the_end [Aftermath, Expiry],
-    c19_the_longer_of_both_counts [Aftermath, Expiry],
-    c19_without_one_the_name_is_free_at_once [Aftermath, Expiry],
-    c19_it_is_shown_before_anybody_has_asked_for_the_name [Aftermath, Expiry],
-    c19_who_waits_goes_when_it_opens [Aftermath, Expiry, Line],
-    c19_who_looks_hears_that_it_opens [Aftermath, Expiry],
-    c19_a_waiter_that_died_with_its_grant_leaves_it_shut [Aftermath, PerClaim, Line],
-    c19_a_place_that_lapses_leaves_nothing [Aftermath, Expiry, Line],
-    c19_readers_who_live_go_on [Aftermath, Expiry, Shares],
-    c19_a_shorter_one_opens_nothing_early [Aftermath, Expiry, Closing, Shares],
-    c19_a_lease_that_went_to_another_owner_leaves_nothing [Aftermath, Expiry, Succession],
-    c19_the_name_is_shut_for_several_at_once_too [Aftermath, Expiry, Together],
-    c19_more_waits_for_it [Aftermath, Expiry, Shares, Reshaping],
+    c19_a_lease_that_ran_out_leaves_the_name_shut [LockDelay, Expiry],
+    c19_a_lease_that_was_given_back_leaves_it_open [LockDelay],
+    c19_a_lease_that_somebody_else_ended_leaves_it_open [LockDelay],
+    c19_the_least_counts_from_the_grant [LockDelay, Expiry],
+    c19_the_delay_counts_from_the_end [LockDelay, Expiry],
+    c19_the_longer_of_both_counts [LockDelay, Expiry],
+    c19_without_one_the_name_is_free_at_once [LockDelay, Expiry],
+    c19_it_is_shown_before_anybody_has_asked_for_the_name [LockDelay, Expiry],
+    c19_who_waits_goes_when_it_opens [LockDelay, Expiry, Queue],
+    c19_who_looks_hears_that_it_opens [LockDelay, Expiry],
+    c19_a_waiter_that_died_with_its_grant_leaves_it_shut [LockDelay, PerClaim, Queue],
+    c19_a_place_that_lapses_leaves_nothing [LockDelay, Expiry, Queue],
+    c19_readers_who_live_go_on [LockDelay, Expiry, LockModes],
+    c19_a_shorter_one_opens_nothing_early [LockDelay, Expiry, Cooldown, LockModes],
+    c19_a_lease_that_went_to_another_owner_leaves_nothing [LockDelay, Expiry, Transfer],
+    c19_the_name_is_shut_for_several_at_once_too [LockDelay, Expiry, Batch],
+    c19_more_waits_for_it [LockDelay, Expiry, LockModes, Conversion],
 }
 
 fn delayed(delay: Duration) -> LockDelay {
@@ -36,340 +36,340 @@ fn delayed(delay: Duration) -> LockDelay {
 }
 
 /// Acquires a lease that is never renewed or released. Returns its claim and the time of the request.
-async fn dies(bench: &Bench, text: &str, aftermath: LockDelay) -> Check<(Claim, BootTime)> {
-    let claim = Claim { ttl: bench.short(), aftermath, ..bench.claim(&name(text)?) };
-    let asked = bench.clock().now();
-    bench.one.granted(&claim).await?;
+async fn abandoned_lease(ctx: &Context, text: &str, aftermath: LockDelay) -> Check<(Claim, BootTime)> {
+    let claim = Claim { ttl: ctx.short(), aftermath, ..ctx.claim(&name(text)?) };
+    let asked = ctx.clock().now();
+    ctx.one.granted(&claim).await?;
     Ok((claim, asked))
 }
 
 /// Waits until the lease has expired.
-async fn ran_out(bench: &Bench, claim: &Claim) -> Check {
-    let gone = || async { Ok(bench.two.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
-    bench.in_time("the end of a lease that nobody renews", claim.ttl, gone).await
+async fn await_expiry(ctx: &Context, claim: &Claim) -> Check {
+    let gone = || async { Ok(ctx.two.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
+    ctx.eventually("the end of a lease that nobody renews", claim.ttl, gone).await
 }
 
 /// Waits until the lease has expired and its cooldown has begun.
-async fn left_shut(bench: &Bench, claim: &Claim) -> Check {
-    ran_out(bench, claim).await?;
-    if !bench.offer.of_several {
+async fn await_cooldown(ctx: &Context, claim: &Claim) -> Check {
+    await_expiry(ctx, claim).await?;
+    if !ctx.features.quorum {
         return Ok(());
     }
     // In a quorum store, the lease expires on each server at a slightly different time.
-    let shut = || async { Ok(bench.two.inspect(&claim.name).await?.closed.map(drop)) };
-    bench.in_time("the closure after a lease that nobody renews", bench.cooldown(), shut).await
+    let in_cooldown = || async { Ok(ctx.two.inspect(&claim.name).await?.closed.map(drop)) };
+    ctx.eventually("the closure after a lease that nobody renews", ctx.cooldown(), in_cooldown).await
 }
 
 /// Waits for the cooldown to end, and returns how long after `since` a try was granted.
-async fn opens(bench: &Bench, claim: &Claim, since: BootTime, expected: Duration) -> Check<Duration> {
-    let asking = Asking::new(bench, &bench.two, bench.attempt(&claim.name));
-    bench.in_time("the opening of a name", expected, || asking.granted()).await?;
-    Ok(bench.since(since))
+async fn await_cooldown_end(ctx: &Context, claim: &Claim, since: BootTime, expected: Duration) -> Check<Duration> {
+    let retrying = RetryingClaim::new(ctx, &ctx.two, ctx.attempt(&claim.name));
+    ctx.eventually("the opening of a name", expected, || retrying.granted()).await?;
+    Ok(ctx.since(since))
 }
 
-async fn closure(bench: &Bench, claim: &Claim) -> Check<Cooldown> {
-    let asking = Asking::new(bench, &bench.two, bench.attempt(&claim.name));
-    let heard = || async {
-        match asking.ask().await? {
-            State::Closed(closure) => Ok(Some(closure)),
+async fn expect_cooldown(ctx: &Context, claim: &Claim) -> Check<Cooldown> {
+    let retrying = RetryingClaim::new(ctx, &ctx.two, ctx.attempt(&claim.name));
+    let observed = || async {
+        match retrying.attempt().await? {
+            State::Closed(cooldown) => Ok(Some(cooldown)),
             // If one server of a quorum is slow, the other responses may not reveal the cooldown.
-            State::Waiting { .. } if bench.offer.of_several => Ok(None),
+            State::Waiting { .. } if ctx.features.quorum => Ok(None),
             other => Err(Failure::new(format!("a claim should find the name shut: {other:?}"))),
         }
     };
-    let closure = bench.in_time("hearing that the name is shut", bench.cooldown(), heard).await?;
-    ensure!(closure.by == *claim.owner, "it says whose lease it was: {closure:?}");
-    Ok(closure)
+    let cooldown = ctx.eventually("hearing that the name is shut", ctx.cooldown(), observed).await?;
+    ensure!(cooldown.by == *claim.owner, "it says whose lease it was: {cooldown:?}");
+    Ok(cooldown)
 }
 
-async fn c19_a_lease_that_ran_out_leaves_the_name_shut(bench: &Bench) -> Check {
-    let (claim, asked) = dies(bench, "shut", delayed(bench.cooldown())).await?;
-    left_shut(bench, &claim).await?;
-    let closure = closure(bench, &claim).await?;
-    ensure!(closure.left <= bench.cooldown(), "for longer than was asked for: {closure:?}");
-    let waits = bench.claim(&claim.name);
-    bench.two.shut(&waits).await?;
-    bench.two.end(&waits).await?;
-    bench.one.spent(&claim).await?;
-    let after = opens(bench, &claim, asked, bench.cooldown()).await?;
-    ensure!(after >= claim.ttl + bench.cooldown(), "{after:?} after the grant is too early: {claim:?}");
-    bench.one.spent(&claim).await
+async fn c19_a_lease_that_ran_out_leaves_the_name_shut(ctx: &Context) -> Check {
+    let (claim, asked) = abandoned_lease(ctx, "shut", delayed(ctx.cooldown())).await?;
+    await_cooldown(ctx, &claim).await?;
+    let cooldown = expect_cooldown(ctx, &claim).await?;
+    ensure!(cooldown.left <= ctx.cooldown(), "for longer than was asked for: {cooldown:?}");
+    let waits = ctx.claim(&claim.name);
+    ctx.two.in_cooldown(&waits).await?;
+    ctx.two.end(&waits).await?;
+    ctx.one.spent(&claim).await?;
+    let after = await_cooldown_end(ctx, &claim, asked, ctx.cooldown()).await?;
+    ensure!(after >= claim.ttl + ctx.cooldown(), "{after:?} after the grant is too early: {claim:?}");
+    ctx.one.spent(&claim).await
 }
 
-async fn c19_a_lease_that_was_given_back_leaves_it_open(bench: &Bench) -> Check {
-    let aftermath = LockDelay { delay: bench.long(), at_least: bench.long() };
-    let (claim, _) = dies(bench, "clean", aftermath).await?;
-    bench.one.give_back(&claim).await?;
-    bench.two.granted(&bench.attempt(&claim.name)).await.map(drop)
+async fn c19_a_lease_that_was_given_back_leaves_it_open(ctx: &Context) -> Check {
+    let aftermath = LockDelay { delay: ctx.long(), at_least: ctx.long() };
+    let (claim, _) = abandoned_lease(ctx, "clean", aftermath).await?;
+    ctx.one.release_held(&claim).await?;
+    ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
 
-async fn c19_a_lease_that_somebody_else_ended_leaves_it_open(bench: &Bench) -> Check {
-    let (claim, _) = dies(bench, "broken", delayed(bench.long())).await?;
-    let ended = bench.two.end(&claim).await?;
+async fn c19_a_lease_that_somebody_else_ended_leaves_it_open(ctx: &Context) -> Check {
+    let (claim, _) = abandoned_lease(ctx, "broken", delayed(ctx.long())).await?;
+    let ended = ctx.two.end(&claim).await?;
     ensure!(ended == Release::Released, "by its id anybody may: {ended:?}");
-    bench.two.granted(&bench.attempt(&claim.name)).await.map(drop)
+    ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
 
-async fn c19_the_least_counts_from_the_grant(bench: &Bench) -> Check {
-    let at_least = bench.short() + bench.cooldown();
+async fn c19_the_least_counts_from_the_grant(ctx: &Context) -> Check {
+    let at_least = ctx.short() + ctx.cooldown();
     let aftermath = LockDelay { delay: Duration::ZERO, at_least };
-    let (claim, asked) = dies(bench, "least", aftermath).await?;
-    let round_trip = bench.since(asked);
-    left_shut(bench, &claim).await?;
-    let closure = closure(bench, &claim).await?;
+    let (claim, asked) = abandoned_lease(ctx, "least", aftermath).await?;
+    let round_trip = ctx.since(asked);
+    await_cooldown(ctx, &claim).await?;
+    let cooldown = expect_cooldown(ctx, &claim).await?;
     ensure!(
-        closure.left <= bench.cooldown() + round_trip,
-        "what is left of {at_least:?} after {:?}: {closure:?}",
+        cooldown.left <= ctx.cooldown() + round_trip,
+        "what is left of {at_least:?} after {:?}: {cooldown:?}",
         claim.ttl
     );
-    let after = opens(bench, &claim, asked, bench.cooldown()).await?;
+    let after = await_cooldown_end(ctx, &claim, asked, ctx.cooldown()).await?;
     ensure!(after >= at_least, "shut for {at_least:?} from the grant, it opened after {after:?}");
     // Just above the TTL, where a session that carries the lease may outlive both.
     let at_least = claim.ttl * 4 / 3;
     let (claim, asked) =
-        dies(bench, "a little longer", LockDelay { delay: Duration::ZERO, at_least }).await?;
-    let after = opens(bench, &claim, asked, at_least).await?;
+        abandoned_lease(ctx, "a little longer", LockDelay { delay: Duration::ZERO, at_least }).await?;
+    let after = await_cooldown_end(ctx, &claim, asked, at_least).await?;
     ensure!(after >= at_least, "shut for {at_least:?} from the grant, it opened after {after:?}");
     // A lease that outlasted `at_least` leaves no cooldown.
     let aftermath = LockDelay { delay: Duration::ZERO, at_least: claim.ttl / 2 };
-    let (claim, _) = dies(bench, "long enough", aftermath).await?;
-    ran_out(bench, &claim).await?;
-    bench.two.granted(&bench.attempt(&claim.name)).await.map(drop)
+    let (claim, _) = abandoned_lease(ctx, "long enough", aftermath).await?;
+    await_expiry(ctx, &claim).await?;
+    ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
 
-async fn c19_the_delay_counts_from_the_end(bench: &Bench) -> Check {
-    let (claim, _) = dies(bench, "renewed", delayed(bench.cooldown())).await?;
-    let token = bench.one.granted(&claim).await?.token;
-    bench.pass(claim.ttl / 3).await;
-    let renewed = bench.clock().now();
-    let ttl = bench.one.kept(&claim, token).await?.min(claim.ttl);
-    left_shut(bench, &claim).await?;
-    closure(bench, &claim).await?;
-    let after = opens(bench, &claim, renewed, bench.cooldown()).await?;
-    ensure!(after >= ttl + bench.cooldown(), "a renewed lease ends later: it opened after {after:?}");
+async fn c19_the_delay_counts_from_the_end(ctx: &Context) -> Check {
+    let (claim, _) = abandoned_lease(ctx, "renewed", delayed(ctx.cooldown())).await?;
+    let token = ctx.one.granted(&claim).await?.token;
+    ctx.advance(claim.ttl / 3).await;
+    let renewed = ctx.clock().now();
+    let ttl = ctx.one.renewed(&claim, token).await?.min(claim.ttl);
+    await_cooldown(ctx, &claim).await?;
+    expect_cooldown(ctx, &claim).await?;
+    let after = await_cooldown_end(ctx, &claim, renewed, ctx.cooldown()).await?;
+    ensure!(after >= ttl + ctx.cooldown(), "a renewed lease ends later: it opened after {after:?}");
     Ok(())
 }
 
-async fn c19_the_longer_of_both_counts(bench: &Bench) -> Check {
-    let long = bench.short() + 2 * bench.cooldown();
+async fn c19_the_longer_of_both_counts(ctx: &Context) -> Check {
+    let long = ctx.short() + 2 * ctx.cooldown();
     for (text, aftermath) in [
-        ("delay", LockDelay { delay: 2 * bench.cooldown(), at_least: bench.short() + bench.cooldown() }),
-        ("least", LockDelay { delay: bench.cooldown(), at_least: long }),
+        ("delay", LockDelay { delay: 2 * ctx.cooldown(), at_least: ctx.short() + ctx.cooldown() }),
+        ("least", LockDelay { delay: ctx.cooldown(), at_least: long }),
     ] {
-        let (claim, asked) = dies(bench, text, aftermath).await?;
-        ran_out(bench, &claim).await?;
-        let after = opens(bench, &claim, asked, 2 * bench.cooldown()).await?;
+        let (claim, asked) = abandoned_lease(ctx, text, aftermath).await?;
+        await_expiry(ctx, &claim).await?;
+        let after = await_cooldown_end(ctx, &claim, asked, 2 * ctx.cooldown()).await?;
         ensure!(after >= long, "{text}: shut until {long:?} after the grant, it opened after {after:?}");
     }
     Ok(())
 }
 
-async fn c19_without_one_the_name_is_free_at_once(bench: &Bench) -> Check {
-    let (claim, _) = dies(bench, "free", LockDelay::NONE).await?;
-    ran_out(bench, &claim).await?;
-    let seen = bench.two.is_deserted(&claim.name).await?;
+async fn c19_without_one_the_name_is_free_at_once(ctx: &Context) -> Check {
+    let (claim, _) = abandoned_lease(ctx, "free", LockDelay::NONE).await?;
+    await_expiry(ctx, &claim).await?;
+    let seen = ctx.two.is_free(&claim.name).await?;
     ensure!(seen.closed.is_none(), "it leaves nothing: {seen:?}");
-    bench.two.granted(&bench.attempt(&claim.name)).await.map(drop)
+    ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
 
-async fn c19_it_is_shown_before_anybody_has_asked_for_the_name(bench: &Bench) -> Check {
-    let (claim, _) = dies(bench, "shown", delayed(bench.cooldown())).await?;
-    left_shut(bench, &claim).await?;
+async fn c19_it_is_shown_before_anybody_has_asked_for_the_name(ctx: &Context) -> Check {
+    let (claim, _) = abandoned_lease(ctx, "shown", delayed(ctx.cooldown())).await?;
+    await_cooldown(ctx, &claim).await?;
     // The end of a session is not recorded, so until a claim does, the delay counts from the latest possible end.
-    let sessions = bench.offer.capabilities.expiry == Expiry::Session;
-    let longest = bench.cooldown() + if sessions { 3 * claim.ttl } else { Duration::ZERO };
-    for client in [&bench.one, &bench.two] {
-        let Some(closed) = client.is_deserted(&claim.name).await?.closed else {
+    let sessions = ctx.features.capabilities.expiry == Expiry::Session;
+    let longest = ctx.cooldown() + if sessions { 3 * claim.ttl } else { Duration::ZERO };
+    for client in [&ctx.one, &ctx.two] {
+        let Some(closed) = client.is_free(&claim.name).await?.closed else {
             return Err(Failure::new("a name that is shut is shown as open"));
         };
         ensure!(closed.by == *claim.owner && closed.left <= longest, "{closed:?}");
         ensure!(client.list("sho", None).await? == [claim.name.clone()], "a shut name is listed");
     }
-    let gone = || async { Ok(bench.two.inspect(&claim.name).await?.closed.is_none().then_some(())) };
-    bench.in_time("the opening of a name that nobody asks for", longest, gone).await?;
-    if bench.offer.of_several {
-        let unlisted = || async { Ok(bench.two.list("sho", None).await?.is_empty().then_some(())) };
-        bench.in_time("the opening of a name in each", bench.cooldown(), unlisted).await?;
+    let gone = || async { Ok(ctx.two.inspect(&claim.name).await?.closed.is_none().then_some(())) };
+    ctx.eventually("the opening of a name that nobody asks for", longest, gone).await?;
+    if ctx.features.quorum {
+        let unlisted = || async { Ok(ctx.two.list("sho", None).await?.is_empty().then_some(())) };
+        ctx.eventually("the opening of a name in each", ctx.cooldown(), unlisted).await?;
     }
-    ensure!(bench.two.list("sho", None).await?.is_empty(), "a name that has opened is not listed");
-    bench.two.granted(&bench.attempt(&claim.name)).await.map(drop)
+    ensure!(ctx.two.list("sho", None).await?.is_empty(), "a name that has opened is not listed");
+    ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
 
-async fn c19_who_waits_goes_when_it_opens(bench: &Bench) -> Check {
-    let (claim, asked) = dies(bench, "line", delayed(bench.cooldown())).await?;
-    let (first, second) = (bench.fifo(&claim.name), bench.fifo(&claim.name));
-    bench.two.waits(&first).await?;
-    bench.two.waits(&second).await?;
-    let all = claim.ttl + bench.cooldown();
-    let shut = || async {
-        let state = bench.two.claim(&first).await?.state;
-        bench.two.claim(&second).await?;
-        Ok(if let State::Closed(closure) = state { Some(closure.left) } else { None })
+async fn c19_who_waits_goes_when_it_opens(ctx: &Context) -> Check {
+    let (claim, asked) = abandoned_lease(ctx, "line", delayed(ctx.cooldown())).await?;
+    let (first, second) = (ctx.fifo(&claim.name), ctx.fifo(&claim.name));
+    ctx.two.waits(&first).await?;
+    ctx.two.waits(&second).await?;
+    let all = claim.ttl + ctx.cooldown();
+    let in_cooldown = || async {
+        let state = ctx.two.claim(&first).await?.state;
+        ctx.two.claim(&second).await?;
+        Ok(if let State::Closed(cooldown) = state { Some(cooldown.left) } else { None })
     };
-    let left = bench.in_time("the start of the lock delay", claim.ttl, shut).await?;
+    let left = ctx.eventually("the start of the lock delay", claim.ttl, in_cooldown).await?;
     // The wait refreshes no queue entry, so it covers only the end of the delay.
     let last = WAITER_TTL / 4;
-    bench.pass_asking(left.saturating_sub(last), &bench.two, &[&first, &second]).await?;
-    let standing = bench.two.claim(&first).await?;
-    if matches!(standing.state, State::Closed(_)) {
-        let wait = bench.two.changed(&claim.name, &standing.cursor);
-        ends_within(bench, "the end of a wait on a shut name", last, wait).await?;
+    ctx.advance_refreshing(left.saturating_sub(last), &ctx.two, &[&first, &second]).await?;
+    let status = ctx.two.claim(&first).await?;
+    if matches!(status.state, State::Closed(_)) {
+        let wait = ctx.two.changed(&claim.name, &status.cursor);
+        ends_within(ctx, "the end of a wait on a shut name", last, wait).await?;
     } else {
-        ensure!(!bench.movable(), "its turn has come, and it is shut: {standing:?}");
+        ensure!(!ctx.movable(), "its turn has come, and it is shut: {status:?}");
     }
     let goes = || async {
         // The second waiter always asks first.
-        let state = bench.two.claim(&second).await?.state;
+        let state = ctx.two.claim(&second).await?.state;
         ensure!(!matches!(state, State::Granted(_)), "who came second goes first: {state:?}");
-        let state = bench.two.claim(&first).await?.state;
+        let state = ctx.two.claim(&first).await?.state;
         Ok(matches!(state, State::Granted(_)).then_some(()))
     };
-    bench.in_time("the turn of who waited", bench.cooldown(), goes).await?;
-    ensure!(bench.since(asked) >= all, "it opened after {:?}", bench.since(asked));
+    ctx.eventually("the turn of who waited", ctx.cooldown(), goes).await?;
+    ensure!(ctx.since(asked) >= all, "it opened after {:?}", ctx.since(asked));
     Ok(())
 }
 
 /// No operation sweeps the queue, so the cooldown is never stored. An observer must still be woken at its
 /// start and at its end.
-async fn c19_who_looks_hears_that_it_opens(bench: &Bench) -> Check {
+async fn c19_who_looks_hears_that_it_opens(ctx: &Context) -> Check {
     // Longer than the steps by which a frozen clock is advanced to the end of the lease.
-    let delay = bench.cooldown().max(bench.short() / 4);
-    let (claim, _) = dies(bench, "look", delayed(delay)).await?;
-    let held = bench.two.inspect(&claim.name).await?.cursor;
-    let wait = bench.two.changed(&claim.name, &held);
-    ends_within(bench, "the end of a watcher's wait", claim.ttl, wait).await?;
-    left_shut(bench, &claim).await?;
-    let shut = bench.two.inspect(&claim.name).await?;
-    ensure!(shut.closed.is_some(), "it is shut now: {shut:?}");
-    let wait = bench.two.changed(&claim.name, &shut.cursor);
-    ends_within(bench, "the end of a wait for the opening", delay, wait).await?;
-    let open = || async { Ok(bench.two.inspect(&claim.name).await?.closed.is_none().then_some(())) };
-    bench.in_time("the opening of a name", delay, open).await?;
+    let delay = ctx.cooldown().max(ctx.short() / 4);
+    let (claim, _) = abandoned_lease(ctx, "look", delayed(delay)).await?;
+    let held = ctx.two.inspect(&claim.name).await?.cursor;
+    let wait = ctx.two.changed(&claim.name, &held);
+    ends_within(ctx, "the end of a watcher's wait", claim.ttl, wait).await?;
+    await_cooldown(ctx, &claim).await?;
+    let in_cooldown = ctx.two.inspect(&claim.name).await?;
+    ensure!(in_cooldown.closed.is_some(), "it is shut now: {in_cooldown:?}");
+    let wait = ctx.two.changed(&claim.name, &in_cooldown.cursor);
+    ends_within(ctx, "the end of a wait for the opening", delay, wait).await?;
+    let open = || async { Ok(ctx.two.inspect(&claim.name).await?.closed.is_none().then_some(())) };
+    ctx.eventually("the opening of a name", delay, open).await?;
     // Old cursors stay stale, whatever happens to the queue later.
     for _ in 0..3 {
-        let other = bench.attempt(&claim.name);
-        bench.one.granted(&other).await?;
-        bench.soon("a wait on an old look", bench.two.changed(&claim.name, &shut.cursor)).await??;
-        bench.one.give_back(&other).await?;
-        bench.soon("a wait on an old look", bench.two.changed(&claim.name, &held)).await??;
+        let other = ctx.attempt(&claim.name);
+        ctx.one.granted(&other).await?;
+        ctx.soon("a wait on an old look", ctx.two.changed(&claim.name, &in_cooldown.cursor)).await??;
+        ctx.one.release_held(&other).await?;
+        ctx.soon("a wait on an old look", ctx.two.changed(&claim.name, &held)).await??;
     }
     Ok(())
 }
 
 /// The store cannot know whether the waiter ever saw its grant.
-async fn c19_a_waiter_that_died_with_its_grant_leaves_it_shut(bench: &Bench) -> Check {
+async fn c19_a_waiter_that_died_with_its_grant_leaves_it_shut(ctx: &Context) -> Check {
     let name = name("waiter")?;
-    let holder = bench.claim(&name);
-    let waiter = Claim { aftermath: delayed(bench.cooldown()), ..bench.fifo(&name) };
-    bench.one.granted(&holder).await?;
-    bench.one.waits(&waiter).await?;
-    bench.one.give_back(&holder).await?;
-    let granted = bench.clock().now();
-    bench.one.granted(&waiter).await?;
-    let gone = || async { Ok(bench.two.inspect(&name).await?.holders.is_empty().then_some(())) };
-    bench.in_time("the end of a short grant", SHORT_GRANT, gone).await?;
-    closure(bench, &waiter).await?;
-    let after = opens(bench, &waiter, granted, bench.cooldown()).await?;
-    ensure!(after >= SHORT_GRANT + bench.cooldown(), "it opened after {after:?}");
+    let holder = ctx.claim(&name);
+    let waiter = Claim { aftermath: delayed(ctx.cooldown()), ..ctx.fifo(&name) };
+    ctx.one.granted(&holder).await?;
+    ctx.one.waits(&waiter).await?;
+    ctx.one.release_held(&holder).await?;
+    let granted = ctx.clock().now();
+    ctx.one.granted(&waiter).await?;
+    let gone = || async { Ok(ctx.two.inspect(&name).await?.holders.is_empty().then_some(())) };
+    ctx.eventually("the end of a short grant", SHORT_GRANT, gone).await?;
+    expect_cooldown(ctx, &waiter).await?;
+    let after = await_cooldown_end(ctx, &waiter, granted, ctx.cooldown()).await?;
+    ensure!(after >= SHORT_GRANT + ctx.cooldown(), "it opened after {after:?}");
     Ok(())
 }
 
-async fn c19_a_place_that_lapses_leaves_nothing(bench: &Bench) -> Check {
+async fn c19_a_place_that_lapses_leaves_nothing(ctx: &Context) -> Check {
     let name = name("place")?;
-    let holder = bench.claim(&name);
-    bench.one.granted(&holder).await?;
-    bench.two.waits(&Claim { aftermath: delayed(bench.long()), ..bench.fifo(&name) }).await?;
-    let gone = || async { Ok(bench.two.inspect(&name).await?.waiters.is_empty().then_some(())) };
-    bench.in_time("the lapse of a place", WAITER_TTL, gone).await?;
-    bench.one.end(&holder).await?;
-    bench.two.granted(&bench.attempt(&name)).await.map(drop)
+    let holder = ctx.claim(&name);
+    ctx.one.granted(&holder).await?;
+    ctx.two.waits(&Claim { aftermath: delayed(ctx.long()), ..ctx.fifo(&name) }).await?;
+    let gone = || async { Ok(ctx.two.inspect(&name).await?.waiters.is_empty().then_some(())) };
+    ctx.eventually("the lapse of a place", WAITER_TTL, gone).await?;
+    ctx.one.end(&holder).await?;
+    ctx.two.granted(&ctx.attempt(&name)).await.map(drop)
 }
 
-async fn c19_readers_who_live_go_on(bench: &Bench) -> Check {
+async fn c19_readers_who_live_go_on(ctx: &Context) -> Check {
     let name = name("readers")?;
-    let lives = Claim { share: LockMode::SHARED, ttl: 2 * bench.short(), ..bench.claim(&name) };
-    let dies = Claim {
-        ttl: bench.short(),
-        aftermath: delayed(bench.long()),
-        id: bench.claim(&name).id,
+    let lives = Claim { share: LockMode::SHARED, ttl: 2 * ctx.short(), ..ctx.claim(&name) };
+    let abandoned_lease = Claim {
+        ttl: ctx.short(),
+        aftermath: delayed(ctx.long()),
+        id: ctx.claim(&name).id,
         ..lives.clone()
     };
-    let token = bench.one.granted(&lives).await?.token;
-    bench.one.granted(&dies).await?;
+    let token = ctx.one.granted(&lives).await?.token;
+    ctx.one.granted(&abandoned_lease).await?;
     let gone = || async {
-        bench.one.kept(&lives, token).await?;
-        Ok((bench.two.inspect(&name).await?.holders.len() == 1).then_some(()))
+        ctx.one.renewed(&lives, token).await?;
+        Ok((ctx.two.inspect(&name).await?.holders.len() == 1).then_some(()))
     };
-    bench.in_time("the end of a lease that nobody renews", dies.ttl, gone).await?;
-    bench.one.kept(&lives, token).await?;
-    bench.two.shut(&Claim { share: LockMode::SHARED, ..bench.attempt(&name) }).await?;
-    bench.one.give_back(&lives).await
+    ctx.eventually("the end of a lease that nobody renews", abandoned_lease.ttl, gone).await?;
+    ctx.one.renewed(&lives, token).await?;
+    ctx.two.in_cooldown(&Claim { share: LockMode::SHARED, ..ctx.attempt(&name) }).await?;
+    ctx.one.release_held(&lives).await
 }
 
-async fn c19_a_shorter_one_opens_nothing_early(bench: &Bench) -> Check {
+async fn c19_a_shorter_one_opens_nothing_early(ctx: &Context) -> Check {
     let name = name("longer")?;
     let share = LockMode::SHARED;
-    let dies =
-        Claim { share, ttl: bench.short(), aftermath: delayed(bench.cooldown() / 4), ..bench.claim(&name) };
-    let closes = Claim { share, ..bench.claim(&name) };
-    bench.one.granted(&dies).await?;
-    bench.one.granted(&closes).await?;
-    bench.one.give_back_shut(&closes, 5 * bench.short(), "long").await?;
-    bench.pass(dies.ttl + bench.cooldown() / 2).await;
-    let closure = bench.two.shut(&bench.attempt(&name)).await?;
-    ensure!(closure.note.text() == Some("long"), "the longer closure holds: {closure:?}");
+    let abandoned_lease =
+        Claim { share, ttl: ctx.short(), aftermath: delayed(ctx.cooldown() / 4), ..ctx.claim(&name) };
+    let closes = Claim { share, ..ctx.claim(&name) };
+    ctx.one.granted(&abandoned_lease).await?;
+    ctx.one.granted(&closes).await?;
+    ctx.one.release_with_cooldown(&closes, 5 * ctx.short(), "long").await?;
+    ctx.advance(abandoned_lease.ttl + ctx.cooldown() / 2).await;
+    let cooldown = ctx.two.in_cooldown(&ctx.attempt(&name)).await?;
+    ensure!(cooldown.note.text() == Some("long"), "the longer closure holds: {cooldown:?}");
     Ok(())
 }
 
-async fn c19_a_lease_that_went_to_another_owner_leaves_nothing(bench: &Bench) -> Check {
-    let (old, _) = dies(bench, "heir", delayed(bench.long())).await?;
-    let heir = Claim { succeeds: Some(old.id), ..bench.attempt(&old.name) };
-    bench.two.granted(&heir).await?;
-    bench.two.give_back(&heir).await?;
-    bench.one.granted(&bench.attempt(&old.name)).await?;
+async fn c19_a_lease_that_went_to_another_owner_leaves_nothing(ctx: &Context) -> Check {
+    let (old, _) = abandoned_lease(ctx, "heir", delayed(ctx.long())).await?;
+    let successor = Claim { succeeds: Some(old.id), ..ctx.attempt(&old.name) };
+    ctx.two.granted(&successor).await?;
+    ctx.two.release_held(&successor).await?;
+    ctx.one.granted(&ctx.attempt(&old.name)).await?;
     // The successor's own lock delay applies.
-    let (old, asked) = dies(bench, "own", LockDelay::NONE).await?;
-    let aftermath = delayed(bench.cooldown());
-    let heir = Claim { succeeds: Some(old.id), aftermath, ttl: old.ttl, ..bench.attempt(&old.name) };
-    bench.two.granted(&heir).await?;
-    ran_out(bench, &heir).await?;
-    closure(bench, &heir).await?;
-    let after = opens(bench, &heir, asked, bench.cooldown()).await?;
-    ensure!(after >= heir.ttl + bench.cooldown(), "it opened after {after:?}");
+    let (old, asked) = abandoned_lease(ctx, "own", LockDelay::NONE).await?;
+    let aftermath = delayed(ctx.cooldown());
+    let successor = Claim { succeeds: Some(old.id), aftermath, ttl: old.ttl, ..ctx.attempt(&old.name) };
+    ctx.two.granted(&successor).await?;
+    await_expiry(ctx, &successor).await?;
+    expect_cooldown(ctx, &successor).await?;
+    let after = await_cooldown_end(ctx, &successor, asked, ctx.cooldown()).await?;
+    ensure!(after >= successor.ttl + ctx.cooldown(), "it opened after {after:?}");
     Ok(())
 }
 
-async fn c19_the_name_is_shut_for_several_at_once_too(bench: &Bench) -> Check {
-    let (claim, _) = dies(bench, "several", delayed(bench.long())).await?;
-    ran_out(bench, &claim).await?;
-    let step = [bench.attempt(&name("free")?), bench.attempt(&claim.name)];
-    let (index, standing) = bench.one.none(&step).await?;
-    ensure!(index == 1 && matches!(standing.state, State::Closed(_)), "{index}: {standing:?}");
-    bench.two.is_deserted(&step[0].name).await.map(drop)
+async fn c19_the_name_is_shut_for_several_at_once_too(ctx: &Context) -> Check {
+    let (claim, _) = abandoned_lease(ctx, "several", delayed(ctx.long())).await?;
+    await_expiry(ctx, &claim).await?;
+    let step = [ctx.attempt(&name("free")?), ctx.attempt(&claim.name)];
+    let (index, status) = ctx.one.none(&step).await?;
+    ensure!(index == 1 && matches!(status.state, State::Closed(_)), "{index}: {status:?}");
+    ctx.two.is_free(&step[0].name).await.map(drop)
 }
 
 /// The dead reader's work may still be running, which is the reason for the lock delay.
-async fn c19_more_waits_for_it(bench: &Bench) -> Check {
+async fn c19_more_waits_for_it(ctx: &Context) -> Check {
     let name = name("more")?;
-    let dies = Claim {
+    let abandoned_lease = Claim {
         share: LockMode::SHARED,
-        ttl: bench.short(),
-        aftermath: delayed(bench.cooldown()),
-        ..bench.claim(&name)
+        ttl: ctx.short(),
+        aftermath: delayed(ctx.cooldown()),
+        ..ctx.claim(&name)
     };
-    let mine = Claim { share: LockMode::UPGRADEABLE, ttl: 5 * bench.short(), ..bench.claim(&name) };
-    let asked = bench.clock().now();
-    bench.one.granted(&dies).await?;
-    bench.two.granted(&mine).await?;
-    let writer = super::conversion::changed(&mine, LockMode::EXCLUSIVE);
+    let mine = Claim { share: LockMode::UPGRADEABLE, ttl: 5 * ctx.short(), ..ctx.claim(&name) };
+    let asked = ctx.clock().now();
+    ctx.one.granted(&abandoned_lease).await?;
+    ctx.two.granted(&mine).await?;
+    let writer = super::conversion::converted(&mine, LockMode::EXCLUSIVE);
     let granted = || async {
-        let state = bench.two.claim(&writer).await?.state;
+        let state = ctx.two.claim(&writer).await?.state;
         Ok(matches!(state, State::Granted(_)).then_some(()))
     };
-    bench.in_time("the grant of more", dies.ttl + bench.cooldown(), granted).await?;
-    let after = bench.since(asked);
+    ctx.eventually("the grant of more", abandoned_lease.ttl + ctx.cooldown(), granted).await?;
+    let after = ctx.since(asked);
     ensure!(
-        after >= dies.ttl + bench.cooldown(),
+        after >= abandoned_lease.ttl + ctx.cooldown(),
         "a reader died, and somebody writes {after:?} after it was granted"
     );
     Ok(())

@@ -12,9 +12,9 @@ use leasehold_core::{
     QueuePolicy, Release, ReleaseMode, Renew, ServerTime, Snapshot, State, Store, Tenure, Token,
 };
 
-use self::compare::{Agreed, renewals, snapshots, standings};
-use self::steps::{Asked, SLOTS, Step, generate};
-use crate::context::{Bench, name};
+use self::compare::{TokenTracker, renewals, snapshots, states};
+use self::steps::{ClaimParams, SLOTS, Step, generate};
+use crate::context::{Context, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
@@ -24,29 +24,29 @@ super::cases! {
 const ROUNDS: u64 = 30;
 const STEPS: usize = 60;
 /// Maximum runs spent on shrinking a failure.
-const SHRINKS: usize = 400;
+const MAX_SHRINK_RUNS: usize = 400;
 
-async fn random_operations_agree_with_the_model(bench: &Bench) -> Check {
+async fn random_operations_agree_with_the_model(ctx: &Context) -> Check {
     let first = crate::seed::first();
-    let rounds = bench.rounds(ROUNDS);
-    let mut met = BTreeMap::new();
+    let rounds = ctx.rounds(ROUNDS);
+    let mut coverage = BTreeMap::new();
     for seed in first..first + rounds {
-        let steps = generate(seed, STEPS, &bench.offer.capabilities);
-        match run(bench, &steps).await? {
-            Ok(seen) => seen.into_iter().for_each(|(what, times)| *met.entry(what).or_insert(0) += times),
-            Err(disagreement) => return Err(tell(bench, seed, steps, disagreement).await?),
+        let steps = generate(seed, STEPS, &ctx.features.capabilities);
+        match run(ctx, &steps).await? {
+            Ok(seen) => seen.into_iter().for_each(|(what, times)| *coverage.entry(what).or_insert(0) += times),
+            Err(disagreement) => return Err(shrink(ctx, seed, steps, disagreement).await?),
         }
     }
-    eprintln!("random operations: {rounds} rounds of {STEPS} agreed: {met:?}");
+    eprintln!("random operations: {rounds} rounds of {STEPS} agreed: {coverage:?}");
     // Check coverage, because a generator that reaches nothing would always agree.
-    let may = &bench.offer.capabilities;
+    let capabilities = &ctx.features.capabilities;
     let mut wanted = vec!["granted", "repeated", "waiting", "spent", "kept", "lost", "ready"];
-    wanted.extend(may.together.then_some(["all", "none"]).into_iter().flatten());
-    wanted.extend(may.reshaping.then_some("reshaped"));
-    wanted.extend(may.succession.then_some("succeeded"));
-    wanted.extend(bench.offer.passes_on.then_some("passed on"));
+    wanted.extend(capabilities.together.then_some(["all", "none"]).into_iter().flatten());
+    wanted.extend(capabilities.reshaping.then_some("reshaped"));
+    wanted.extend(capabilities.succession.then_some("succeeded"));
+    wanted.extend(ctx.features.direct_handoff.then_some("passed on"));
     for what in wanted {
-        ensure!(rounds < ROUNDS || met.contains_key(what), "no answer was ever {what:?}: {met:?}");
+        ensure!(rounds < ROUNDS || coverage.contains_key(what), "no answer was ever {what:?}: {coverage:?}");
     }
     Ok(())
 }
@@ -57,45 +57,45 @@ struct Disagreement {
     what: Failure,
 }
 
-type Met = BTreeMap<&'static str, u64>;
+type Coverage = BTreeMap<&'static str, u64>;
 
 /// Shrinks a failing sequence by removing one step at a time, and returns the failure report.
-async fn tell(bench: &Bench, seed: u64, mut steps: Vec<Step>, mut last: Disagreement) -> Check<Failure> {
+async fn shrink(ctx: &Context, seed: u64, mut steps: Vec<Step>, mut last: Disagreement) -> Check<Failure> {
     steps.truncate(last.at + 1);
     let mut runs = 0;
     let mut at = steps.len();
-    while at > 0 && runs < SHRINKS {
+    while at > 0 && runs < MAX_SHRINK_RUNS {
         at -= 1;
         let mut shorter = steps.clone();
         shorter.remove(at);
         runs += 1;
-        if let Err(disagreement) = run(bench, &shorter).await? {
+        if let Err(disagreement) = run(ctx, &shorter).await? {
             shorter.truncate(disagreement.at + 1);
             (steps, last) = (shorter, disagreement);
             at = at.min(steps.len());
         }
     }
-    let story: Vec<String> = steps.iter().map(|step| format!("  {step:?}")).collect();
-    let story = story.join("\n");
-    Ok(Failure::new(format!("{}\nafter these steps (LEASEHOLD_SEED={seed}):\n{story}", last.what)))
+    let trace: Vec<String> = steps.iter().map(|step| format!("  {step:?}")).collect();
+    let trace = trace.join("\n");
+    Ok(Failure::new(format!("{}\nafter these steps (LEASEHOLD_SEED={seed}):\n{trace}", last.what)))
 }
 
-async fn run(bench: &Bench, steps: &[Step]) -> Check<Result<Met, Disagreement>> {
-    let bench = bench.another().await?;
-    let mut pair = Pair::new(&bench);
+async fn run(ctx: &Context, steps: &[Step]) -> Check<Result<Coverage, Disagreement>> {
+    let ctx = ctx.another().await?;
+    let mut pair = Pair::new(&ctx);
     for (at, step) in steps.iter().enumerate() {
         if let Err(what) = pair.step(step, at).await {
             return Ok(Err(Disagreement { at, what }));
         }
     }
     match pair.end().await {
-        Ok(()) => Ok(Ok(pair.met)),
+        Ok(()) => Ok(Ok(pair.coverage)),
         Err(what) => Ok(Err(Disagreement { at: steps.len(), what })),
     }
 }
 
 /// A claim with its tokens and cursors, which differ between the store and the model.
-struct Stated {
+struct Submitted {
     claim: Claim,
     tokens: Option<(Token, Token)>,
     cursors: (Cursor, Cursor),
@@ -103,62 +103,62 @@ struct Stated {
 
 /// The store under test and its model, sharing one clock.
 struct Pair<'a> {
-    bench: &'a Bench,
+    ctx: &'a Context,
     model: MemoryStore,
-    slots: HashMap<usize, Stated>,
+    slots: HashMap<usize, Submitted>,
     /// The claims that joined a queue, as they were sent then, and whether each listens for notifications.
-    places: HashMap<ClaimId, (Claim, bool)>,
-    agreed: Agreed,
-    met: Met,
+    queued: HashMap<ClaimId, (Claim, bool)>,
+    last_tokens: TokenTracker,
+    coverage: Coverage,
     calls: usize,
 }
 
 impl<'a> Pair<'a> {
-    fn new(bench: &'a Bench) -> Self {
-        let model = MemoryStore::with_clock(bench.clock().clone());
-        let (slots, places) = (HashMap::new(), HashMap::new());
-        Self { bench, model, slots, places, agreed: Agreed::default(), met: Met::new(), calls: 0 }
+    fn new(ctx: &'a Context) -> Self {
+        let model = MemoryStore::with_clock(ctx.clock().clone());
+        let (slots, queued) = (HashMap::new(), HashMap::new());
+        Self { ctx, model, slots, queued, last_tokens: TokenTracker::default(), coverage: Coverage::new(), calls: 0 }
     }
 
     /// Returns the store, alternating between its two clients.
     fn store(&mut self) -> &'a dyn Store {
         self.calls += 1;
-        if self.calls.is_multiple_of(2) { &*self.bench.one } else { &*self.bench.two }
+        if self.calls.is_multiple_of(2) { &*self.ctx.one } else { &*self.ctx.two }
     }
 
-    fn meet(&mut self, what: &'static str) {
-        *self.met.entry(what).or_insert(0) += 1;
+    fn count(&mut self, what: &'static str) {
+        *self.coverage.entry(what).or_insert(0) += 1;
     }
 
     async fn step(&mut self, step: &Step, at: usize) -> Check {
         match step {
-            Step::State { slot, asked } => {
-                let claim = self.new_claim(asked, 8 * at)?;
+            Step::Submit { slot, params } => {
+                let claim = self.new_claim(params, 8 * at)?;
                 self.put(*slot, claim);
                 self.claim(*slot).await
             }
-            Step::Succeed { slot, asked, as_it_is } => self.succeed(*slot, asked, *as_it_is, at).await,
-            Step::Again(slot) => self.claim(*slot).await,
-            Step::Reshape { slot, share, turn, newer } => self.reshape(*slot, *share, *turn, *newer).await,
-            Step::Together { slot, asked } => {
-                let slots: Vec<usize> = (0..asked.len()).map(|number| (slot + number) % SLOTS).collect();
-                for (number, (slot, asked)) in slots.iter().zip(asked).enumerate() {
-                    let claim = self.new_claim(asked, 8 * at + number)?;
+            Step::Transfer { slot, params, same_mode } => self.transfer(*slot, params, *same_mode, at).await,
+            Step::Repeat(slot) => self.claim(*slot).await,
+            Step::Convert { slot, share, turn, newer } => self.convert(*slot, *share, *turn, *newer).await,
+            Step::Batch { slot, params } => {
+                let slots: Vec<usize> = (0..params.len()).map(|number| (slot + number) % SLOTS).collect();
+                for (number, (slot, params)) in slots.iter().zip(params).enumerate() {
+                    let claim = self.new_claim(params, 8 * at + number)?;
                     self.put(*slot, claim);
                 }
-                self.together(&slots).await
+                self.claim_batch(&slots).await
             }
-            Step::AgainTogether(slots) => self.together(slots).await,
+            Step::RepeatBatch(slots) => self.claim_batch(slots).await,
             Step::Renew(slots) => self.renew(slots, at).await,
-            Step::Release { slot, shut } => self.release(*slot, *shut).await,
+            Step::Release { slot, cooldown } => self.release(*slot, *cooldown).await,
             Step::Wait(slot) => self.wait(*slot).await,
-            Step::Pass(by) => {
-                self.bench.clock().advance(*by);
+            Step::Advance(by) => {
+                self.ctx.clock().advance(*by);
                 Ok(())
             }
             Step::Wall(micros) => {
-                if !self.bench.offer.one_clock {
-                    self.bench.clock().step_wall(*micros);
+                if !self.ctx.features.one_clock {
+                    self.ctx.clock().step_wall(*micros);
                 }
                 Ok(())
             }
@@ -166,9 +166,9 @@ impl<'a> Pair<'a> {
         }
     }
 
-    fn new_claim(&self, asked: &Asked, number: usize) -> Check<Claim> {
-        let Asked { name: text, turn, share, ttl, tokens, late, aftermath } = asked;
-        let wall = self.bench.clock().wall_micros();
+    fn new_claim(&self, params: &ClaimParams, number: usize) -> Check<Claim> {
+        let ClaimParams { name: text, turn, share, ttl, tokens, late, aftermath } = params;
+        let wall = self.ctx.clock().wall_micros();
         let limit = if *late { wall.saturating_sub(1000) } else { wall + 3_600_000_000 };
         Ok(Claim {
             id: ClaimId::from_bytes((1 + number as u128).to_be_bytes()),
@@ -178,143 +178,143 @@ impl<'a> Pair<'a> {
             tokens: *tokens,
             aftermath: *aftermath,
             not_after: Some(ServerTime::from_micros(limit)),
-            ..self.bench.claim(&name(text)?)
+            ..self.ctx.claim(&name(text)?)
         })
     }
 
     fn put(&mut self, slot: usize, claim: Claim) {
         let cursors = (Cursor::default(), Cursor::default());
-        self.slots.insert(slot, Stated { claim, tokens: None, cursors });
+        self.slots.insert(slot, Submitted { claim, tokens: None, cursors });
     }
 
-    async fn succeed(&mut self, slot: usize, asked: &Asked, as_it_is: bool, at: usize) -> Check {
-        let Some(Stated { claim: old, .. }) = self.slots.get(&slot) else { return Ok(()) };
-        let share = if as_it_is { old.share } else { asked.share };
+    async fn transfer(&mut self, slot: usize, params: &ClaimParams, same_mode: bool, at: usize) -> Check {
+        let Some(Submitted { claim: old, .. }) = self.slots.get(&slot) else { return Ok(()) };
+        let share = if same_mode { old.share } else { params.share };
         let (succeeds, name) = (Some(old.id), old.name.clone());
-        let claim = Claim { name, share, succeeds, ..self.new_claim(asked, 8 * at)? };
+        let claim = Claim { name, share, succeeds, ..self.new_claim(params, 8 * at)? };
         self.put(slot, claim);
-        self.meet("succeeded");
+        self.count("succeeded");
         self.claim(slot).await
     }
 
-    async fn reshape(&mut self, slot: usize, share: LockMode, turn: QueuePolicy, newer: bool) -> Check {
-        let Some(stated) = self.slots.get_mut(&slot) else { return Ok(()) };
-        let was = stated.claim.clone();
+    async fn convert(&mut self, slot: usize, share: LockMode, turn: QueuePolicy, newer: bool) -> Check {
+        let Some(submitted) = self.slots.get_mut(&slot) else { return Ok(()) };
+        let was = submitted.claim.clone();
         let reshape = if newer { was.reshape + 1 } else { was.reshape.saturating_sub(1) };
-        stated.claim = Claim { share, reshape, turn, ..was.clone() };
+        submitted.claim = Claim { share, reshape, turn, ..was.clone() };
         self.claim(slot).await?;
-        self.meet("reshaped");
+        self.count("reshaped");
         match self.slots.get_mut(&slot) {
-            Some(stated) if !newer => stated.claim = was,
+            Some(submitted) if !newer => submitted.claim = was,
             _ => {}
         }
         Ok(())
     }
 
-    async fn together(&mut self, slots: &[usize]) -> Check {
+    async fn claim_batch(&mut self, slots: &[usize]) -> Check {
         let mut slots = slots.to_vec();
         slots.retain(|slot| self.slots.contains_key(slot));
         let claims: Vec<Claim> =
             slots.iter().filter_map(|slot| Some(self.slots.get(slot)?.claim.clone())).collect();
-        let answers = (self.store().claim_all(&claims).await, self.model.claim_all(&claims).await);
-        match answers {
+        let responses = (self.store().claim_all(&claims).await, self.model.claim_all(&claims).await);
+        match responses {
             (Ok(BatchResult::All(one)), Ok(BatchResult::All(model))) => {
                 ensure!(one.len() == model.len(), "{one:?}, by the model {model:?}");
                 for (slot, (one, model)) in slots.iter().zip(one.into_iter().zip(model)) {
-                    self.stands(*slot, one, model)?;
+                    self.compare_status(*slot, one, model)?;
                 }
-                self.meet("all");
+                self.count("all");
             }
             (
                 Ok(BatchResult::None { index, standing: one }),
                 Ok(BatchResult::None { index: other, standing: model }),
             ) => {
                 ensure!(index == other, "number {index} is in the way, by the model {other}");
-                self.stands(slots[index], one, model)?;
-                self.meet("none");
+                self.compare_status(slots[index], one, model)?;
+                self.count("none");
             }
             (Err(one), Err(model)) => {
                 ensure!(one.code() == model.code(), "refused for {one}, by the model for {model}");
-                self.meet("refused");
+                self.count("refused");
             }
             (one, model) => return Err(Failure::new(format!("{one:?}, by the model {model:?}"))),
         }
         for claim in &claims {
-            self.look(&claim.name).await?;
+            self.compare_snapshots(&claim.name).await?;
         }
         Ok(())
     }
 
     async fn claim(&mut self, slot: usize) -> Check {
-        let by_turns = self.store();
-        let same = if slot.is_multiple_of(2) { &*self.bench.one } else { &*self.bench.two };
-        let store = if self.bench.offer.of_several { same } else { by_turns };
-        let Some(Stated { claim, .. }) = self.slots.get(&slot) else { return Ok(()) };
+        let alternating = self.store();
+        let same = if slot.is_multiple_of(2) { &*self.ctx.one } else { &*self.ctx.two };
+        let store = if self.ctx.features.quorum { same } else { alternating };
+        let Some(Submitted { claim, .. }) = self.slots.get(&slot) else { return Ok(()) };
         let claim = claim.clone();
         let waited = self.model.inspect(&claim.name).await?.waiters.iter().any(|entry| entry.id == claim.id);
-        let answers = (store.claim(&claim).await, self.model.claim(&claim).await);
-        let (one, model): (ClaimStatus, ClaimStatus) = match answers {
+        let responses = (store.claim(&claim).await, self.model.claim(&claim).await);
+        let (one, model): (ClaimStatus, ClaimStatus) = match responses {
             (Ok(one), Ok(model)) => (one, model),
             (Err(one), Err(model)) => {
                 ensure!(one.code() == model.code(), "refused for {one}, by the model for {model}");
-                self.meet("refused");
+                self.count("refused");
                 return Ok(());
             }
             (one, model) => return Err(Failure::new(format!("{one:?}, by the model {model:?}"))),
         };
         if matches!(one.state, State::Waiting { .. } | State::Closed(_)) {
             let listens = claim.turn != QueuePolicy::Now;
-            if waited && let Some((_, listened)) = self.places.get_mut(&claim.id) {
+            if waited && let Some((_, listened)) = self.queued.get_mut(&claim.id) {
                 *listened = listens;
             } else {
-                self.places.insert(claim.id, (claim.clone(), listens));
+                self.queued.insert(claim.id, (claim.clone(), listens));
             }
         }
-        self.stands(slot, one, model)?;
-        self.look(&claim.name).await
+        self.compare_status(slot, one, model)?;
+        self.compare_snapshots(&claim.name).await
     }
 
     /// Mirrors a direct handoff in the model, by sending the claim that the store granted during the release.
-    async fn pass_on(&mut self, name: &LockName) -> Check {
+    async fn mirror_handoff(&mut self, name: &LockName) -> Check {
         let Snapshot { holders, waiters, closed, .. } = self.model.inspect(name).await?;
         let first = waiters.first().filter(|_| holders.is_empty() && closed.is_none());
-        if let Some((claim, true)) = first.and_then(|first| self.places.get(&first.id))
+        if let Some((claim, true)) = first.and_then(|first| self.queued.get(&first.id))
             && claim.turn == QueuePolicy::Fifo
             && claim.share == LockMode::EXCLUSIVE
             && claim.aftermath == LockDelay::NONE
             && claim.succeeds.is_none()
         {
-            let standing = self.model.claim(claim).await?;
-            ensure!(matches!(standing.state, State::Granted(_)), "{standing:?} by the model");
-            self.meet("passed on");
+            let status = self.model.claim(claim).await?;
+            ensure!(matches!(status.state, State::Granted(_)), "{status:?} by the model");
+            self.count("passed on");
         }
         Ok(())
     }
 
     /// Compares the status of a slot's claim, and records its tokens and cursors.
-    fn stands(&mut self, slot: usize, one: ClaimStatus, model: ClaimStatus) -> Check {
-        let Some(stated) = self.slots.get_mut(&slot) else { return Ok(()) };
-        let what = standings(&one.state, &model.state)?;
+    fn compare_status(&mut self, slot: usize, one: ClaimStatus, model: ClaimStatus) -> Check {
+        let Some(submitted) = self.slots.get_mut(&slot) else { return Ok(()) };
+        let what = states(&one.state, &model.state)?;
         if let (State::Granted(one), State::Granted(model)) = (&one.state, &model.state) {
             let tokens = (one.token, model.token);
-            match stated.tokens {
+            match submitted.tokens {
                 // Both tokens are unchanged, so this is a repeated grant.
-                Some(before) if before == tokens => *self.met.entry("repeated").or_insert(0) += 1,
+                Some(before) if before == tokens => *self.coverage.entry("repeated").or_insert(0) += 1,
                 // Tombstones expire, so a claim that returns much later is granted again. It must then get a
                 // new token in both.
-                _ => self.agreed.granted(&stated.claim.name, one, model)?,
+                _ => self.last_tokens.granted(&submitted.claim.name, one, model)?,
             }
-            stated.tokens = Some(tokens);
+            submitted.tokens = Some(tokens);
         }
-        stated.cursors = (one.cursor, model.cursor);
-        self.meet(what);
+        submitted.cursors = (one.cursor, model.cursor);
+        self.count(what);
         Ok(())
     }
 
     async fn renew(&mut self, slots: &[usize], at: usize) -> Check {
         let (mut one, mut model) = (Vec::new(), Vec::new());
         for slot in slots {
-            let Some(Stated { claim, tokens, .. }) = self.slots.get(slot) else { continue };
+            let Some(Submitted { claim, tokens, .. }) = self.slots.get(slot) else { continue };
             let Some(some) = Token::new(1) else { continue };
             let tokens = tokens.unwrap_or((some, some));
             let note = Note::parse(&format!("step {at}"))?;
@@ -326,49 +326,49 @@ impl<'a> Pair<'a> {
             one.push(renew(tokens.0));
             model.push(renew(tokens.1));
         }
-        let answers = (self.store().renew(&one).await, self.model.renew(&model).await);
-        for what in renewals(answers.0, answers.1)? {
-            self.meet(what);
+        let responses = (self.store().renew(&one).await, self.model.renew(&model).await);
+        for what in renewals(responses.0, responses.1)? {
+            self.count(what);
         }
         let names: Vec<LockName> = one.iter().map(|renew| renew.claim.name.clone()).collect();
         for name in names {
-            self.look(&name).await?;
+            self.compare_snapshots(&name).await?;
         }
         Ok(())
     }
 
-    async fn release(&mut self, slot: usize, shut: Option<Duration>) -> Check {
-        let Some(Stated { claim, .. }) = self.slots.get(&slot) else { return Ok(()) };
+    async fn release(&mut self, slot: usize, cooldown: Option<Duration>) -> Check {
+        let Some(Submitted { claim, .. }) = self.slots.get(&slot) else { return Ok(()) };
         let (name, id) = (claim.name.clone(), claim.id);
-        let leave = || match shut {
+        let mode = || match cooldown {
             Some(lasting) => ReleaseMode::Closed { lasting, note: Note::NONE },
             None => ReleaseMode::Open,
         };
-        let one = self.store().release(&name, id, leave()).await?;
-        let model = self.model.release(&name, id, leave()).await?;
+        let one = self.store().release(&name, id, mode()).await?;
+        let model = self.model.release(&name, id, mode()).await?;
         ensure!(one == model, "{one:?}, by the model {model:?}");
-        self.meet("released");
-        if self.bench.offer.passes_on && one == Release::Released {
-            self.pass_on(&name).await?;
+        self.count("released");
+        if self.ctx.features.direct_handoff && one == Release::Released {
+            self.mirror_handoff(&name).await?;
         }
-        self.look(&name).await
+        self.compare_snapshots(&name).await
     }
 
     /// Checks that a wait that has ended in the model also ends in the store. The reverse is not checked,
     /// because a store may wake early.
     async fn wait(&mut self, slot: usize) -> Check {
         let store = self.store();
-        let Some(Stated { claim, cursors, .. }) = self.slots.get(&slot) else { return Ok(()) };
+        let Some(Submitted { claim, cursors, .. }) = self.slots.get(&slot) else { return Ok(()) };
         let name = claim.name.clone();
         if cursors.0 == Cursor::default()
             || drop_after(1, self.model.changed(&name, &cursors.1)).await.is_none()
         {
             return Ok(());
         }
-        self.bench
+        self.ctx
             .soon("the end of a wait that is over in the model", store.changed(&name, &cursors.0))
             .await??;
-        self.meet("ready");
+        self.count("ready");
         Ok(())
     }
 
@@ -379,7 +379,7 @@ impl<'a> Pair<'a> {
         Ok(())
     }
 
-    async fn look(&mut self, name: &LockName) -> Check {
+    async fn compare_snapshots(&mut self, name: &LockName) -> Check {
         let one = self.store().inspect(name).await?;
         let model = self.model.inspect(name).await?;
         snapshots(&one, &model)
@@ -391,7 +391,7 @@ impl<'a> Pair<'a> {
             self.wait(slot).await?;
         }
         self.list("").await?;
-        self.bench.clock().advance(Duration::from_secs(3600));
+        self.ctx.clock().advance(Duration::from_secs(3600));
         self.list("").await?;
         let left = self.store().list("", None).await?;
         ensure!(left.is_empty(), "everything has run out, but {left:?}");

@@ -3,8 +3,8 @@
 
 use leasehold_core::{Claim, Release, ReleaseMode, Renew, Renewal, Token};
 
-use crate::context::{Bench, name};
-use crate::retry::Asking;
+use crate::context::{Context, name};
+use crate::retry::RetryingClaim;
 use crate::{Check, Failure, ensure};
 
 super::cases! {
@@ -15,7 +15,7 @@ super::cases! {
     c08_a_renewal_of_what_was_released_is_lost [],
     c08_a_renewal_of_what_expired_is_lost [Expiry],
     c08_a_renewal_of_what_somebody_else_has_now_is_lost [Expiry],
-    c08_a_renewal_of_a_waiter_is_lost_and_keeps_its_place [Line],
+    c08_a_renewal_of_a_waiter_is_lost_and_keeps_its_place [Queue],
     c08_a_renewal_never_creates [],
     c08_a_renewal_of_one_claim_prolongs_no_other [Expiry],
     c08_a_batch_is_answered_in_its_order [],
@@ -28,158 +28,158 @@ super::cases! {
 
 /// Checks that no other claim is granted before `asked + ttl`, and that one is granted soon after.
 async fn holds(
-    bench: &Bench,
+    ctx: &Context,
     holder: &Claim,
     asked: leasehold_core::BootTime,
     ttl: std::time::Duration,
 ) -> Check {
-    let attempt = Asking::new(bench, &bench.two, bench.attempt(&holder.name));
-    let taken = || async { Ok(attempt.granted().await?.map(|_| bench.since(asked))) };
-    let after = bench.in_time("the end of a lease", ttl, taken).await?;
+    let attempt = RetryingClaim::new(ctx, &ctx.two, ctx.attempt(&holder.name));
+    let taken = || async { Ok(attempt.granted().await?.map(|_| ctx.since(asked))) };
+    let after = ctx.eventually("the end of a lease", ttl, taken).await?;
     ensure!(after >= ttl, "a lease that was to hold for {ttl:?} was given away after {after:?}");
-    bench.two.give_back(&attempt.claim()).await
+    ctx.two.release_held(&attempt.claim()).await
 }
 
-async fn c07_a_grant_holds_from_when_it_was_asked_for(bench: &Bench) -> Check {
-    let claim = Claim { ttl: bench.short(), ..bench.claim(&name("ttl")?) };
-    let asked = bench.clock().now();
-    let grant = bench.one.granted(&claim).await?;
+async fn c07_a_grant_holds_from_when_it_was_asked_for(ctx: &Context) -> Check {
+    let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("ttl")?) };
+    let asked = ctx.clock().now();
+    let grant = ctx.one.granted(&claim).await?;
     ensure!(!grant.ttl.is_zero(), "a grant for no time at all: {grant:?}");
-    holds(bench, &claim, asked, grant.ttl).await
+    holds(ctx, &claim, asked, grant.ttl).await
 }
 
-async fn c07_a_renewed_lease_holds_from_when_the_renewal_was_asked_for(bench: &Bench) -> Check {
-    let claim = Claim { ttl: bench.short(), ..bench.claim(&name("ttl")?) };
-    let token = bench.one.granted(&claim).await?.token;
-    bench.pass(claim.ttl / 3).await;
-    let asked = bench.clock().now();
-    let ttl = bench.one.kept(&claim, token).await?;
-    holds(bench, &claim, asked, ttl).await
+async fn c07_a_renewed_lease_holds_from_when_the_renewal_was_asked_for(ctx: &Context) -> Check {
+    let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("ttl")?) };
+    let token = ctx.one.granted(&claim).await?.token;
+    ctx.advance(claim.ttl / 3).await;
+    let asked = ctx.clock().now();
+    let ttl = ctx.one.renewed(&claim, token).await?;
+    holds(ctx, &claim, asked, ttl).await
 }
 
-async fn c07_a_repeat_says_what_is_left(bench: &Bench) -> Check {
-    let claim = Claim { ttl: bench.short(), ..bench.claim(&name("ttl")?) };
-    bench.one.granted(&claim).await?;
-    bench.pass(claim.ttl / 3).await;
-    let asked = bench.clock().now();
-    let grant = bench.one.granted(&claim).await?;
+async fn c07_a_repeat_says_what_is_left(ctx: &Context) -> Check {
+    let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("ttl")?) };
+    ctx.one.granted(&claim).await?;
+    ctx.advance(claim.ttl / 3).await;
+    let asked = ctx.clock().now();
+    let grant = ctx.one.granted(&claim).await?;
     ensure!(grant.ttl <= claim.ttl * 3 / 4, "a third of {:?} has passed: {grant:?}", claim.ttl);
-    holds(bench, &claim, asked, grant.ttl).await
+    holds(ctx, &claim, asked, grant.ttl).await
 }
 
-async fn c08_a_renewal_keeps_a_lease(bench: &Bench) -> Check {
-    let claim = Claim { ttl: bench.short(), ..bench.claim(&name("kept")?) };
-    let token = bench.one.granted(&claim).await?.token;
+async fn c08_a_renewal_keeps_a_lease(ctx: &Context) -> Check {
+    let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("kept")?) };
+    let token = ctx.one.granted(&claim).await?.token;
     let renewals = 6;
     for _ in 0..renewals {
-        bench.pass(claim.ttl / 3).await;
-        bench.one.kept(&claim, token).await?;
-        bench.two.waits(&bench.attempt(&claim.name)).await?;
+        ctx.advance(claim.ttl / 3).await;
+        ctx.one.renewed(&claim, token).await?;
+        ctx.two.waits(&ctx.attempt(&claim.name)).await?;
     }
-    let holders = bench.two.inspect(&claim.name).await?.holders;
+    let holders = ctx.two.inspect(&claim.name).await?.holders;
     let Some(entry) = holders.first() else { return Err(Failure::new("a renewed lease is not shown")) };
     // A store that renews without writing reports zero.
     let counted = [0, renewals].contains(&entry.renewals);
     ensure!(counted, "{renewals} renewals are shown as {}", entry.renewals);
-    ensure!(entry.renewed.is_zero() || !bench.movable(), "it was renewed just now: {entry:?}");
+    ensure!(entry.renewed.is_zero() || !ctx.movable(), "it was renewed just now: {entry:?}");
     ensure!(entry.token == Some(token), "renewals change no token: {entry:?}");
-    bench.one.give_back(&claim).await
+    ctx.one.release_held(&claim).await
 }
 
-async fn is_lost(bench: &Bench, claim: &Claim, token: Token) -> Check {
-    for client in [&bench.one, &bench.two] {
-        let renewed = client.prolong(claim, token).await?;
+async fn is_lost(ctx: &Context, claim: &Claim, token: Token) -> Check {
+    for client in [&ctx.one, &ctx.two] {
+        let renewed = client.renew_one(claim, token).await?;
         ensure!(renewed == Renewal::Lost, "nothing is held, so nothing is kept: {renewed:?}");
     }
     Ok(())
 }
 
-async fn c08_a_renewal_of_what_was_released_is_lost(bench: &Bench) -> Check {
-    let claim = bench.claim(&name("released")?);
-    let token = bench.one.granted(&claim).await?.token;
-    bench.two.give_back(&claim).await?;
-    is_lost(bench, &claim, token).await?;
-    bench.one.is_deserted(&claim.name).await?;
+async fn c08_a_renewal_of_what_was_released_is_lost(ctx: &Context) -> Check {
+    let claim = ctx.claim(&name("released")?);
+    let token = ctx.one.granted(&claim).await?.token;
+    ctx.two.release_held(&claim).await?;
+    is_lost(ctx, &claim, token).await?;
+    ctx.one.is_free(&claim.name).await?;
     Ok(())
 }
 
-async fn expires(bench: &Bench, claim: &Claim) -> Check {
-    let gone = || async { Ok(bench.two.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
-    bench.in_time("the end of a lease that nobody renews", claim.ttl, gone).await
+async fn expires(ctx: &Context, claim: &Claim) -> Check {
+    let gone = || async { Ok(ctx.two.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
+    ctx.eventually("the end of a lease that nobody renews", claim.ttl, gone).await
 }
 
-async fn c08_a_renewal_of_what_expired_is_lost(bench: &Bench) -> Check {
-    let claim = Claim { ttl: bench.short(), ..bench.claim(&name("expired")?) };
-    let token = bench.one.granted(&claim).await?.token;
-    expires(bench, &claim).await?;
-    is_lost(bench, &claim, token).await?;
-    bench.one.is_deserted(&claim.name).await?;
-    bench.two.granted(&bench.attempt(&claim.name)).await?;
+async fn c08_a_renewal_of_what_expired_is_lost(ctx: &Context) -> Check {
+    let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("expired")?) };
+    let token = ctx.one.granted(&claim).await?.token;
+    expires(ctx, &claim).await?;
+    is_lost(ctx, &claim, token).await?;
+    ctx.one.is_free(&claim.name).await?;
+    ctx.two.granted(&ctx.attempt(&claim.name)).await?;
     Ok(())
 }
 
-async fn c08_a_renewal_of_what_somebody_else_has_now_is_lost(bench: &Bench) -> Check {
-    let claim = Claim { ttl: bench.short(), ..bench.claim(&name("superseded")?) };
-    let token = bench.one.granted(&claim).await?.token;
-    expires(bench, &claim).await?;
-    let next = bench.claim(&claim.name);
-    let theirs = bench.two.granted(&next).await?.token;
-    is_lost(bench, &claim, token).await?;
-    let holders = bench.one.inspect(&claim.name).await?.holders;
+async fn c08_a_renewal_of_what_somebody_else_has_now_is_lost(ctx: &Context) -> Check {
+    let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("superseded")?) };
+    let token = ctx.one.granted(&claim).await?.token;
+    expires(ctx, &claim).await?;
+    let next = ctx.claim(&claim.name);
+    let theirs = ctx.two.granted(&next).await?.token;
+    is_lost(ctx, &claim, token).await?;
+    let holders = ctx.one.inspect(&claim.name).await?.holders;
     let held: Vec<_> = holders.iter().map(|entry| (entry.id, entry.token)).collect();
     ensure!(held == [(next.id, Some(theirs))], "the next lease is as it was: {holders:?}");
     Ok(())
 }
 
-async fn c08_a_renewal_of_a_waiter_is_lost_and_keeps_its_place(bench: &Bench) -> Check {
+async fn c08_a_renewal_of_a_waiter_is_lost_and_keeps_its_place(ctx: &Context) -> Check {
     let name = name("waiter")?;
-    let (holder, waiter) = (bench.claim(&name), bench.fifo(&name));
-    let token = bench.one.granted(&holder).await?.token;
-    bench.one.waits(&waiter).await?;
-    let renewed = bench.one.prolong(&waiter, token).await?;
+    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    let token = ctx.one.granted(&holder).await?.token;
+    ctx.one.waits(&waiter).await?;
+    let renewed = ctx.one.renew_one(&waiter, token).await?;
     ensure!(renewed == Renewal::Lost, "who waits holds nothing: {renewed:?}");
-    bench.one.give_back(&holder).await?;
-    bench.one.granted(&waiter).await?;
+    ctx.one.release_held(&holder).await?;
+    ctx.one.granted(&waiter).await?;
     Ok(())
 }
 
-async fn c08_a_renewal_never_creates(bench: &Bench) -> Check {
-    let claim = bench.claim(&name("never")?);
+async fn c08_a_renewal_never_creates(ctx: &Context) -> Check {
+    let claim = ctx.claim(&name("never")?);
     let Some(token) = Token::new(7) else { return Err(Failure::new("7 is a token")) };
-    is_lost(bench, &claim, token).await?;
-    bench.one.is_deserted(&claim.name).await?;
-    let listed = bench.one.list("", None).await?;
+    is_lost(ctx, &claim, token).await?;
+    ctx.one.is_free(&claim.name).await?;
+    let listed = ctx.one.list("", None).await?;
     ensure!(listed.is_empty(), "a renewal of nothing made something: {listed:?}");
-    bench.two.granted(&bench.attempt(&claim.name)).await?;
+    ctx.two.granted(&ctx.attempt(&claim.name)).await?;
     Ok(())
 }
 
-async fn c08_a_renewal_of_one_claim_prolongs_no_other(bench: &Bench) -> Check {
+async fn c08_a_renewal_of_one_claim_prolongs_no_other(ctx: &Context) -> Check {
     // Same owner and same client, so a store that only renewed the session would keep both.
-    let ttl = bench.short();
-    let renewed = Claim { ttl, ..bench.claim(&name("one")?) };
-    let left = Claim { ttl, owner: renewed.owner.clone(), ..bench.claim(&name("other")?) };
-    let token = bench.one.granted(&renewed).await?.token;
-    let lost = bench.one.granted(&left).await?.token;
+    let ttl = ctx.short();
+    let renewed = Claim { ttl, ..ctx.claim(&name("one")?) };
+    let left = Claim { ttl, owner: renewed.owner.clone(), ..ctx.claim(&name("other")?) };
+    let token = ctx.one.granted(&renewed).await?.token;
+    let lost = ctx.one.granted(&left).await?.token;
     let gone = || async {
-        bench.one.kept(&renewed, token).await?;
-        Ok(bench.two.inspect(&left.name).await?.holders.is_empty().then_some(()))
+        ctx.one.renewed(&renewed, token).await?;
+        Ok(ctx.two.inspect(&left.name).await?.holders.is_empty().then_some(()))
     };
-    bench.in_time("the end of the lease that is not renewed", ttl, gone).await?;
-    let answer = bench.one.prolong(&left, lost).await?;
-    ensure!(answer == Renewal::Lost, "a claim that nobody renewed was kept by the renewal of another");
-    bench.two.granted(&bench.attempt(&left.name)).await?;
-    bench.one.give_back(&renewed).await
+    ctx.eventually("the end of the lease that is not renewed", ttl, gone).await?;
+    let response = ctx.one.renew_one(&left, lost).await?;
+    ensure!(response == Renewal::Lost, "a claim that nobody renewed was kept by the renewal of another");
+    ctx.two.granted(&ctx.attempt(&left.name)).await?;
+    ctx.one.release_held(&renewed).await
 }
 
-async fn c08_a_batch_is_answered_in_its_order(bench: &Bench) -> Check {
-    let held = [bench.claim(&name("a")?), bench.claim(&name("b")?), bench.claim(&name("c")?)];
+async fn c08_a_batch_is_answered_in_its_order(ctx: &Context) -> Check {
+    let held = [ctx.claim(&name("a")?), ctx.claim(&name("b")?), ctx.claim(&name("c")?)];
     let mut tokens = Vec::new();
     for claim in &held {
-        tokens.push(bench.one.granted(claim).await?.token);
+        tokens.push(ctx.one.granted(claim).await?.token);
     }
-    let never = bench.claim(&name("d")?);
-    bench.one.give_back(&held[1]).await?;
+    let never = ctx.claim(&name("d")?);
+    ctx.one.release_held(&held[1]).await?;
     let batch = [
         Renew::first(&never, tokens[0]),
         Renew::first(&held[0], tokens[0]),
@@ -188,62 +188,62 @@ async fn c08_a_batch_is_answered_in_its_order(bench: &Bench) -> Check {
         Renew::first(&held[0], tokens[0]),
     ];
     let mut kept = Vec::new();
-    for answer in bench.two.renew(&batch).await {
-        kept.push(matches!(answer?, Renewal::Kept { .. }));
+    for response in ctx.two.renew(&batch).await {
+        kept.push(matches!(response?, Renewal::Kept { .. }));
     }
     ensure!(kept == [false, true, false, true, true], "one answer each, in their order: {kept:?}");
     Ok(())
 }
 
-async fn c08_an_empty_batch_has_no_answers(bench: &Bench) -> Check {
-    let answers = bench.one.renew(&[]).await;
-    ensure!(answers.is_empty(), "nothing was asked: {answers:?}");
+async fn c08_an_empty_batch_has_no_answers(ctx: &Context) -> Check {
+    let responses = ctx.one.renew(&[]).await;
+    ensure!(responses.is_empty(), "nothing was asked: {responses:?}");
     Ok(())
 }
 
-async fn c12_nobody_else_releases_a_lease(bench: &Bench) -> Check {
-    let holder = bench.claim(&name("mine")?);
-    let token = bench.one.granted(&holder).await?.token;
+async fn c12_nobody_else_releases_a_lease(ctx: &Context) -> Check {
+    let holder = ctx.claim(&name("mine")?);
+    let token = ctx.one.granted(&holder).await?.token;
     // Use the same owner, because only the id may count.
-    let stranger = Claim { owner: holder.owner.clone(), ..bench.claim(&holder.name) };
-    for client in [&bench.one, &bench.two] {
-        let ended = client.release(&holder.name, stranger.id, ReleaseMode::Open).await?;
+    let other_claim = Claim { owner: holder.owner.clone(), ..ctx.claim(&holder.name) };
+    for client in [&ctx.one, &ctx.two] {
+        let ended = client.release(&holder.name, other_claim.id, ReleaseMode::Open).await?;
         ensure!(ended == Release::NotHeld, "a stranger's release should find nothing: {ended:?}");
     }
-    bench.two.waits(&bench.attempt(&holder.name)).await?;
-    bench.one.kept(&holder, token).await?;
-    bench.one.give_back(&holder).await
+    ctx.two.waits(&ctx.attempt(&holder.name)).await?;
+    ctx.one.renewed(&holder, token).await?;
+    ctx.one.release_held(&holder).await
 }
 
-async fn c12_nobody_else_renews_a_lease(bench: &Bench) -> Check {
-    let holder = bench.claim(&name("mine")?);
-    let token = bench.one.granted(&holder).await?.token;
-    let stranger = Claim { owner: holder.owner.clone(), ..bench.claim(&holder.name) };
-    let renewed = bench.one.prolong(&stranger, token).await?;
+async fn c12_nobody_else_renews_a_lease(ctx: &Context) -> Check {
+    let holder = ctx.claim(&name("mine")?);
+    let token = ctx.one.granted(&holder).await?.token;
+    let other_claim = Claim { owner: holder.owner.clone(), ..ctx.claim(&holder.name) };
+    let renewed = ctx.one.renew_one(&other_claim, token).await?;
     ensure!(renewed == Renewal::Lost, "a stranger's renewal should find nothing: {renewed:?}");
-    let holders = bench.one.inspect(&holder.name).await?.holders;
+    let holders = ctx.one.inspect(&holder.name).await?.holders;
     ensure!(holders.len() == 1 && holders[0].renewals == 0, "it was renewed by a stranger: {holders:?}");
     Ok(())
 }
 
-async fn c12_a_release_of_what_ran_out_does_not_end_the_next_lease(bench: &Bench) -> Check {
-    let first = Claim { ttl: bench.short(), ..bench.claim(&name("late")?) };
-    bench.one.granted(&first).await?;
-    expires(bench, &first).await?;
-    let next = bench.claim(&first.name);
-    let token = bench.two.granted(&next).await?.token;
-    let ended = bench.one.end(&first).await?;
+async fn c12_a_release_of_what_ran_out_does_not_end_the_next_lease(ctx: &Context) -> Check {
+    let first = Claim { ttl: ctx.short(), ..ctx.claim(&name("late")?) };
+    ctx.one.granted(&first).await?;
+    expires(ctx, &first).await?;
+    let next = ctx.claim(&first.name);
+    let token = ctx.two.granted(&next).await?.token;
+    let ended = ctx.one.end(&first).await?;
     ensure!(ended == Release::NotHeld, "what ran out is not held: {ended:?}");
-    bench.two.kept(&next, token).await?;
-    bench.one.waits(&bench.attempt(&first.name)).await?;
+    ctx.two.renewed(&next, token).await?;
+    ctx.one.waits(&ctx.attempt(&first.name)).await?;
     Ok(())
 }
 
-async fn c12_a_release_names_its_own_lock_only(bench: &Bench) -> Check {
-    let (one, other) = (bench.claim(&name("one")?), bench.claim(&name("other")?));
-    bench.one.granted(&one).await?;
-    bench.one.granted(&other).await?;
-    bench.one.give_back(&one).await?;
-    bench.two.waits(&bench.attempt(&other.name)).await?;
-    bench.one.give_back(&other).await
+async fn c12_a_release_names_its_own_lock_only(ctx: &Context) -> Check {
+    let (one, other) = (ctx.claim(&name("one")?), ctx.claim(&name("other")?));
+    ctx.one.granted(&one).await?;
+    ctx.one.granted(&other).await?;
+    ctx.one.release_held(&one).await?;
+    ctx.two.waits(&ctx.attempt(&other.name)).await?;
+    ctx.one.release_held(&other).await
 }

@@ -4,143 +4,143 @@ use std::time::Duration;
 
 use leasehold_core::{Claim, LockMode, ReleaseMode, State, WAITER_TTL};
 
-use crate::context::{Bench, name};
-use crate::retry::Asking;
+use crate::context::{Context, name};
+use crate::retry::RetryingClaim;
 use crate::{Check, Failure, ensure};
 
 super::cases! {
-    c05_a_release_before_the_wait_ends_it [Line],
-    c05_a_release_during_the_wait_ends_it [Line],
-    c05_a_withdrawal_ahead_ends_the_wait [Shares, Line],
-    c05_each_departure_from_a_crowd_may_end_the_wait [Shares, Line],
+    c05_a_release_before_the_wait_ends_it [Queue],
+    c05_a_release_during_the_wait_ends_it [Queue],
+    c05_a_withdrawal_ahead_ends_the_wait [LockModes, Queue],
+    c05_each_departure_from_a_crowd_may_end_the_wait [LockModes, Queue],
     c05_a_try_may_wait_for_a_change [],
     c05_a_holder_hears_that_its_claim_is_gone [],
-    c05_a_waiter_hears_that_its_claim_is_gone [Line],
+    c05_a_waiter_hears_that_its_claim_is_gone [Queue],
     c05_who_looks_hears_of_a_change [],
     c05_a_look_at_a_name_that_was_forgotten_is_out_of_date [Movable],
-    c05_a_dropped_wait_misses_nothing [Line],
-    c05_a_line_moves_without_any_time_passing [Line, Push],
-    c05_nobody_is_woken_for_nothing [Line, Push],
-    c06_a_wait_ends_when_the_lease_ahead_runs_out [Line, Expiry],
+    c05_a_dropped_wait_misses_nothing [Queue],
+    c05_a_line_moves_without_any_time_passing [Queue, Push],
+    c05_nobody_is_woken_for_nothing [Queue, Push],
+    c06_a_wait_ends_when_the_lease_ahead_runs_out [Queue, Expiry],
     c06_a_try_hears_that_the_lease_ran_out [Expiry],
-    c06_a_wait_ends_when_the_place_ahead_lapses [Shares, Line, Expiry],
+    c06_a_wait_ends_when_the_place_ahead_lapses [LockModes, Queue, Expiry],
     c06_a_holder_hears_that_its_lease_ran_out [Expiry],
     c06_who_looks_hears_of_an_expiry [Expiry],
-    c06_a_wait_ends_when_the_own_place_lapses [Line, PerClaim],
+    c06_a_wait_ends_when_the_own_place_lapses [Queue, PerClaim],
 }
 
-async fn c05_a_release_before_the_wait_ends_it(bench: &Bench) -> Check {
+async fn c05_a_release_before_the_wait_ends_it(ctx: &Context) -> Check {
     let name = name("gap")?;
-    let (holder, waiter) = (bench.claim(&name), bench.fifo(&name));
-    bench.one.granted(&holder).await?;
-    let cursor = bench.two.waits(&waiter).await?;
-    bench.one.give_back(&holder).await?;
-    bench.soon("a wait on what had changed before", bench.two.changed(&name, &cursor)).await??;
-    bench.two.granted(&waiter).await?;
+    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    ctx.one.granted(&holder).await?;
+    let cursor = ctx.two.waits(&waiter).await?;
+    ctx.one.release_held(&holder).await?;
+    ctx.soon("a wait on what had changed before", ctx.two.changed(&name, &cursor)).await??;
+    ctx.two.granted(&waiter).await?;
     Ok(())
 }
 
-async fn c05_a_release_during_the_wait_ends_it(bench: &Bench) -> Check {
+async fn c05_a_release_during_the_wait_ends_it(ctx: &Context) -> Check {
     let name = name("wake")?;
-    let (holder, waiter) = (bench.claim(&name), bench.fifo(&name));
-    bench.one.granted(&holder).await?;
-    let cursor = bench.two.waits(&waiter).await?;
-    wakes(bench, &waiter, &cursor, async { bench.one.give_back(&holder).await }).await?;
-    bench.two.granted(&waiter).await?;
+    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    ctx.one.granted(&holder).await?;
+    let cursor = ctx.two.waits(&waiter).await?;
+    wakes(ctx, &waiter, &cursor, async { ctx.one.release_held(&holder).await }).await?;
+    ctx.two.granted(&waiter).await?;
     Ok(())
 }
 
-/// Starts a wait on the second client, runs `happens` meanwhile, and checks that the wait ends.
+/// Starts a wait on the second client, runs `action` meanwhile, and checks that the wait ends.
 pub(super) async fn wakes(
-    bench: &Bench,
+    ctx: &Context,
     waiter: &Claim,
     cursor: &leasehold_core::Cursor,
-    happens: impl Future<Output = Check>,
+    action: impl Future<Output = Check>,
 ) -> Check {
-    let waits = async { Ok::<_, Failure>(bench.two.changed(&waiter.name, cursor).await?) };
-    let happens = async {
+    let waits = async { Ok::<_, Failure>(ctx.two.changed(&waiter.name, cursor).await?) };
+    let action = async {
         // The wait is polled first. Yield so that the store's background tasks start too.
         for _ in 0..20 {
             tokio::task::yield_now().await;
         }
-        happens.await
+        action.await
     };
     let (woken, happened) =
-        bench.soon("the end of a wait", async { tokio::join!(biased; waits, happens) }).await?;
+        ctx.soon("the end of a wait", async { tokio::join!(biased; waits, action) }).await?;
     woken.and(happened)
 }
 
-async fn c05_a_withdrawal_ahead_ends_the_wait(bench: &Bench) -> Check {
+async fn c05_a_withdrawal_ahead_ends_the_wait(ctx: &Context) -> Check {
     let name = name("wake")?;
-    let reader = || Claim { share: LockMode::SHARED, ..bench.fifo(&name) };
-    let (first, writer, second) = (reader(), bench.fifo(&name), reader());
-    bench.one.granted(&first).await?;
-    bench.one.waits(&writer).await?;
-    let cursor = bench.two.waits(&second).await?;
-    let withdraws = async { bench.one.end(&writer).await.map(drop) };
-    wakes(bench, &second, &cursor, withdraws).await?;
-    bench.two.granted(&second).await?;
+    let reader = || Claim { share: LockMode::SHARED, ..ctx.fifo(&name) };
+    let (first, writer, second) = (reader(), ctx.fifo(&name), reader());
+    ctx.one.granted(&first).await?;
+    ctx.one.waits(&writer).await?;
+    let cursor = ctx.two.waits(&second).await?;
+    let withdraws = async { ctx.one.end(&writer).await.map(drop) };
+    wakes(ctx, &second, &cursor, withdraws).await?;
+    ctx.two.granted(&second).await?;
     Ok(())
 }
 
-async fn c05_each_departure_from_a_crowd_may_end_the_wait(bench: &Bench) -> Check {
+async fn c05_each_departure_from_a_crowd_may_end_the_wait(ctx: &Context) -> Check {
     for leaves in 0..3 {
         let name = name(&format!("crowd:{leaves}"))?;
-        let take = |take| Ok::<_, Failure>(Claim { share: LockMode::permits(take, 3)?, ..bench.fifo(&name) });
-        let crowd = [take(1)?, take(1)?, take(1)?];
-        for claim in &crowd {
-            bench.one.granted(claim).await?;
+        let take = |take| Ok::<_, Failure>(Claim { share: LockMode::permits(take, 3)?, ..ctx.fifo(&name) });
+        let holders = [take(1)?, take(1)?, take(1)?];
+        for claim in &holders {
+            ctx.one.granted(claim).await?;
         }
         let waiter = take(1)?;
-        let cursor = bench.two.waits(&waiter).await?;
-        wakes(bench, &waiter, &cursor, async { bench.one.give_back(&crowd[leaves]).await }).await?;
-        bench.two.granted(&waiter).await?;
+        let cursor = ctx.two.waits(&waiter).await?;
+        wakes(ctx, &waiter, &cursor, async { ctx.one.release_held(&holders[leaves]).await }).await?;
+        ctx.two.granted(&waiter).await?;
     }
     Ok(())
 }
 
-async fn c05_a_try_may_wait_for_a_change(bench: &Bench) -> Check {
+async fn c05_a_try_may_wait_for_a_change(ctx: &Context) -> Check {
     let name = name("try")?;
-    let (holder, attempt) = (bench.claim(&name), bench.attempt(&name));
-    bench.one.granted(&holder).await?;
-    let cursor = bench.two.waits(&attempt).await?;
-    wakes(bench, &attempt, &cursor, async { bench.one.give_back(&holder).await }).await?;
-    Asking::new(bench, &bench.two, attempt).gets().await.map(drop)
+    let (holder, attempt) = (ctx.claim(&name), ctx.attempt(&name));
+    ctx.one.granted(&holder).await?;
+    let cursor = ctx.two.waits(&attempt).await?;
+    wakes(ctx, &attempt, &cursor, async { ctx.one.release_held(&holder).await }).await?;
+    RetryingClaim::new(ctx, &ctx.two, attempt).expect_grant().await.map(drop)
 }
 
-async fn c05_a_holder_hears_that_its_claim_is_gone(bench: &Bench) -> Check {
-    let claim = bench.claim(&name("hold")?);
-    let cursor = bench.two.claim(&claim).await?.cursor;
-    wakes(bench, &claim, &cursor, async { bench.one.give_back(&claim).await }).await?;
+async fn c05_a_holder_hears_that_its_claim_is_gone(ctx: &Context) -> Check {
+    let claim = ctx.claim(&name("hold")?);
+    let cursor = ctx.two.claim(&claim).await?.cursor;
+    wakes(ctx, &claim, &cursor, async { ctx.one.release_held(&claim).await }).await?;
     // A wait that starts after the claim is gone must end too.
-    bench.soon("a wait on a claim that is gone", bench.two.changed(&claim.name, &cursor)).await??;
+    ctx.soon("a wait on a claim that is gone", ctx.two.changed(&claim.name, &cursor)).await??;
     Ok(())
 }
 
-async fn c05_a_waiter_hears_that_its_claim_is_gone(bench: &Bench) -> Check {
+async fn c05_a_waiter_hears_that_its_claim_is_gone(ctx: &Context) -> Check {
     let name = name("wait")?;
-    let (holder, waiter) = (bench.claim(&name), bench.fifo(&name));
-    bench.one.granted(&holder).await?;
-    let cursor = bench.two.waits(&waiter).await?;
-    let withdraws = async { bench.one.end(&waiter).await.map(drop) };
-    wakes(bench, &waiter, &cursor, withdraws).await?;
-    bench.two.spent(&waiter).await
+    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    ctx.one.granted(&holder).await?;
+    let cursor = ctx.two.waits(&waiter).await?;
+    let withdraws = async { ctx.one.end(&waiter).await.map(drop) };
+    wakes(ctx, &waiter, &cursor, withdraws).await?;
+    ctx.two.spent(&waiter).await
 }
 
-async fn c05_who_looks_hears_of_a_change(bench: &Bench) -> Check {
+async fn c05_who_looks_hears_of_a_change(ctx: &Context) -> Check {
     let name = name("look")?;
-    let claim = bench.claim(&name);
-    let empty = bench.two.is_deserted(&name).await?.cursor;
-    wakes(bench, &claim, &empty, async { bench.one.granted(&claim).await.map(drop) }).await?;
-    let held = bench.two.inspect(&name).await?.cursor;
-    wakes(bench, &claim, &held, async { bench.one.give_back(&claim).await }).await?;
+    let claim = ctx.claim(&name);
+    let empty = ctx.two.is_free(&name).await?.cursor;
+    wakes(ctx, &claim, &empty, async { ctx.one.granted(&claim).await.map(drop) }).await?;
+    let held = ctx.two.inspect(&name).await?.cursor;
+    wakes(ctx, &claim, &held, async { ctx.one.release_held(&claim).await }).await?;
     for old in [empty.clone(), held] {
-        let wait = bench.two.changed(&name, &old);
+        let wait = ctx.two.changed(&name, &old);
         // The queue is empty again, so a wait on the first cursor may block forever. In a quorum store,
         // different servers may respond each time, so two cursors for the same state can differ.
-        let now = if bench.offer.of_several { empty.clone() } else { bench.two.inspect(&name).await?.cursor };
+        let now = if ctx.features.quorum { empty.clone() } else { ctx.two.inspect(&name).await?.cursor };
         if old != now {
-            bench.soon("a wait on an old look", wait).await??;
+            ctx.soon("a wait on an old look", wait).await??;
         }
     }
     Ok(())
@@ -148,88 +148,88 @@ async fn c05_who_looks_hears_of_a_change(bench: &Bench) -> Check {
 
 /// A queue that is dropped when empty and later recreated must not reuse a version, or a wait on an old
 /// cursor would never end.
-async fn c05_a_look_at_a_name_that_was_forgotten_is_out_of_date(bench: &Bench) -> Check {
+async fn c05_a_look_at_a_name_that_was_forgotten_is_out_of_date(ctx: &Context) -> Check {
     let name = name("forgotten")?;
     for steps in 0..6 {
-        let claim = bench.claim(&name);
-        bench.one.granted(&claim).await?;
-        let held = bench.two.inspect(&name).await?.cursor;
-        bench.one.give_back(&claim).await?;
-        bench.pass(Duration::from_secs(3600)).await;
+        let claim = ctx.claim(&name);
+        ctx.one.granted(&claim).await?;
+        let held = ctx.two.inspect(&name).await?.cursor;
+        ctx.one.release_held(&claim).await?;
+        ctx.advance(Duration::from_secs(3600)).await;
         for _ in 0..steps {
-            bench.one.end(&bench.claim(&name)).await?;
-            bench.pass(Duration::from_secs(3600)).await;
+            ctx.one.end(&ctx.claim(&name)).await?;
+            ctx.advance(Duration::from_secs(3600)).await;
         }
-        bench.soon("a wait on an old look", bench.two.changed(&name, &held)).await??;
+        ctx.soon("a wait on an old look", ctx.two.changed(&name, &held)).await??;
     }
     Ok(())
 }
 
-async fn c05_a_dropped_wait_misses_nothing(bench: &Bench) -> Check {
+async fn c05_a_dropped_wait_misses_nothing(ctx: &Context) -> Check {
     let name = name("dropped")?;
-    let (holder, waiter) = (bench.claim(&name), bench.fifo(&name));
-    bench.one.granted(&holder).await?;
-    let cursor = bench.two.waits(&waiter).await?;
+    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    ctx.one.granted(&holder).await?;
+    let cursor = ctx.two.waits(&waiter).await?;
     for polls in 0..4 {
-        let given_up = crate::cancel::drop_after(polls, bench.two.changed(&name, &cursor)).await;
-        if let Some(early) = given_up {
+        let cancelled = crate::cancel::drop_after(polls, ctx.two.changed(&name, &cursor)).await;
+        if let Some(early) = cancelled {
             early?;
         }
     }
-    bench.one.give_back(&holder).await?;
-    bench.soon("a wait after dropped ones", bench.two.changed(&name, &cursor)).await??;
-    bench.two.granted(&waiter).await?;
+    ctx.one.release_held(&holder).await?;
+    ctx.soon("a wait after dropped ones", ctx.two.changed(&name, &cursor)).await??;
+    ctx.two.granted(&waiter).await?;
     Ok(())
 }
 
 /// Claims and waits until granted. Returns the number of claim requests.
-async fn acquires(bench: &Bench, claim: &Claim) -> Check<u32> {
+async fn acquires(ctx: &Context, claim: &Claim) -> Check<u32> {
     for asked in 1..1000 {
-        let standing = bench.two.claim(claim).await?;
-        match standing.state {
+        let status = ctx.two.claim(claim).await?;
+        match status.state {
             State::Granted(_) => return Ok(asked),
-            State::Waiting { .. } => bench.two.changed(&claim.name, &standing.cursor).await?,
+            State::Waiting { .. } => ctx.two.changed(&claim.name, &status.cursor).await?,
             other => return Err(Failure::new(format!("it should be granted or wait: {other:?}"))),
         }
     }
     Err(Failure::new("not granted after asking a thousand times"))
 }
 
-async fn c05_a_line_moves_without_any_time_passing(bench: &Bench) -> Check {
+async fn c05_a_line_moves_without_any_time_passing(ctx: &Context) -> Check {
     let name = name("line")?;
     let tenure = async |claim: Claim| {
-        acquires(bench, &claim).await?;
-        bench.one.give_back(&claim).await
+        acquires(ctx, &claim).await?;
+        ctx.one.release_held(&claim).await
     };
-    let line = futures_util::future::join_all((0..12).map(|_| tenure(bench.fifo(&name))));
-    bench.soon("the turn of everybody in a line", line).await?.into_iter().collect()
+    let queue = futures_util::future::join_all((0..12).map(|_| tenure(ctx.fifo(&name))));
+    ctx.soon("the turn of everybody in a line", queue).await?.into_iter().collect()
 }
 
 /// A waiter must wake when it can be granted, not on every change. Otherwise each of n waiters is woken n
 /// times, a thundering herd whose cost grows with the queue.
-async fn c05_nobody_is_woken_for_nothing(bench: &Bench) -> Check {
+async fn c05_nobody_is_woken_for_nothing(ctx: &Context) -> Check {
     const WAITERS: u32 = 16;
     let name = name("line")?;
-    let holder = bench.fifo(&name);
-    bench.one.granted(&holder).await?;
-    let begun = bench.clock().now();
-    let line: Vec<Claim> = (0..WAITERS).map(|_| bench.fifo(&name)).collect();
-    for claim in &line {
-        bench.two.waits(claim).await?;
+    let holder = ctx.fifo(&name);
+    ctx.one.granted(&holder).await?;
+    let begun = ctx.clock().now();
+    let queue: Vec<Claim> = (0..WAITERS).map(|_| ctx.fifo(&name)).collect();
+    for claim in &queue {
+        ctx.two.waits(claim).await?;
     }
     let tenure = async |claim: &Claim| {
-        let asked = acquires(bench, claim).await?;
-        bench.one.give_back(claim).await?;
+        let asked = acquires(ctx, claim).await?;
+        ctx.one.release_held(claim).await?;
         Ok::<_, Failure>(asked)
     };
-    let line = futures_util::future::join_all(line.iter().map(tenure));
-    let starts = async { bench.one.give_back(&holder).await };
-    let (asked, started) = bench.soon("the turn of everybody", async { tokio::join!(line, starts) }).await?;
+    let queue = futures_util::future::join_all(queue.iter().map(tenure));
+    let starts = async { ctx.one.release_held(&holder).await };
+    let (asked, started) = ctx.soon("the turn of everybody", async { tokio::join!(queue, starts) }).await?;
     started?;
     let asked: u32 = asked.into_iter().sum::<Check<u32>>()?;
     // Allow two requests per waiter, and two more for occasional spurious wake-ups. In real time, each waiter
     // also asks again whenever its queue entry is about to expire.
-    let refreshes = u32::try_from(bench.since(begun).as_millis() / WAITER_TTL.as_millis())?;
+    let refreshes = u32::try_from(ctx.since(begun).as_millis() / WAITER_TTL.as_millis())?;
     ensure!(
         asked <= (4 + refreshes) * WAITERS,
         "{WAITERS} waiters asked {asked} times: they are woken for nothing"
@@ -240,24 +240,24 @@ async fn c05_nobody_is_woken_for_nothing(bench: &Bench) -> Check {
 /// Advances time in small steps until the wait ends. Fails if it does not end within the limit for
 /// `expected`.
 pub(super) async fn ends_within(
-    bench: &Bench,
+    ctx: &Context,
     what: &str,
     expected: Duration,
     waits: impl Future<Output = leasehold_core::Result<()>>,
 ) -> Check {
     let mut waits = std::pin::pin!(waits);
-    let limit = bench.limit(expected);
+    let limit = ctx.limit(expected);
     // Stay pending after the last step, so that the wait can still react to it.
     let passes = async {
-        while bench.clock().now() < limit {
-            bench.step(expected).await;
+        while ctx.clock().now() < limit {
+            ctx.step(expected).await;
             for _ in 0..20 {
                 tokio::task::yield_now().await;
             }
         }
         std::future::pending::<()>().await;
     };
-    bench
+    ctx
         .soon(what, async {
             tokio::select! { ended = &mut waits => ended, () = passes => Ok(()) }
         })
@@ -265,87 +265,87 @@ pub(super) async fn ends_within(
     Ok(())
 }
 
-async fn c06_a_wait_ends_when_the_lease_ahead_runs_out(bench: &Bench) -> Check {
+async fn c06_a_wait_ends_when_the_lease_ahead_runs_out(ctx: &Context) -> Check {
     let name = name("expiry")?;
     // Shorter than the waiter TTL, so that it is the lease's expiry that ends the wait.
-    let ttl = bench.short().min(WAITER_TTL * 3 / 4).max(*bench.offer.capabilities.ttl.start());
-    let holder = Claim { ttl, ..bench.claim(&name) };
-    let waiter = bench.fifo(&name);
-    bench.one.granted(&holder).await?;
-    let cursor = bench.two.waits(&waiter).await?;
-    ends_within(bench, "the end of a wait behind a dead holder", ttl, bench.two.changed(&name, &cursor))
+    let ttl = ctx.short().min(WAITER_TTL * 3 / 4).max(*ctx.features.capabilities.ttl.start());
+    let holder = Claim { ttl, ..ctx.claim(&name) };
+    let waiter = ctx.fifo(&name);
+    ctx.one.granted(&holder).await?;
+    let cursor = ctx.two.waits(&waiter).await?;
+    ends_within(ctx, "the end of a wait behind a dead holder", ttl, ctx.two.changed(&name, &cursor))
         .await?;
-    acquires_within(bench, &waiter, ttl).await
+    acquires_within(ctx, &waiter, ttl).await
 }
 
 /// Checks that the waiter is granted in time. It retries, because its wait may have ended slightly early.
-async fn acquires_within(bench: &Bench, waiter: &Claim, expected: Duration) -> Check {
-    let asking = Asking::new(bench, &bench.two, waiter.clone());
-    bench.in_time("a turn", expected, || asking.granted()).await.map(drop)
+async fn acquires_within(ctx: &Context, waiter: &Claim, expected: Duration) -> Check {
+    let retrying = RetryingClaim::new(ctx, &ctx.two, waiter.clone());
+    ctx.eventually("a turn", expected, || retrying.granted()).await.map(drop)
 }
 
-async fn c06_a_try_hears_that_the_lease_ran_out(bench: &Bench) -> Check {
+async fn c06_a_try_hears_that_the_lease_ran_out(ctx: &Context) -> Check {
     let name = name("expiry")?;
-    let ttl = bench.short();
-    let attempt = bench.attempt(&name);
-    bench.one.granted(&Claim { ttl, ..bench.claim(&name) }).await?;
-    let cursor = bench.two.waits(&attempt).await?;
-    ends_within(bench, "the end of a wait for an expiry", ttl, bench.two.changed(&name, &cursor)).await?;
-    acquires_within(bench, &attempt, ttl).await
+    let ttl = ctx.short();
+    let attempt = ctx.attempt(&name);
+    ctx.one.granted(&Claim { ttl, ..ctx.claim(&name) }).await?;
+    let cursor = ctx.two.waits(&attempt).await?;
+    ends_within(ctx, "the end of a wait for an expiry", ttl, ctx.two.changed(&name, &cursor)).await?;
+    acquires_within(ctx, &attempt, ttl).await
 }
 
-async fn c06_a_wait_ends_when_the_place_ahead_lapses(bench: &Bench) -> Check {
+async fn c06_a_wait_ends_when_the_place_ahead_lapses(ctx: &Context) -> Check {
     let name = name("places")?;
-    let reader = || Claim { share: LockMode::SHARED, ..bench.fifo(&name) };
-    let (first, writer, second) = (reader(), bench.fifo(&name), reader());
-    bench.one.granted(&first).await?;
-    bench.one.waits(&writer).await?;
-    bench.pass(WAITER_TTL / 2).await;
-    let cursor = bench.two.waits(&second).await?;
-    let wait = bench.two.changed(&name, &cursor);
-    ends_within(bench, "the end of a wait behind a dead waiter", WAITER_TTL, wait).await?;
-    acquires_within(bench, &second, WAITER_TTL).await
+    let reader = || Claim { share: LockMode::SHARED, ..ctx.fifo(&name) };
+    let (first, writer, second) = (reader(), ctx.fifo(&name), reader());
+    ctx.one.granted(&first).await?;
+    ctx.one.waits(&writer).await?;
+    ctx.advance(WAITER_TTL / 2).await;
+    let cursor = ctx.two.waits(&second).await?;
+    let wait = ctx.two.changed(&name, &cursor);
+    ends_within(ctx, "the end of a wait behind a dead waiter", WAITER_TTL, wait).await?;
+    acquires_within(ctx, &second, WAITER_TTL).await
 }
 
-async fn c06_a_holder_hears_that_its_lease_ran_out(bench: &Bench) -> Check {
-    let ttl = bench.short();
-    let claim = Claim { ttl, ..bench.claim(&name("expiry")?) };
-    let cursor = bench.two.claim(&claim).await?.cursor;
-    let wait = bench.two.changed(&claim.name, &cursor);
-    ends_within(bench, "the end of a holder's wait", ttl, wait).await
+async fn c06_a_holder_hears_that_its_lease_ran_out(ctx: &Context) -> Check {
+    let ttl = ctx.short();
+    let claim = Claim { ttl, ..ctx.claim(&name("expiry")?) };
+    let cursor = ctx.two.claim(&claim).await?.cursor;
+    let wait = ctx.two.changed(&claim.name, &cursor);
+    ends_within(ctx, "the end of a holder's wait", ttl, wait).await
 }
 
-async fn c06_who_looks_hears_of_an_expiry(bench: &Bench) -> Check {
-    let ttl = bench.short();
-    let claim = Claim { ttl, ..bench.claim(&name("expiry")?) };
-    bench.one.granted(&claim).await?;
-    let cursor = bench.two.inspect(&claim.name).await?.cursor;
-    let wait = bench.two.changed(&claim.name, &cursor);
-    ends_within(bench, "the end of a watcher's wait", ttl, wait).await?;
+async fn c06_who_looks_hears_of_an_expiry(ctx: &Context) -> Check {
+    let ttl = ctx.short();
+    let claim = Claim { ttl, ..ctx.claim(&name("expiry")?) };
+    ctx.one.granted(&claim).await?;
+    let cursor = ctx.two.inspect(&claim.name).await?.cursor;
+    let wait = ctx.two.changed(&claim.name, &cursor);
+    ends_within(ctx, "the end of a watcher's wait", ttl, wait).await?;
     // The lock is now idle, so a loop of inspect and wait must block instead of spinning.
-    let gone = || async { Ok(bench.two.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
-    bench.in_time("the end of a lease", ttl, gone).await?;
-    let mut looks = 0;
-    let circles = async {
-        while looks < 100 {
-            let cursor = bench.two.inspect(&claim.name).await?.cursor;
-            bench.two.changed(&claim.name, &cursor).await?;
-            looks += 1;
+    let gone = || async { Ok(ctx.two.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
+    ctx.eventually("the end of a lease", ttl, gone).await?;
+    let mut wakeups = 0;
+    let wait_loop = async {
+        while wakeups < 100 {
+            let cursor = ctx.two.inspect(&claim.name).await?.cursor;
+            ctx.two.changed(&claim.name, &cursor).await?;
+            wakeups += 1;
         }
         Ok::<_, Failure>(())
     };
-    let rests = tokio::time::timeout(Duration::from_millis(300), circles).await;
+    let rests = tokio::time::timeout(Duration::from_millis(300), wait_loop).await;
     ensure!(rests.is_err(), "who waits on a name that rests is woken again and again");
     Ok(())
 }
 
-async fn c06_a_wait_ends_when_the_own_place_lapses(bench: &Bench) -> Check {
+async fn c06_a_wait_ends_when_the_own_place_lapses(ctx: &Context) -> Check {
     let name = name("own")?;
-    let (holder, waiter) = (bench.claim(&name), bench.fifo(&name));
-    bench.one.granted(&holder).await?;
-    let cursor = bench.two.waits(&waiter).await?;
-    let wait = bench.two.changed(&name, &cursor);
-    ends_within(bench, "the end of a wait whose place lapsed", WAITER_TTL, wait).await?;
-    bench.one.release(&name, holder.id, ReleaseMode::Open).await?;
+    let (holder, waiter) = (ctx.claim(&name), ctx.fifo(&name));
+    ctx.one.granted(&holder).await?;
+    let cursor = ctx.two.waits(&waiter).await?;
+    let wait = ctx.two.changed(&name, &cursor);
+    ends_within(ctx, "the end of a wait whose place lapsed", WAITER_TTL, wait).await?;
+    ctx.one.release(&name, holder.id, ReleaseMode::Open).await?;
     Ok(())
 }

@@ -8,10 +8,10 @@ use leasehold_core::{
     BatchResult, BootTime, Claim, Clock, Cursor, LockMode, LockModeSupport, QueuePolicy, Queueing,
     ReleaseMode, Renew, Renewal, State, Store, Token, WAITER_TTL,
 };
-use leasehold_history::{Happened, Least, Recorder, check_history};
+use leasehold_history::{EventKind, MinActivity, Recorder, check_history};
 
-use crate::chaos::{Chaos, Odds};
-use crate::context::{Bench, name};
+use crate::chaos::{Chaos, FaultRates};
+use crate::context::{Context, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
@@ -25,58 +25,58 @@ const MAX_BATCHES: u64 = 5;
 /// Lock names and their permit counts. Zero means a read-write lock.
 const NAMES: [(&str, u32); 3] = [("mutex", 0), ("readers:writers", 0), ("three", 3)];
 
-async fn workload_under_mishaps_keeps_every_promise(bench: &Bench) -> Check {
+async fn workload_under_mishaps_keeps_every_promise(ctx: &Context) -> Check {
     let rounds = crate::seed::rounds(1);
     for seed in crate::seed::first()..crate::seed::first() + rounds {
-        let bench = bench.another().await?;
-        round(&bench, seed).await.map_err(|failure| failure.during(format!("LEASEHOLD_SEED={seed}")))?;
+        let ctx = ctx.another().await?;
+        round(&ctx, seed).await.map_err(|failure| failure.during(format!("LEASEHOLD_SEED={seed}")))?;
     }
     Ok(())
 }
 
-async fn round(bench: &Bench, seed: u64) -> Check {
-    let clock = bench.clock().clone();
+async fn round(ctx: &Context, seed: u64) -> Check {
+    let clock = ctx.clock().clone();
     let recorder = Arc::new(Recorder::new(clock.clone()));
-    let ttl = Duration::from_millis(if bench.movable() { 1000 } else { 800 });
-    let ttl = ttl.clamp(*bench.offer.capabilities.ttl.start(), *bench.offer.capabilities.ttl.end());
-    let odds = Odds { loses_reply: 10, loses_request: 3, refused: 3, late: (10, ttl / 8) };
-    let usual = if bench.movable() || crate::seed::scale() > 1 { CLAIMS } else { CLAIMS / 2 };
+    let ttl = Duration::from_millis(if ctx.movable() { 1000 } else { 800 });
+    let ttl = ttl.clamp(*ctx.features.capabilities.ttl.start(), *ctx.features.capabilities.ttl.end());
+    let rates = FaultRates { loses_reply: 10, loses_request: 3, refused: 3, late: (10, ttl / 8) };
+    let default = if ctx.movable() || crate::seed::scale() > 1 { CLAIMS } else { CLAIMS / 2 };
     // Fewer claims are granted on a store without a queue, and in real time, where a busy machine causes timeouts.
-    let (divisor, claims) = match bench.offer.capabilities.queueing {
-        Queueing::Never if clock.runs() => (16, 4 * usual),
-        Queueing::Never => (2, usual),
-        _ if clock.runs() => (10, usual),
-        _ => (1, usual),
+    let (divisor, claims) = match ctx.features.capabilities.queueing {
+        Queueing::Never if clock.runs() => (16, 4 * default),
+        Queueing::Never => (2, default),
+        _ if clock.runs() => (10, default),
+        _ => (1, default),
     };
-    let all = u64::from(TASKS) * usual;
-    let least = Least { grants: all / 4 / divisor, contended: all / 8 / divisor, faults: all / 8 };
+    let all = u64::from(TASKS) * default;
+    let min = MinActivity { grants: all / 4 / divisor, contended: all / 8 / divisor, faults: all / 8 };
     let task = |number| {
-        let client = if number % 2 == 0 { &bench.one } else { &bench.two };
-        let dice = fastrand::Rng::with_seed(seed * 1000 + u64::from(number));
-        let store = Chaos::new(client.store(), clock.clone(), odds, seed * 2000 + u64::from(number));
-        Task { number, bench, store, recorder: Arc::clone(&recorder), clock: clock.clone(), dice, ttl }
+        let client = if number % 2 == 0 { &ctx.one } else { &ctx.two };
+        let rng = fastrand::Rng::with_seed(seed * 1000 + u64::from(number));
+        let store = Chaos::new(client.store(), clock.clone(), rates, seed * 2000 + u64::from(number));
+        Task { number, ctx, store, recorder: Arc::clone(&recorder), clock: clock.clone(), rng, ttl }
     };
     let mut tasks: Vec<Task<'_>> = (1..=TASKS).map(task).collect();
     // The amount of contention depends on scheduling, so the history grows until it has enough.
     let mut batch = 0;
     let report = loop {
-        run_batch(bench, ttl, &mut tasks, batch * claims + 1..=(batch + 1) * claims).await?;
+        run_batch(ctx, ttl, &mut tasks, batch * claims + 1..=(batch + 1) * claims).await?;
         batch += 1;
         let report = check_history(&recorder.records());
-        if batch == MAX_BATCHES || !report.violations.is_empty() || report.judge(&least).is_ok() {
+        if batch == MAX_BATCHES || !report.violations.is_empty() || report.judge(&min).is_ok() {
             break report;
         }
     };
     eprintln!("workload: {report}");
-    if let Err(failure) = report.judge(&least) {
-        return Err(failure.during(keep(&recorder)?));
+    if let Err(failure) = report.judge(&min) {
+        return Err(failure.during(save_history(&recorder)?));
     }
-    nothing_is_left(bench, ttl).await
+    expect_empty_store(ctx, ttl).await
 }
 
 /// Runs all tasks concurrently, each making the claims with these numbers.
 async fn run_batch(
-    bench: &Bench,
+    ctx: &Context,
     ttl: Duration,
     tasks: &mut [Task<'_>],
     numbers: RangeInclusive<u64>,
@@ -84,9 +84,9 @@ async fn run_batch(
     let tasks = futures_util::future::join_all(tasks.iter_mut().map(|task| task.run(numbers.clone())));
     // A frozen clock must be advanced, or no lease would expire and no task would wake up.
     let time = async {
-        while !bench.clock().runs() {
+        while !ctx.clock().runs() {
             tokio::time::sleep(Duration::from_millis(1)).await;
-            bench.pass(ttl / 50).await;
+            ctx.advance(ttl / 50).await;
         }
         std::future::pending::<()>().await;
     };
@@ -95,7 +95,7 @@ async fn run_batch(
 }
 
 /// Saves a rejected history to a file for debugging.
-fn keep(recorder: &Recorder) -> Check<String> {
+fn save_history(recorder: &Recorder) -> Check<String> {
     let path = std::env::temp_dir().join(format!("leasehold-{}.history", std::process::id()));
     drop(std::fs::remove_file(&path));
     let mut writer = crate::HistoryWriter::open(&path)?;
@@ -104,31 +104,31 @@ fn keep(recorder: &Recorder) -> Check<String> {
 }
 
 /// Checks that dead holders and waiters expire and leave nothing behind.
-async fn nothing_is_left(bench: &Bench, ttl: Duration) -> Check {
+async fn expect_empty_store(ctx: &Context, ttl: Duration) -> Check {
     let empty = || async {
         for (text, _) in NAMES {
-            let snapshot = bench.one.inspect(&name(text)?).await?;
+            let snapshot = ctx.one.inspect(&name(text)?).await?;
             if !snapshot.holders.is_empty() || !snapshot.waiters.is_empty() {
                 return Ok(None);
             }
         }
-        Ok(bench.two.list("", None).await?.is_empty().then_some(()))
+        Ok(ctx.two.list("", None).await?.is_empty().then_some(()))
     };
-    bench.in_time("the end of all that was left behind", ttl.max(WAITER_TTL), empty).await
+    ctx.eventually("the end of all that was left behind", ttl.max(WAITER_TTL), empty).await
 }
 
 /// A task that acts as an independent process.
 struct Task<'a> {
     number: u32,
-    bench: &'a Bench,
+    ctx: &'a Context,
     store: Chaos,
     recorder: Arc<Recorder>,
     clock: Clock,
-    dice: fastrand::Rng,
+    rng: fastrand::Rng,
     ttl: Duration,
 }
 
-async fn perhaps_dropped<T>(polls: Option<usize>, future: impl Future<Output = T>) -> Option<T> {
+async fn maybe_dropped<T>(polls: Option<usize>, future: impl Future<Output = T>) -> Option<T> {
     match polls {
         Some(polls) => drop_after(polls, future).await,
         None => Some(future.await),
@@ -144,18 +144,18 @@ enum Outcome {
 impl Task<'_> {
     async fn run(&mut self, mut numbers: RangeInclusive<u64>) -> Check {
         while let Some(number) = numbers.next() {
-            if self.bench.offer.capabilities.together && self.dice.u8(..6) == 0 {
+            if self.ctx.features.capabilities.together && self.rng.u8(..6) == 0 {
                 let numbers: Vec<u64> = [number].into_iter().chain(numbers.next()).collect();
-                self.several(&numbers).await?;
+                self.claim_batch(&numbers).await?;
                 continue;
             }
-            let claim = self.some_claim()?;
+            let claim = self.random_claim()?;
             let outcome = self.acquire(number, &claim).await?;
             match outcome {
                 Outcome::Granted(token, valid_until) => self.hold(number, &claim, token, valid_until).await?,
                 Outcome::GaveUp => {
-                    self.tell(number, Happened::GaveUp);
-                    self.give_back(number, &claim).await;
+                    self.record(number, EventKind::GaveUp);
+                    self.release(number, &claim).await;
                 }
             }
         }
@@ -164,80 +164,80 @@ impl Task<'_> {
     }
 
     /// Claims several locks atomically, each with its own claim number.
-    async fn several(&mut self, numbers: &[u64]) -> Check {
+    async fn claim_batch(&mut self, numbers: &[u64]) -> Check {
         let mut claims = Vec::new();
         for (_, (text, permits)) in numbers.iter().zip(NAMES) {
             let share = if permits == 0 { LockMode::EXCLUSIVE } else { LockMode::permits(1, permits)? };
             let claim =
-                Claim { share, turn: QueuePolicy::Now, ttl: self.ttl, ..self.bench.claim(&name(text)?) };
+                Claim { share, turn: QueuePolicy::Now, ttl: self.ttl, ..self.ctx.claim(&name(text)?) };
             claims.push(claim);
         }
         // Use either order, as two unrelated programs might.
-        if self.dice.bool() {
+        if self.rng.bool() {
             claims.reverse();
         }
         let mut held = None;
-        for attempt in 1..=self.dice.u32(1..12) {
+        for attempt in 1..=self.rng.u32(1..12) {
             for (number, claim) in numbers.iter().zip(&claims) {
                 self.recorder.asked(self.number, *number, attempt, claim);
             }
             let sent = self.clock.now();
-            let polls = self.drops();
-            match perhaps_dropped(polls, self.store.claim_all(&claims)).await {
-                Some(Ok(BatchResult::All(standings))) => {
-                    held = Some((sent, standings));
+            let polls = self.random_drop();
+            match maybe_dropped(polls, self.store.claim_all(&claims)).await {
+                Some(Ok(BatchResult::All(statuses))) => {
+                    held = Some((sent, statuses));
                     break;
                 }
-                Some(Ok(BatchResult::None { index, standing })) => {
-                    self.wait(&claims[index], &standing.cursor).await
+                Some(Ok(BatchResult::None { index, standing: status })) => {
+                    self.wait(&claims[index], &status.cursor).await
                 }
                 Some(Err(_)) | None => self.recorder.fault(self.number, "mishap to several claims"),
             }
         }
         let mut until = self.clock.now();
         for (at, number) in numbers.iter().enumerate() {
-            let state = held.as_ref().map(|(sent, standings)| (*sent, &standings[at].state));
+            let state = held.as_ref().map(|(sent, statuses)| (*sent, &statuses[at].state));
             match state {
                 Some((sent, State::Granted(grant)))
                     if self.clock.now() < Self::valid_until(sent, grant.ttl) =>
                 {
                     let valid_until = Self::valid_until(sent, grant.ttl);
-                    self.tell(*number, Happened::Granted { token: grant.token, valid_until });
-                    until = self.clock.now().after(self.ttl.mul_f64(self.dice.f64() / 4.0)).min(valid_until);
+                    self.record(*number, EventKind::Granted { token: grant.token, valid_until });
+                    until = self.clock.now().after(self.ttl.mul_f64(self.rng.f64() / 4.0)).min(valid_until);
                 }
-                Some((_, State::Granted(_))) | None => self.tell(*number, Happened::GaveUp),
+                Some((_, State::Granted(_))) | None => self.record(*number, EventKind::GaveUp),
                 Some((_, other)) => return Err(Failure::new(format!("all are granted, but {other:?}"))),
             }
         }
         self.clock.sleep_until(until).await;
         for (number, claim) in numbers.iter().zip(&claims) {
-            self.give_back(*number, claim).await;
+            self.release(*number, claim).await;
         }
         Ok(())
     }
 
-    fn tell(&self, number: u64, what: Happened) {
+    fn record(&self, number: u64, what: EventKind) {
         self.recorder.tell(self.number, number, what);
     }
 
-    fn some_claim(&mut self) -> Check<Claim> {
-        let may = &self.bench.offer.capabilities;
-        let names = if may.shares == LockModeSupport::Any { NAMES.len() } else { 1 };
-        let (text, permits) = NAMES[self.dice.usize(..names)];
+    fn random_claim(&mut self) -> Check<Claim> {
+        let capabilities = &self.ctx.features.capabilities;
+        let names = if capabilities.shares == LockModeSupport::Any { NAMES.len() } else { 1 };
+        let (text, permits) = NAMES[self.rng.usize(..names)];
         let share = match permits {
-            0 if names > 1 && text != NAMES[0].0 && self.dice.bool() => LockMode::SHARED,
+            0 if names > 1 && text != NAMES[0].0 && self.rng.bool() => LockMode::SHARED,
             0 => LockMode::EXCLUSIVE,
-            of => LockMode::permits(self.dice.u32(1..=2), of)?,
+            of => LockMode::permits(self.rng.u32(1..=2), of)?,
         };
         let turns = [QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo, QueuePolicy::Fifo];
-        let turns = if may.queueing == Queueing::Never { &turns[..2] } else { &turns };
-        let turn = turns[self.dice.usize(..turns.len())];
-        Ok(Claim { share, turn, ttl: self.ttl, ..self.bench.claim(&name(text)?) })
+        let turns = if capabilities.queueing == Queueing::Never { &turns[..2] } else { &turns };
+        let turn = turns[self.rng.usize(..turns.len())];
+        Ok(Claim { share, turn, ttl: self.ttl, ..self.ctx.claim(&name(text)?) })
     }
 
     /// Randomly returns a number of polls after which to drop a future.
-    fn drops(&mut self) -> Option<usize> {
-        (self.dice.u8(..20) == 0).then(|| self.dice.usize(..3))
+    fn random_drop(&mut self) -> Option<usize> {
+        (self.rng.u8(..20) == 0).then(|| self.rng.usize(..3))
     }
 
     /// Returns the validity deadline of a grant that was requested at `sent`.
@@ -246,13 +246,13 @@ impl Task<'_> {
     }
 
     async fn acquire(&mut self, number: u64, claim: &Claim) -> Check<Outcome> {
-        let patience = self.dice.u32(1..12);
-        for attempt in 1..=patience {
+        let attempts = self.rng.u32(1..12);
+        for attempt in 1..=attempts {
             self.recorder.asked(self.number, number, attempt, claim);
             let sent = self.clock.now();
-            let polls = self.drops();
-            let standing = match perhaps_dropped(polls, self.store.claim(claim)).await {
-                Some(Ok(standing)) => standing,
+            let polls = self.random_drop();
+            let status = match maybe_dropped(polls, self.store.claim(claim)).await {
+                Some(Ok(status)) => status,
                 // Unknown outcome, error or dropped future: retry with the same id.
                 failed => {
                     let what = if failed.is_some() { "mishap to a claim" } else { "dropped a claim" };
@@ -260,20 +260,20 @@ impl Task<'_> {
                     continue;
                 }
             };
-            match standing.state {
+            match status.state {
                 State::Granted(grant) => {
                     let valid_until = Self::valid_until(sent, grant.ttl);
                     if self.clock.now() >= valid_until {
                         // The response arrived after the validity deadline.
                         return Ok(Outcome::GaveUp);
                     }
-                    self.tell(number, Happened::Granted { token: grant.token, valid_until });
+                    self.record(number, EventKind::Granted { token: grant.token, valid_until });
                     return Ok(Outcome::Granted(grant.token, valid_until));
                 }
                 State::Waiting { .. } if claim.turn == QueuePolicy::Now => return Ok(Outcome::GaveUp),
                 State::Waiting { .. } => {
-                    self.tell(number, Happened::Queued);
-                    self.wait(claim, &standing.cursor).await;
+                    self.record(number, EventKind::Queued);
+                    self.wait(claim, &status.cursor).await;
                 }
                 // An earlier response was lost and its short grant has expired.
                 State::Spent => return Ok(Outcome::GaveUp),
@@ -288,26 +288,26 @@ impl Task<'_> {
         let refresh = self.clock.now().after(WAITER_TTL / 4);
         // A failed wait just causes a retry.
         tokio::select! {
-            heard = self.store.changed(&claim.name, cursor) => drop(heard),
+            woken = self.store.changed(&claim.name, cursor) => drop(woken),
             () = self.clock.sleep_until(refresh) => {}
         }
     }
 
     async fn hold(&mut self, number: u64, claim: &Claim, token: Token, mut valid_until: BootTime) -> Check {
-        let work = |dice: &mut fastrand::Rng, ttl: Duration| ttl.mul_f64(dice.f64() / 4.0);
-        for _ in 0..self.dice.u8(..3) {
-            let until = self.clock.now().after(work(&mut self.dice, self.ttl));
+        let work = |rng: &mut fastrand::Rng, ttl: Duration| ttl.mul_f64(rng.f64() / 4.0);
+        for _ in 0..self.rng.u8(..3) {
+            let until = self.clock.now().after(work(&mut self.rng, self.ttl));
             self.clock.sleep_until(until.min(valid_until)).await;
             let sent = self.clock.now();
-            let answers = self.store.renew(&[Renew::first(claim, token)]).await;
-            match answers.into_iter().next() {
+            let responses = self.store.renew(&[Renew::first(claim, token)]).await;
+            match responses.into_iter().next() {
                 Some(Ok(Renewal::Kept { ttl, .. })) if self.clock.now() < valid_until => {
                     valid_until = Self::valid_until(sent, ttl);
-                    self.tell(number, Happened::Renewed { valid_until });
+                    self.record(number, EventKind::Renewed { valid_until });
                 }
                 Some(Ok(Renewal::Lost)) => {
                     let late = self.clock.now() >= valid_until;
-                    self.tell(number, Happened::Lost);
+                    self.record(number, EventKind::Lost);
                     ensure!(late, "a lease that was valid was lost, though nobody released it");
                     break;
                 }
@@ -317,29 +317,29 @@ impl Task<'_> {
                 None => return Err(Failure::new("a renewal without an answer")),
             }
         }
-        let until = self.clock.now().after(work(&mut self.dice, self.ttl)).min(valid_until);
+        let until = self.clock.now().after(work(&mut self.rng, self.ttl)).min(valid_until);
         self.clock.sleep_until(until).await;
-        if self.dice.u8(..10) == 0 {
+        if self.rng.u8(..10) == 0 {
             // Simulate a crash: stop working without releasing.
             self.recorder.fault(self.number, "died with its lease");
             return Ok(());
         }
-        self.give_back(number, claim).await;
+        self.release(number, claim).await;
         Ok(())
     }
 
     /// Retries the release until the store acknowledges it, as real clients do in the background.
-    async fn give_back(&mut self, number: u64, claim: &Claim) {
-        self.tell(number, Happened::ReleaseCalled);
+    async fn release(&mut self, number: u64, claim: &Claim) {
+        self.record(number, EventKind::ReleaseCalled);
         loop {
-            let polls = self.drops();
+            let polls = self.random_drop();
             let release = self.store.release(&claim.name, claim.id, ReleaseMode::Open);
-            match perhaps_dropped(polls, release).await {
+            match maybe_dropped(polls, release).await {
                 Some(Ok(_)) => break,
                 Some(Err(_)) => self.recorder.fault(self.number, "mishap to a release"),
                 None => self.recorder.fault(self.number, "dropped a release"),
             }
         }
-        self.tell(number, Happened::Released);
+        self.record(number, EventKind::Released);
     }
 }

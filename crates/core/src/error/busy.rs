@@ -77,7 +77,7 @@ impl fmt::Display for Busy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.holder, &self.closed) {
             (Some(holder), _) => {
-                write!(f, "{} is held by {holder} for {}", self.name, Rough(holder.held))?;
+                write!(f, "{} is held by {holder} for {}", self.name, Approximate(holder.held))?;
                 if let Some(note) = holder.note.text() {
                     write!(f, " ({note})")?;
                 }
@@ -88,7 +88,7 @@ impl fmt::Display for Busy {
                 }
             }
             (None, Some(closed)) => {
-                write!(f, "lock '{}' is in cooldown for another {}", self.name, Rough(closed.left))
+                write!(f, "lock '{}' is in cooldown for another {}", self.name, Approximate(closed.left))
             }
             (None, None) => write!(f, "{} is busy", self.name),
         }
@@ -96,9 +96,9 @@ impl fmt::Display for Busy {
 }
 
 /// Formats a duration approximately: `0.4s`, `12s`, `3m12s`, `29h05m`.
-struct Rough(Duration);
+struct Approximate(Duration);
 
-impl fmt::Display for Rough {
+impl fmt::Display for Approximate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.0.as_secs();
         match seconds {

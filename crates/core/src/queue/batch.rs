@@ -33,65 +33,65 @@ impl Queue {
         counter: &mut Counter,
         life: Option<&Arc<str>>,
     ) -> Result<BatchState, (usize, Rejection)> {
-        if let Some(index) = named_twice(pairs.iter().map(|(_, claim)| &claim.name)) {
+        if let Some(index) = first_duplicate(pairs.iter().map(|(_, claim)| &claim.name)) {
             return Err((index, Rejection::NamedTwice));
         }
-        let before: Vec<Before> = pairs.iter().map(|(line, claim)| Before::of(line, claim)).collect();
-        let counted = *counter;
+        let before: Vec<Savepoint> = pairs.iter().map(|(queue, claim)| Savepoint::of(queue, claim)).collect();
+        let saved_counter = *counter;
         let mut states = Vec::with_capacity(pairs.len());
         let mut failed = None;
-        for (index, (line, claim)) in pairs.iter_mut().enumerate() {
+        for (index, (queue, claim)) in pairs.iter_mut().enumerate() {
             // Ignore the queue policy: an entry left in one queue would be a partial result.
             let now = Claim { turn: QueuePolicy::Now, ..(*claim).clone() };
-            match line.claim(at, &now, counter, life.cloned()) {
+            match queue.claim(at, &now, counter, life.cloned()) {
                 Ok(state @ State::Granted(_)) => states.push(state),
                 Ok(state) => failed = Some(Ok(BatchState::None { index, state })),
-                Err(overruled) => failed = Some(Err((index, overruled))),
+                Err(rejection) => failed = Some(Err((index, rejection))),
             }
             if failed.is_some() {
                 break;
             }
         }
-        let Some(answer) = failed else { return Ok(BatchState::All(states)) };
+        let Some(response) = failed else { return Ok(BatchState::All(states)) };
         if !crate::fault!("half_of_all_stays") {
-            for ((line, _), before) in pairs.iter_mut().zip(before) {
-                before.restore(line);
+            for ((queue, _), before) in pairs.iter_mut().zip(before) {
+                before.restore(queue);
             }
-            *counter = counted;
+            *counter = saved_counter;
         }
-        answer
+        response
     }
 }
 
 /// Returns the index of the first name that repeats an earlier one. In one batch, the two would block each
 /// other.
-pub(crate) fn named_twice<'a>(names: impl Iterator<Item = &'a LockName>) -> Option<usize> {
+pub(crate) fn first_duplicate<'a>(names: impl Iterator<Item = &'a LockName>) -> Option<usize> {
     let mut seen = HashSet::new();
     names.into_iter().position(|name| !seen.insert(name))
 }
 
 /// A queue's state for rollback. Includes only the tombstones that the claim can change: a busy lock has
 /// thousands.
-struct Before {
+struct Savepoint {
     members: Vec<QueueEntry>,
     shut: Option<StoredCooldown>,
     version: u64,
     tombstones: Vec<(ClaimId, Option<BootTime>)>,
 }
 
-impl Before {
-    fn of(line: &Queue, claim: &Claim) -> Self {
-        let Queue { members, shut, tombstones, version } = line;
+impl Savepoint {
+    fn of(queue: &Queue, claim: &Claim) -> Self {
+        let Queue { members, shut: cooldown, tombstones, version } = queue;
         let ids = [Some(claim.id), claim.succeeds].into_iter().flatten();
         let tombstones = ids.map(|id| (id, tombstones.until(id))).collect();
-        Self { members: members.clone(), shut: shut.clone(), version: *version, tombstones }
+        Self { members: members.clone(), shut: cooldown.clone(), version: *version, tombstones }
     }
 
-    fn restore(self, line: &mut Queue) {
-        let Self { members, shut, version, tombstones } = self;
-        (line.members, line.shut, line.version) = (members, shut, version);
+    fn restore(self, queue: &mut Queue) {
+        let Self { members, shut: cooldown, version, tombstones } = self;
+        (queue.members, queue.shut, queue.version) = (members, cooldown, version);
         for (id, until) in tombstones {
-            line.tombstones.put_back(id, until);
+            queue.tombstones.restore(id, until);
         }
     }
 }

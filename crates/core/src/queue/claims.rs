@@ -32,17 +32,17 @@ impl Queue {
         if self.tombstones.contains(claim.id) {
             return Ok(State::Spent);
         }
-        let mine = self.members.iter().position(|member| member.id == claim.id);
+        let mine = self.members.iter().position(|entry| entry.id == claim.id);
         if let Some(index) = mine.filter(|index| self.members[*index].held.is_some()) {
-            return self.restate(at, index, claim, counter);
+            return self.repeat_or_convert(at, index, claim, counter);
         }
         if let Some(old) = claim.succeeds {
-            return self.succeed(at, old, claim, counter, life);
+            return self.transfer(at, old, claim, counter, life);
         }
         if let Some(index) = mine {
-            let stands = self.members[index].share;
-            if stands != claim.share {
-                return Err(Rejection::OtherShare { stands });
+            let current_mode = self.members[index].share;
+            if current_mode != claim.share {
+                return Err(Rejection::OtherShare { stands: current_mode });
             }
             self.members[index].until = at.boot.after(WAITER_TTL);
             self.members[index].renewed = at.boot;
@@ -51,19 +51,19 @@ impl Queue {
         {
             return Err(Rejection::Disagrees { theirs });
         }
-        if let Some(shut) = &self.shut {
-            let closure = shut.closure(at.boot);
+        if let Some(cooldown) = &self.shut {
+            let remaining = cooldown.to_cooldown(at.boot);
             if mine.is_none() {
                 self.join(at.boot, claim, life);
             }
-            return Ok(State::Closed(closure));
+            return Ok(State::Closed(remaining));
         }
         let ahead = match mine {
             Some(index) => self.ahead_of(index),
             None => self.ahead_of_newcomer(at.boot, claim.turn),
         };
         if admit(&ahead, claim.share) != Verdict::Admit {
-            let retry_after = self.first_to_lapse(mine).map(|until| until.since(at.boot));
+            let retry_after = self.first_expiry_ahead(mine).map(|until| until.since(at.boot));
             let mine = mine.or_else(|| self.join(at.boot, claim, life));
             let ahead = mine.map_or(ahead.len(), |index| self.ahead_of(index).len());
             return Ok(State::Waiting { ahead: u32::try_from(ahead).ok(), retry_after });
@@ -85,9 +85,9 @@ impl Queue {
         counter: &mut Counter,
         life: Option<Arc<str>>,
     ) -> Result<State, Rejection> {
-        let held = self.members.iter().any(|member| member.id == claim.id && member.held.is_some());
+        let held = self.members.iter().any(|entry| entry.id == claim.id && entry.held.is_some());
         let mut state = self.claim(at, claim, counter, life)?;
-        if let Some(member) = self.members.iter_mut().find(|member| member.id == claim.id && !held) {
+        if let Some(entry) = self.members.iter_mut().find(|entry| entry.id == claim.id && !held) {
             let lifetime = match &mut state {
                 State::Granted(grant) => {
                     grant.ttl = grant.ttl.max(allowance.min(claim.ttl));
@@ -95,7 +95,7 @@ impl Queue {
                 }
                 _ => allowance,
             };
-            member.until = member.until.max(at.boot.after(lifetime));
+            entry.until = entry.until.max(at.boot.after(lifetime));
         }
         Ok(state)
     }
@@ -108,39 +108,39 @@ impl Queue {
         counter: &mut Counter,
         life: Option<Arc<str>>,
     ) -> Result<State, Rejection> {
-        let (token, tokens) = match mint(at, claim, claim.tokens, counter)? {
-            Minted::Run(token, tokens) => (token, tokens),
-            Minted::Refused(state) => return Ok(state),
+        let (token, tokens) = match allocate_tokens(at, claim, claim.tokens, counter)? {
+            Allocation::Range(token, tokens) => (token, tokens),
+            Allocation::Refused(state) => return Ok(state),
         };
         // Only a claim that has waited may belong to a process that died unnoticed.
         let waited = mine.is_some() && !crate::fault!("grant_never_short");
         let ttl = if waited { claim.ttl.min(SHORT_GRANT) } else { claim.ttl };
         let index = mine.unwrap_or_else(|| self.push(at.boot, claim, life));
-        let member = &mut self.members[index];
-        member.until = at.boot.after(ttl);
-        member.renewed = at.boot;
+        let entry = &mut self.members[index];
+        entry.until = at.boot.after(ttl);
+        entry.renewed = at.boot;
         let since = at.boot;
-        member.held = Some(Held { token, first: token, run: tokens, since, renewals: 0, tenure: 1 });
+        entry.held = Some(Held { token, first: token, run: tokens, since, renewals: 0, tenure: 1 });
         self.version += 1;
         Ok(State::Granted(Grant { token, tokens, ttl }))
     }
 
     /// Repeats the grant with its remaining time. On a quorum node, raises the token to the proposed one.
     pub(super) fn repeat(&mut self, at: Moment, index: usize, claim: &Claim, counter: &mut Counter) -> State {
-        let member = &mut self.members[index];
-        let Some(held) = &mut member.held else { return State::Spent };
+        let entry = &mut self.members[index];
+        let Some(held) = &mut entry.held else { return State::Spent };
         if let Some(proposed) = claim.proposed {
             let raised = proposed > held.token && counter.accept(at.wall.as_micros(), proposed);
             if !raised && proposed != held.token {
                 return State::Refused { counter: counter.token().unwrap_or(held.token) };
             }
             (held.token, held.first) = (proposed, proposed);
-            member.until = at.boot.after(claim.ttl);
+            entry.until = at.boot.after(claim.ttl);
         }
         if crate::fault!("repeat_prolongs") {
-            member.until = at.boot.after(claim.ttl);
+            entry.until = at.boot.after(claim.ttl);
         }
-        let ttl = member.until.since(at.boot);
+        let ttl = entry.until.since(at.boot);
         State::Granted(Grant { token: held.first, tokens: held.run, ttl })
     }
 
@@ -167,7 +167,7 @@ impl Queue {
             proposed: _,
             not_after: _,
         } = claim;
-        let place = self.members.iter().map(|member| member.place + 1).max().unwrap_or(1);
+        let place = self.members.iter().map(|entry| entry.place + 1).max().unwrap_or(1);
         self.members.push(QueueEntry {
             id: *id,
             owner: Owner::clone(owner),
@@ -202,33 +202,33 @@ impl Queue {
 
     fn ahead_of(&self, index: usize) -> Vec<LockMode> {
         let members = self.members.iter().enumerate();
-        members.filter(|(other, _)| self.is_ahead(*other, index)).map(|(_, member)| member.claims()).collect()
+        members.filter(|(other, _)| self.is_ahead(*other, index)).map(|(_, entry)| entry.claims()).collect()
     }
 
     /// Returns the shares that a claim must leave room for if it is not yet queued.
     fn ahead_of_newcomer(&self, now: BootTime, turn: QueuePolicy) -> Vec<LockMode> {
-        let counts = |member: &&QueueEntry| {
-            let long = now.since(member.since) >= LONG_WAIT;
-            let queued = turn == QueuePolicy::Fifo || member.turn == QueuePolicy::Fifo || long;
-            member.held.is_some() || (queued && !crate::fault!("rule_ignores_line"))
+        let counts = |entry: &&QueueEntry| {
+            let long = now.since(entry.since) >= LONG_WAIT;
+            let queued = turn == QueuePolicy::Fifo || entry.turn == QueuePolicy::Fifo || long;
+            entry.held.is_some() || (queued && !crate::fault!("rule_ignores_line"))
         };
         self.members.iter().filter(counts).map(QueueEntry::claims).collect()
     }
 
     /// Returns the earliest expiry among the entries ahead.
-    pub(super) fn first_to_lapse(&self, mine: Option<usize>) -> Option<BootTime> {
+    pub(super) fn first_expiry_ahead(&self, mine: Option<usize>) -> Option<BootTime> {
         let index = mine.unwrap_or(self.members.len());
         let members = self.members.iter().enumerate();
-        members.filter(|(other, _)| self.is_ahead(*other, index)).map(|(_, member)| member.until).min()
+        members.filter(|(other, _)| self.is_ahead(*other, index)).map(|(_, entry)| entry.until).min()
     }
 
     /// Renews a held claim. The queue must have been [swept](Self::sweep) at the same time `at`.
     pub fn renew(&mut self, at: Moment, id: ClaimId, tenure: &Tenure) -> Renewal {
         let now = at.boot;
-        let member = self.members.iter_mut().find(|member| member.id == id);
-        let Some(QueueEntry { held: Some(held), until, renewed, ttl, note, .. }) = member else {
+        let entry = self.members.iter_mut().find(|entry| entry.id == id);
+        let Some(QueueEntry { held: Some(held), until, renewed, ttl, note, .. }) = entry else {
             if crate::fault!("renew_creates") {
-                return self.forge(at, id, tenure);
+                return self.recreate_lease(at, id, tenure);
             }
             if crate::fault!("renew_without_asking") {
                 return Renewal::Kept { ttl: TOMBSTONE_TTL, server_time: Some(at.wall) };
@@ -247,7 +247,7 @@ impl Queue {
 
     /// Recreates a lease that is gone, as a renewal implemented by "set with a TTL" would. Only a
     /// [mutant](mod@crate::fault) calls this.
-    fn forge(&mut self, at: Moment, id: ClaimId, tenure: &Tenure) -> Renewal {
+    fn recreate_lease(&mut self, at: Moment, id: ClaimId, tenure: &Tenure) -> Renewal {
         let now = at.boot;
         self.members.push(QueueEntry {
             id,
@@ -259,7 +259,7 @@ impl Queue {
             ttl: TOMBSTONE_TTL,
             aftermath: LockDelay::NONE,
             note: tenure.note.clone(),
-            place: self.members.iter().map(|member| member.place + 1).max().unwrap_or(1),
+            place: self.members.iter().map(|entry| entry.place + 1).max().unwrap_or(1),
             since: now,
             until: now.after(TOMBSTONE_TTL),
             renewed: now,
@@ -278,23 +278,23 @@ impl Queue {
     }
 
     /// Ends a claim, whether it is held, waiting or unknown. The queue must have been [swept](Self::sweep).
-    pub fn release(&mut self, now: BootTime, id: ClaimId, leave: ReleaseMode) -> Release {
-        let mine = |member: &QueueEntry| {
-            member.id == id || (crate::fault!("release_ignores_id") && member.held.is_some())
+    pub fn release(&mut self, now: BootTime, id: ClaimId, mode: ReleaseMode) -> Release {
+        let mine = |entry: &QueueEntry| {
+            entry.id == id || (crate::fault!("release_ignores_id") && entry.held.is_some())
         };
         if !crate::fault!("release_without_tombstone") {
-            self.bury(id, now.after(TOMBSTONE_TTL));
+            self.add_tombstone(id, now.after(TOMBSTONE_TTL));
         }
         let Some(index) = self.members.iter().position(mine) else { return Release::NotHeld };
-        let member = self.members.remove(index);
+        let entry = self.members.remove(index);
         self.version += 1;
-        if member.held.is_none() {
+        if entry.held.is_none() {
             return Release::Withdrawn;
         }
-        if let ReleaseMode::Closed { lasting, note } = leave {
-            let shut = StoredCooldown { until: now.after(lasting), by: member.owner, note };
-            let shut = Some(shut).filter(|_| !lasting.is_zero());
-            self.shut = self.shut.take().into_iter().chain(shut).reduce(StoredCooldown::longer);
+        if let ReleaseMode::Closed { lasting, note } = mode {
+            let cooldown = StoredCooldown { until: now.after(lasting), by: entry.owner, note };
+            let cooldown = Some(cooldown).filter(|_| !lasting.is_zero());
+            self.shut = self.shut.take().into_iter().chain(cooldown).reduce(StoredCooldown::longer);
         }
         Release::Released
     }
@@ -302,33 +302,33 @@ impl Queue {
     /// Ends the cooldown if `by` started it, and returns whether it did. The queue must have been
     /// [swept](Self::sweep).
     pub fn end_cooldown(&mut self, by: &Owner) -> bool {
-        let ended = self.shut.take_if(|shut| shut.by.id() == by.id()).is_some();
+        let ended = self.shut.take_if(|cooldown| cooldown.by.id() == by.id()).is_some();
         self.version += u64::from(ended);
         ended
     }
 }
 
 /// The result of allocating tokens for a new tenure.
-pub(super) enum Minted {
+pub(super) enum Allocation {
     /// The first token and the number of tokens.
-    Run(Token, u32),
+    Range(Token, u32),
     /// The counter refused the proposed token.
     Refused(State),
 }
 
 /// Allocates the tokens for a new tenure.
-pub(super) fn mint(
+pub(super) fn allocate_tokens(
     at: Moment,
     claim: &Claim,
     tokens: u32,
     counter: &mut Counter,
-) -> Result<Minted, Rejection> {
+) -> Result<Allocation, Rejection> {
     let wall = at.wall.as_micros();
     if let Some(proposed) = claim.proposed {
         return Ok(if counter.accept(wall, proposed) {
-            Minted::Run(proposed, 1)
+            Allocation::Range(proposed, 1)
         } else {
-            Minted::Refused(State::Refused { counter: counter.token().unwrap_or(proposed) })
+            Allocation::Refused(State::Refused { counter: counter.token().unwrap_or(proposed) })
         });
     }
     let taken = if crate::fault!("token_per_tenure") {
@@ -337,5 +337,5 @@ pub(super) fn mint(
         counter.take(wall, claim.seen, tokens)
     };
     let (token, tokens) = taken.ok_or(Rejection::NoTokenLeft)?;
-    Ok(Minted::Run(token, tokens))
+    Ok(Allocation::Range(token, tokens))
 }

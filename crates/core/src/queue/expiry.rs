@@ -17,17 +17,17 @@ impl Queue {
     /// the time. Changes made by this method must always be written back, or the next operation would
     /// subtract the same step again.
     pub fn rewind(&mut self, written: &mut BootTime, now: BootTime) {
-        let Self { members, shut, tombstones: _, version: _ } = self;
+        let Self { members, shut: cooldown, tombstones: _, version: _ } = self;
         // Tombstones are not adjusted: keeping them longer is harmless, and there may be a hundred thousand.
-        let by = members.iter().map(|member| member.renewed).fold(*written, BootTime::max).since(now);
+        let by = members.iter().map(|entry| entry.renewed).fold(*written, BootTime::max).since(now);
         for QueueEntry { since, until, renewed, held, .. } in members {
             let held = held.iter_mut().map(|held| &mut held.since);
-            for date in [since, until, renewed].into_iter().chain(held) {
-                *date = date.before(by);
+            for timestamp in [since, until, renewed].into_iter().chain(held) {
+                *timestamp = timestamp.before(by);
             }
         }
-        if let Some(shut) = shut {
-            shut.until = shut.until.before(by);
+        if let Some(cooldown) = cooldown {
+            cooldown.until = cooldown.until.before(by);
         }
         *written = now.min(*written);
     }
@@ -35,21 +35,21 @@ impl Queue {
     /// Removes what has expired, and the entries for which `is_dead` is true. Call this before every other
     /// operation.
     pub fn sweep(&mut self, now: BootTime, is_dead: impl Fn(&QueueEntry) -> bool) {
-        self.version = self.version_once_swept(now, &is_dead);
-        self.shut = self.shut_once_swept(now, &is_dead);
+        self.version = self.version_after_sweep(now, &is_dead);
+        self.shut = self.cooldown_after_sweep(now, &is_dead);
         let mut ended = Vec::new();
-        self.members.retain(|member| {
-            let goes = member.is_over(now, &is_dead);
-            if goes && member.held.is_some() {
+        self.members.retain(|entry| {
+            let has_ended = entry.has_ended(now, &is_dead);
+            if has_ended && entry.held.is_some() {
                 // Keep the tombstone long enough for a client that retries within its TTL to learn that the
                 // id is spent. Count from the end of the lease, not from this sweep, because a store may drop
                 // expired data by itself.
-                ended.push((member.id, member.until.min(now).after(member.ttl + TOMBSTONE_TTL)));
+                ended.push((entry.id, entry.until.min(now).after(entry.ttl + TOMBSTONE_TTL)));
             }
-            !goes
+            !has_ended
         });
         for (id, until) in ended {
-            self.bury(id, until);
+            self.add_tombstone(id, until);
         }
         self.tombstones.sweep(now);
     }
@@ -57,57 +57,57 @@ impl Queue {
     /// Returns the version that the queue would have after a sweep. Reads do not sweep, so with the stored
     /// version a client watching a dead holder would be notified of the same expiry repeatedly.
     pub(super) fn version_at(&self, now: BootTime) -> u64 {
-        self.version_once_swept(now, &|_| false)
+        self.version_after_sweep(now, &|_| false)
     }
 
     /// Returns the cooldown that would be in effect after a sweep.
-    pub(super) fn shut_at(&self, now: BootTime) -> Option<StoredCooldown> {
-        self.shut_once_swept(now, &|_| false)
+    pub(super) fn cooldown_at(&self, now: BootTime) -> Option<StoredCooldown> {
+        self.cooldown_after_sweep(now, &|_| false)
     }
 
     /// Adds one for each expired claim and each ended cooldown, including cooldowns that were never stored.
     /// The result only increases with time, and is the same before and after a sweep.
-    fn version_once_swept(&self, now: BootTime, is_dead: &impl Fn(&QueueEntry) -> bool) -> u64 {
-        let over = self.members.iter().filter(|member| member.is_over(now, is_dead));
-        let left = over.clone().filter_map(|member| member.shuts_until(now, is_dead));
-        let closures = self.shut.iter().map(|shut| shut.until).chain(left);
-        let steps = over.count() + closures.filter(|until| *until <= now).count();
+    fn version_after_sweep(&self, now: BootTime, is_dead: &impl Fn(&QueueEntry) -> bool) -> u64 {
+        let over = self.members.iter().filter(|entry| entry.has_ended(now, is_dead));
+        let left = over.clone().filter_map(|entry| entry.lock_delay_end(now, is_dead));
+        let cooldowns = self.shut.iter().map(|cooldown| cooldown.until).chain(left);
+        let steps = over.count() + cooldowns.filter(|until| *until <= now).count();
         self.version + u64::try_from(steps).unwrap_or(u64::MAX)
     }
 
-    fn shut_once_swept(
+    fn cooldown_after_sweep(
         &self,
         now: BootTime,
         is_dead: &impl Fn(&QueueEntry) -> bool,
     ) -> Option<StoredCooldown> {
-        let over = self.members.iter().filter(|member| member.is_over(now, is_dead));
-        let left = over.filter_map(|member| {
-            let until = member.shuts_until(now, is_dead)?;
-            Some(StoredCooldown { until, by: member.owner.clone(), note: Note::NONE })
+        let over = self.members.iter().filter(|entry| entry.has_ended(now, is_dead));
+        let left = over.filter_map(|entry| {
+            let until = entry.lock_delay_end(now, is_dead)?;
+            Some(StoredCooldown { until, by: entry.owner.clone(), note: Note::NONE })
         });
-        let closures = self.shut.iter().cloned().chain(left);
-        closures.filter(|shut| shut.until > now).reduce(StoredCooldown::longer)
+        let cooldowns = self.shut.iter().cloned().chain(left);
+        cooldowns.filter(|cooldown| cooldown.until > now).reduce(StoredCooldown::longer)
     }
 
     /// Returns the next time that a lease, queue entry or cooldown expires.
-    pub(super) fn next_lapse(&self, now: BootTime) -> Readiness {
-        let lapsed = |member: &&QueueEntry| member.until <= now;
+    pub(super) fn next_expiry(&self, now: BootTime) -> Readiness {
+        let expired = |entry: &&QueueEntry| entry.until <= now;
         let left =
-            self.members.iter().filter(lapsed).filter_map(|member| member.shuts_until(now, &|_| false));
-        let ends = self.members.iter().map(|member| member.until).chain(left);
-        let ends = ends.chain(self.shut.iter().map(|shut| shut.until));
+            self.members.iter().filter(expired).filter_map(|entry| entry.lock_delay_end(now, &|_| false));
+        let ends = self.members.iter().map(|entry| entry.until).chain(left);
+        let ends = ends.chain(self.shut.iter().map(|cooldown| cooldown.until));
         ends.filter(|until| *until > now).min().map_or(Readiness::NotYet, Readiness::NotBefore)
     }
 }
 
 impl QueueEntry {
-    fn is_over(&self, now: BootTime, is_dead: &impl Fn(&Self) -> bool) -> bool {
-        let lapses = self.held.is_some() || !crate::fault!("place_never_lapses");
-        (self.until <= now && lapses) || is_dead(self)
+    fn has_ended(&self, now: BootTime, is_dead: &impl Fn(&Self) -> bool) -> bool {
+        let can_expire = self.held.is_some() || !crate::fault!("place_never_lapses");
+        (self.until <= now && can_expire) || is_dead(self)
     }
 
     /// Returns the end of the lock delay for this entry, which has ended without a release.
-    fn shuts_until(&self, now: BootTime, is_dead: &impl Fn(&Self) -> bool) -> Option<BootTime> {
+    fn lock_delay_end(&self, now: BootTime, is_dead: &impl Fn(&Self) -> bool) -> Option<BootTime> {
         let held = self.held.as_ref().filter(|_| !crate::fault!("no_aftermath"))?;
         // An anchored lease may have outlasted its TTL, so it ends when its holder is found dead.
         let end = if self.anchored && is_dead(self) { now } else { self.until.min(now) };
@@ -130,7 +130,7 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3600);
     const START: BootTime = BootTime::from_nanos(10_000_000_000_000);
 
-    fn claim(line: &mut Queue, id: u8, now: BootTime) {
+    fn claim(queue: &mut Queue, id: u8, now: BootTime) {
         let claim = Claim {
             name: LockName::parse("a").unwrap(),
             id: ClaimId::from_bytes([id; 16]),
@@ -149,52 +149,52 @@ mod tests {
             not_after: None,
         };
         let at = Moment { boot: now, wall: ServerTime::from_micros(now.as_nanos() / 1000) };
-        line.claim(at, &claim, &mut Counter::default(), None).unwrap();
+        queue.claim(at, &claim, &mut Counter::default(), None).unwrap();
     }
 
     #[test]
-    fn no_lease_outlasts_its_ttl_by_the_width_of_a_step_back() {
-        let mut line = Queue::default();
-        claim(&mut line, 7, START);
-        let mut untouched = line.clone();
+    fn backward_clock_step_does_not_extend_a_lease() {
+        let mut queue = Queue::default();
+        claim(&mut queue, 7, START);
+        let mut untouched = queue.clone();
         let mut written = START;
         untouched.rewind(&mut written, START.after(TTL / 2));
-        assert_eq!(untouched, line, "a clock that moves forward must change nothing");
+        assert_eq!(untouched, queue, "a clock that moves forward must change nothing");
 
         let hour_before = START.before(HOUR);
-        line.rewind(&mut written, hour_before);
+        queue.rewind(&mut written, hour_before);
         // The next operation finds no step to compensate for.
-        line.rewind(&mut written, hour_before.after(TTL / 2));
-        assert_eq!(line.members[0].until, hour_before.after(TTL));
-        line.sweep(hour_before.after(TTL), |_| false);
-        assert!(line.members.is_empty());
+        queue.rewind(&mut written, hour_before.after(TTL / 2));
+        assert_eq!(queue.members[0].until, hour_before.after(TTL));
+        queue.sweep(hour_before.after(TTL), |_| false);
+        assert!(queue.members.is_empty());
     }
 
     /// A step smaller than the lease's age leaves the lease's own timestamp in the past. The waiter's later
     /// write reveals the step.
     #[test]
-    fn nor_by_a_small_step_while_somebody_waits() {
-        let mut line = Queue::default();
-        claim(&mut line, 1, START);
+    fn waiter_reveals_a_small_backward_step() {
+        let mut queue = Queue::default();
+        claim(&mut queue, 1, START);
         let asked = START.after(TTL / 2);
-        claim(&mut line, 2, asked);
+        claim(&mut queue, 2, asked);
         let stepped = asked.before(TTL / 3);
         // The claim records when it was submitted.
-        line.rewind(&mut BootTime::default(), stepped);
-        assert_eq!(line.members[0].until, stepped.after(TTL / 2), "half of it was left");
-        assert_eq!(line.members[1].renewed, stepped);
+        queue.rewind(&mut BootTime::default(), stepped);
+        assert_eq!(queue.members[0].until, stepped.after(TTL / 2), "half of it was left");
+        assert_eq!(queue.members[1].renewed, stepped);
     }
 
     #[test]
-    fn no_name_stays_shut_for_the_width_of_a_step_back() {
-        let mut line = Queue::default();
-        claim(&mut line, 7, START);
-        let leave = ReleaseMode::Closed { lasting: TTL, note: Note::NONE };
-        line.release(START, ClaimId::from_bytes([7; 16]), leave);
+    fn backward_clock_step_does_not_extend_a_cooldown() {
+        let mut queue = Queue::default();
+        claim(&mut queue, 7, START);
+        let mode = ReleaseMode::Closed { lasting: TTL, note: Note::NONE };
+        queue.release(START, ClaimId::from_bytes([7; 16]), mode);
         let hour_before = START.before(HOUR);
         let mut written = START;
-        line.rewind(&mut written, hour_before);
-        line.sweep(hour_before.after(TTL), |_| false);
-        assert_eq!(line.shut, None);
+        queue.rewind(&mut written, hour_before);
+        queue.sweep(hour_before.after(TTL), |_| false);
+        assert_eq!(queue.shut, None);
     }
 }

@@ -59,27 +59,27 @@ impl Queue {
         let open = self.shut.is_none() && !crate::fault!("wake_nobody");
         let mut ahead: Vec<LockMode> = Vec::new();
         let mut waiters: Vec<&QueueEntry> = Vec::new();
-        for member in self.members.iter().filter(|_| open) {
-            if member.held.is_some() { ahead.push(member.claims()) } else { waiters.push(member) }
+        for entry in self.members.iter().filter(|_| open) {
+            if entry.held.is_some() { ahead.push(entry.claims()) } else { waiters.push(entry) }
         }
         // `ahead` only grows. Once it fills even the widest limit, no later waiter can be admitted.
         let full = |ahead: &[LockMode]| admit(ahead, LockMode::SHARED) != Verdict::Admit;
-        let growing = self.members.iter().enumerate().filter(move |(index, member)| {
+        let upgrades = self.members.iter().enumerate().filter(move |(index, entry)| {
             let fits = |wanted| admit(&self.other_holders(*index, |_| true), wanted) == Verdict::Admit;
-            open && member.held.is_some() && member.wanted.is_some_and(fits)
+            open && entry.held.is_some() && entry.wanted.is_some_and(fits)
         });
         let waiting = waiters
             .into_iter()
-            .map_while(move |member| {
+            .map_while(move |entry| {
                 if full(&ahead) {
                     return None;
                 }
-                let admitted = admit(&ahead, member.share) == Verdict::Admit;
-                ahead.push(member.share);
-                Some(admitted.then_some(member))
+                let admitted = admit(&ahead, entry.share) == Verdict::Admit;
+                ahead.push(entry.share);
+                Some(admitted.then_some(entry))
             })
             .flatten();
-        growing.map(|(_, member)| member).chain(waiting)
+        upgrades.map(|(_, entry)| entry).chain(waiting)
     }
 
     /// Decides whether a wait is over. The queue need not have been swept.
@@ -88,19 +88,19 @@ impl Queue {
         let wakes = !crate::fault!("wake_nobody");
         match watch {
             Watch::Any(version) if self.version_at(now) != version && wakes => Readiness::Ready,
-            Watch::Any(_) => self.next_lapse(now),
-            Watch::Hold(id) => match self.members.iter().find(|member| member.id == id) {
-                Some(member) if member.held.is_some() && member.until > now => {
-                    Readiness::NotBefore(member.until)
+            Watch::Any(_) => self.next_expiry(now),
+            Watch::Hold(id) => match self.members.iter().find(|entry| entry.id == id) {
+                Some(entry) if entry.held.is_some() && entry.until > now => {
+                    Readiness::NotBefore(entry.until)
                 }
                 _ => Readiness::Ready,
             },
-            Watch::Turn(id) => self.rule_turn(now, id, wakes),
+            Watch::Turn(id) => self.turn_readiness(now, id, wakes),
         }
     }
 
-    fn rule_turn(&self, now: BootTime, id: ClaimId, wakes: bool) -> Readiness {
-        let Some(index) = self.members.iter().position(|member| member.id == id) else {
+    fn turn_readiness(&self, now: BootTime, id: ClaimId, wakes: bool) -> Readiness {
+        let Some(index) = self.members.iter().position(|entry| entry.id == id) else {
             return Readiness::Ready;
         };
         let mine = &self.members[index];
@@ -110,52 +110,52 @@ impl Queue {
         if mine.held.is_some() {
             return mine
                 .wanted
-                .map_or(Readiness::Ready, |wanted| self.rule_growth(now, index, wanted, wakes));
+                .map_or(Readiness::Ready, |wanted| self.upgrade_readiness(now, index, wanted, wakes));
         }
-        if let Some(shut) = self.shut_at(now) {
-            return Readiness::NotBefore(shut.until.min(mine.until));
+        if let Some(cooldown) = self.cooldown_at(now) {
+            return Readiness::NotBefore(cooldown.until.min(mine.until));
         }
         let members = self.members.iter().enumerate();
-        let ahead = members.filter(|(other, _)| self.is_ahead(*other, index)).map(|(_, member)| member);
-        let (lapsed, stand): (Vec<_>, Vec<_>) = ahead.partition(|member| member.until <= now);
-        let shares: Vec<LockMode> = stand.iter().map(|member| member.claims()).collect();
+        let ahead = members.filter(|(other, _)| self.is_ahead(*other, index)).map(|(_, entry)| entry);
+        let (expired, live): (Vec<_>, Vec<_>) = ahead.partition(|entry| entry.until <= now);
+        let shares: Vec<LockMode> = live.iter().map(|entry| entry.claims()).collect();
         let admitted = admit(&shares, mine.share) == Verdict::Admit;
-        if admitted && wakes && (lapsed.is_empty() || !crate::fault!("expiry_wakes_nobody")) {
+        if admitted && wakes && (expired.is_empty() || !crate::fault!("expiry_wakes_nobody")) {
             return Readiness::Ready;
         }
         if crate::fault!("expiry_wakes_nobody") || !wakes {
             return Readiness::NotYet;
         }
         // Include the waiter's own entry, which is dropped unless it is refreshed in time.
-        let until = stand.iter().map(|member| member.until).fold(mine.until, BootTime::min);
+        let until = live.iter().map(|entry| entry.until).fold(mine.until, BootTime::min);
         Readiness::NotBefore(until)
     }
 
-    fn rule_growth(&self, now: BootTime, index: usize, wanted: LockMode, wakes: bool) -> Readiness {
-        if let Some(shut) = self.shut_at(now) {
-            return Readiness::NotBefore(shut.until.min(self.members[index].until));
+    fn upgrade_readiness(&self, now: BootTime, index: usize, wanted: LockMode, wakes: bool) -> Readiness {
+        if let Some(cooldown) = self.cooldown_at(now) {
+            return Readiness::NotBefore(cooldown.until.min(self.members[index].until));
         }
-        let stand = self.other_holders(index, |member| member.until > now);
-        if admit(&stand, wanted) == Verdict::Admit && wakes {
+        let live = self.other_holders(index, |entry| entry.until > now);
+        if admit(&live, wanted) == Verdict::Admit && wakes {
             return Readiness::Ready;
         }
-        let ends = self.members.iter().filter(|member| member.held.is_some()).map(|member| member.until);
+        let ends = self.members.iter().filter(|entry| entry.held.is_some()).map(|entry| entry.until);
         ends.filter(|until| *until > now).min().map_or(Readiness::NotYet, Readiness::NotBefore)
     }
 
     /// Returns the condition that a claim should wait for after getting this response.
     #[must_use]
-    pub fn watch(&self, id: ClaimId, answer: &State) -> Watch {
-        match self.members.iter().find(|member| member.id == id) {
+    pub fn watch(&self, id: ClaimId, response: &State) -> Watch {
+        match self.members.iter().find(|entry| entry.id == id) {
             // A failed try to upgrade, which left no pending upgrade.
-            Some(member)
-                if member.held.is_some()
-                    && member.wanted.is_none()
-                    && matches!(answer, State::Waiting { .. } | State::Closed(_)) =>
+            Some(entry)
+                if entry.held.is_some()
+                    && entry.wanted.is_none()
+                    && matches!(response, State::Waiting { .. } | State::Closed(_)) =>
             {
                 Watch::Any(self.version)
             }
-            Some(member) if member.held.is_some() && member.wanted.is_none() => Watch::Hold(id),
+            Some(entry) if entry.held.is_some() && entry.wanted.is_none() => Watch::Hold(id),
             Some(_) => Watch::Turn(id),
             None => Watch::Any(self.version),
         }

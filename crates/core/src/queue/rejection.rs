@@ -41,7 +41,7 @@ impl Rejection {
     pub fn into_error(self, store: &str, claim: &Claim) -> Error {
         let Claim { name, share: mine, .. } = claim;
         let error = |kind, message: &str| StoreError::new(kind, Op::Claim, store).about(name).saying(message);
-        let wrong = |message: String, help: &str| Error::from(ConfigError::new(message).help(help));
+        let config_error = |message: String, help: &str| Error::from(ConfigError::new(message).help(help));
         match self {
             Self::Late => {
                 error(StoreErrorKind::Unavailable, "the request arrived too late to be processed").into()
@@ -56,23 +56,23 @@ impl Rejection {
             .code(Code::DISAGREES)
             .help("use the same number in every client, or wait until the others have released the lock")
             .into(),
-            Self::CannotGrow { held } => wrong(
+            Self::CannotGrow { held } => config_error(
                 format!(
                     "{name}: a lease that is {held} cannot become {mine}: two such upgrades would deadlock"
                 ),
                 "acquire it as upgradeable, or release it and acquire it again",
             ),
-            Self::OtherKind { held } => wrong(
+            Self::OtherKind { held } => config_error(
                 format!(
                     "{name}: a lease that is {held} cannot become {mine}: the lock modes are incompatible"
                 ),
                 "release it and acquire it again",
             ),
-            Self::OtherShare { stands } => wrong(
-                format!("{name}: the claim is registered as {stands} and cannot become {mine}"),
+            Self::OtherShare { stands: current_mode } => config_error(
+                format!("{name}: the claim is registered as {current_mode} and cannot become {mine}"),
                 "request the original lock mode; it can be changed once the lock is held",
             ),
-            Self::NamedTwice => named_twice(name).into(),
+            Self::NamedTwice => duplicate_name_error(name).into(),
             Self::NoTokenLeft => {
                 error(StoreErrorKind::Unexpected, "no fencing token is left below 2^53").into()
             }
@@ -81,7 +81,7 @@ impl Rejection {
 }
 
 /// Returns the error for a batch that names one lock twice, and so would wait for itself.
-pub(crate) fn named_twice(name: &LockName) -> ConfigError {
+pub(crate) fn duplicate_name_error(name: &LockName) -> ConfigError {
     ConfigError::new(format!("{name}: the lock is requested twice in one batch"))
         .help("request each lock once; to take several permits, ask for them in one claim")
 }

@@ -8,14 +8,14 @@ impl Queue {
     #[must_use]
     pub fn snapshot(&self, at: Moment, name: &LockName) -> Snapshot {
         let now = at.boot;
-        let live = self.members.iter().filter(|member| member.until > now);
-        let (holders, waiters): (Vec<_>, Vec<_>) = live.partition(|member| member.held.is_some());
+        let live = self.members.iter().filter(|entry| entry.until > now);
+        let (holders, waiters): (Vec<_>, Vec<_>) = live.partition(|entry| entry.held.is_some());
         Snapshot {
             name: name.clone(),
-            holders: holders.into_iter().map(|member| member.entry(now)).collect(),
-            waiters: waiters.into_iter().map(|member| member.entry(now)).collect(),
+            holders: holders.into_iter().map(|entry| entry.to_entry(now)).collect(),
+            waiters: waiters.into_iter().map(|entry| entry.to_entry(now)).collect(),
             // An expired lease may have started a lock delay that no sweep has stored yet.
-            closed: self.shut_at(now).map(|shut| shut.closure(now)),
+            closed: self.cooldown_at(now).map(|cooldown| cooldown.to_cooldown(now)),
             cursor: Watch::Any(self.version_at(now)).cursor(),
             server_time: Some(at.wall),
         }
@@ -23,13 +23,13 @@ impl Queue {
 }
 
 impl StoredCooldown {
-    pub(super) fn closure(&self, now: BootTime) -> Cooldown {
+    pub(super) fn to_cooldown(&self, now: BootTime) -> Cooldown {
         Cooldown { left: self.until.since(now), by: self.by.clone(), note: self.note.clone() }
     }
 }
 
 impl QueueEntry {
-    fn entry(&self, now: BootTime) -> Entry {
+    fn to_entry(&self, now: BootTime) -> Entry {
         let held = self.held.as_ref();
         Entry {
             id: self.id,

@@ -54,7 +54,7 @@ impl Tombstones {
     }
 
     /// Rolls this id's tombstone back to an earlier expiry, or removes it if `until` is `None`.
-    pub(super) fn put_back(&mut self, id: ClaimId, until: Option<BootTime>) {
+    pub(super) fn restore(&mut self, id: ClaimId, until: Option<BootTime>) {
         if let Some(now) = self.until.remove(&id) {
             self.ends.remove(&(now, id));
         }
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_remembered_until_the_latest_time_that_was_said() {
+    fn latest_expiry_wins() {
         let (id, at) = (ClaimId::random().unwrap(), BootTime::from_nanos);
         let mut tombstones = Tombstones::default();
         tombstones.bury(id, at(10));

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use super::claims::{Minted, mint};
+use super::claims::{Allocation, allocate_tokens};
 use super::{Held, Moment, Queue, QueueEntry, Rejection, TOMBSTONE_TTL};
 use crate::{Claim, ClaimId, Counter, Grant, State};
 
 impl Queue {
     /// Replaces the holder `old` with `claim`, which may have been waiting.
-    pub(super) fn succeed(
+    pub(super) fn transfer(
         &mut self,
         at: Moment,
         old: ClaimId,
@@ -16,23 +16,23 @@ impl Queue {
         counter: &mut Counter,
         life: Option<Arc<str>>,
     ) -> Result<State, Rejection> {
-        let holds = |member: &QueueEntry| member.id == old && member.held.is_some();
-        let held = self.members.iter().find(|member| holds(member));
-        let Some((stands, place, old_ttl)) = held.map(|member| (member.share, member.place, member.ttl))
+        let holds = |entry: &QueueEntry| entry.id == old && entry.held.is_some();
+        let held = self.members.iter().find(|entry| holds(entry));
+        let Some((current_mode, place, old_ttl)) = held.map(|entry| (entry.share, entry.place, entry.ttl))
         else {
             // The result is final: a duplicate of this request must not take over a later grant to the old
             // id.
             self.withdraw(claim.id);
-            self.bury(claim.id, at.boot.after(TOMBSTONE_TTL));
+            self.add_tombstone(claim.id, at.boot.after(TOMBSTONE_TTL));
             return Ok(State::Spent);
         };
         // Otherwise a retry after a lost response would change the share.
-        if stands != claim.share {
-            return Err(Rejection::OtherShare { stands });
+        if current_mode != claim.share {
+            return Err(Rejection::OtherShare { stands: current_mode });
         }
-        let (token, tokens) = match mint(at, claim, claim.tokens, counter)? {
-            Minted::Run(token, tokens) => (token, tokens),
-            Minted::Refused(state) => return Ok(state),
+        let (token, tokens) = match allocate_tokens(at, claim, claim.tokens, counter)? {
+            Allocation::Range(token, tokens) => (token, tokens),
+            Allocation::Refused(state) => return Ok(state),
         };
         let Claim {
             name: _,
@@ -54,7 +54,7 @@ impl Queue {
         let held = Held { token, first: token, run: tokens, since: at.boot, renewals: 0, tenure: 1 };
         let (since, renewed, until) = (at.boot, at.boot, at.boot.after(ttl));
         let held = Some(held);
-        let heir = QueueEntry {
+        let successor = QueueEntry {
             id,
             owner: Arc::unwrap_or_clone(owner),
             share,
@@ -73,12 +73,12 @@ impl Queue {
             life,
         };
         self.withdraw(id);
-        let Some(at_old) = self.members.iter().position(holds) else { return Ok(State::Spent) };
+        let Some(old_index) = self.members.iter().position(holds) else { return Ok(State::Spent) };
         if crate::fault!("old_owner_stays") {
-            self.members.insert(at_old + 1, heir);
+            self.members.insert(old_index + 1, successor);
         } else {
-            self.members[at_old] = heir;
-            self.bury(old, at.boot.after(old_ttl + TOMBSTONE_TTL));
+            self.members[old_index] = successor;
+            self.add_tombstone(old, at.boot.after(old_ttl + TOMBSTONE_TTL));
         }
         self.version += 1;
         Ok(State::Granted(Grant { token, tokens, ttl }))
@@ -87,7 +87,7 @@ impl Queue {
     /// Removes the queue entry with this id, if there is one.
     fn withdraw(&mut self, id: ClaimId) {
         let before = self.members.len();
-        self.members.retain(|member| member.id != id);
+        self.members.retain(|entry| entry.id != id);
         if self.members.len() != before {
             self.version += 1;
         }

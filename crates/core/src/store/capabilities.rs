@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use crate::queue::{first_named_twice, named_twice};
+use crate::queue::{first_duplicate, duplicate_name_error};
 use crate::{Claim, LockDelay, LockMode, QueuePolicy, Result, Unsupported};
 
 /// The strength of a store's fencing tokens.
@@ -121,8 +121,8 @@ impl Capabilities {
         if !self.together {
             return Err(Unsupported::here("acquiring several locks atomically").into());
         }
-        if let Some(index) = first_named_twice(claims.iter().map(|claim| &claim.name)) {
-            return Err(named_twice(&claims[index].name).into());
+        if let Some(index) = first_duplicate(claims.iter().map(|claim| &claim.name)) {
+            return Err(duplicate_name_error(&claims[index].name).into());
         }
         claims.iter().try_for_each(|claim| self.check(claim))
     }
@@ -134,21 +134,21 @@ impl Capabilities {
     /// The error names the unsupported feature.
     pub fn check(&self, claim: &Claim) -> Result<()> {
         let Self { minting, shares, queueing, ttl, succession, aftermath, .. } = self;
-        let cannot = |what: &str| Err(Unsupported::here(what).into());
+        let unsupported = |what: &str| Err(Unsupported::here(what).into());
         if *shares == LockModeSupport::Exclusive && claim.share != LockMode::EXCLUSIVE {
-            return cannot("shared locks and permits");
+            return unsupported("shared locks and permits");
         }
         if *queueing == Queueing::Never && claim.turn == QueuePolicy::Fifo {
-            return cannot("FIFO queueing");
+            return unsupported("FIFO queueing");
         }
         if *minting == TokenSource::Revision && claim.proposed.is_some() {
-            return cannot("proposed tokens");
+            return unsupported("proposed tokens");
         }
         if !succession && claim.succeeds.is_some() {
-            return cannot("handing a lease to another owner");
+            return unsupported("handing a lease to another owner");
         }
         if !aftermath && claim.aftermath != LockDelay::NONE {
-            return cannot("a cooldown after an unclean exit");
+            return unsupported("a cooldown after an unclean exit");
         }
         if !ttl.contains(&claim.ttl) {
             let (low, high) = (ttl.start(), ttl.end());

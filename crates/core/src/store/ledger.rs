@@ -113,7 +113,11 @@ pub struct Record {
 
 impl Record {
     /// The number of records kept per lock.
-    pub const MOST: u16 = 1000;
+    pub const MAX_PER_LOCK: u16 = 1000;
+
+    // The released name.
+    #[doc(hidden)]
+    pub const MOST: u16 = Self::MAX_PER_LOCK;
 }
 
 /// Stores markers and history records.
@@ -142,7 +146,7 @@ pub trait Ledger: Send + Sync {
     /// Fails if the store cannot be queried.
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool>;
 
-    /// Appends a history record. A store keeps the last [1,000](Record::MOST) records of a lock for at least
+    /// Appends a history record. A store keeps the last [1,000](Record::MAX_PER_LOCK) records of a lock for at least
     /// a day.
     ///
     /// # Errors
@@ -150,7 +154,7 @@ pub trait Ledger: Send + Sync {
     /// Fails if the store cannot be queried.
     async fn record(&self, record: &Record) -> Result<RecordId>;
 
-    /// Returns the newest `most` records after `after`, oldest first, for one lock or for all locks.
+    /// Returns the newest `limit` records after `after`, oldest first, for one lock or for all locks.
     ///
     /// # Errors
     ///
@@ -159,7 +163,7 @@ pub trait Ledger: Send + Sync {
         &self,
         name: Option<&LockName>,
         after: RecordId,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<(RecordId, Record)>>;
 
     /// Returns the server setting that may drop a marker before it expires, such as

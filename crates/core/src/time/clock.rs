@@ -94,51 +94,51 @@ impl ServerTime {
 pub struct Clock(Arc<Inner>);
 
 struct Inner {
-    hand: Hand,
+    source: Source,
     /// Added to the boot clock and to the wall clock, in nanoseconds.
     ahead: AtomicI64,
     /// Added to the wall clock only, to simulate a step by an administrator or NTP.
     stepped: AtomicI64,
-    moved: watch::Sender<()>,
+    advanced: watch::Sender<()>,
     /// The pending deadlines of a frozen clock, each with a unique number.
-    alarms: Mutex<BTreeSet<(BootTime, u64)>>,
-    next_alarm: AtomicU64,
+    timers: Mutex<BTreeSet<(BootTime, u64)>>,
+    next_timer_id: AtomicU64,
 }
 
 /// The time source.
-enum Hand {
-    Machine,
-    Nobody,
-    Keeper(Box<dyn Fn() -> Duration + Send + Sync>),
+enum Source {
+    System,
+    Frozen,
+    Custom(Box<dyn Fn() -> Duration + Send + Sync>),
 }
 
 impl Inner {
     fn runs(&self) -> bool {
-        !matches!(self.hand, Hand::Nobody)
+        !matches!(self.source, Source::Frozen)
     }
 
-    fn alarms(&self) -> MutexGuard<'_, BTreeSet<(BootTime, u64)>> {
-        self.alarms.lock().unwrap_or_else(PoisonError::into_inner)
+    fn timers(&self) -> MutexGuard<'_, BTreeSet<(BootTime, u64)>> {
+        self.timers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A pending deadline on a frozen clock. Unregistered on drop.
-struct Alarm<'a> {
+struct Timer<'a> {
     clock: &'a Inner,
     entry: (BootTime, u64),
 }
 
-impl<'a> Alarm<'a> {
+impl<'a> Timer<'a> {
     fn set(clock: &'a Inner, until: BootTime) -> Self {
-        let entry = (until, clock.next_alarm.fetch_add(1, Ordering::Relaxed));
-        clock.alarms().insert(entry);
+        let entry = (until, clock.next_timer_id.fetch_add(1, Ordering::Relaxed));
+        clock.timers().insert(entry);
         Self { clock, entry }
     }
 }
 
-impl Drop for Alarm<'_> {
+impl Drop for Timer<'_> {
     fn drop(&mut self) {
-        self.clock.alarms().remove(&self.entry);
+        self.clock.timers().remove(&self.entry);
     }
 }
 
@@ -151,37 +151,37 @@ impl Clock {
     /// Returns the machine's clock.
     #[must_use]
     pub fn system() -> Self {
-        Self::new(Hand::Machine)
+        Self::new(Source::System)
     }
 
     /// Creates a clock that stands still until it is [advanced](Self::advance).
     #[must_use]
     pub fn frozen() -> Self {
-        Self::new(Hand::Nobody)
+        Self::new(Source::Frozen)
     }
 
-    /// Creates a clock that reads its elapsed time from `keeper`, which must never go backwards.
+    /// Creates a clock that reads its elapsed time from `elapsed`, which must never go backwards.
     ///
-    /// Sleeps use tokio's timer. If `keeper` reads `tokio::time::Instant`, the clock follows a runtime whose
+    /// Sleeps use tokio's timer. If `elapsed` reads `tokio::time::Instant`, the clock follows a runtime whose
     /// time is paused or simulated. It may run slightly fast or slow.
     #[must_use]
-    pub fn kept(keeper: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
-        Self::new(Hand::Keeper(Box::new(keeper)))
+    pub fn kept(elapsed: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
+        Self::new(Source::Custom(Box::new(elapsed)))
     }
 
-    fn new(hand: Hand) -> Self {
+    fn new(source: Source) -> Self {
         let (ahead, stepped) = (AtomicI64::new(0), AtomicI64::new(0));
-        let (moved, alarms, next_alarm) = (watch::Sender::new(()), Mutex::default(), AtomicU64::new(0));
-        Self(Arc::new(Inner { hand, ahead, stepped, moved, alarms, next_alarm }))
+        let (advanced, timers, next_timer_id) = (watch::Sender::new(()), Mutex::default(), AtomicU64::new(0));
+        Self(Arc::new(Inner { source, ahead, stepped, advanced, timers, next_timer_id }))
     }
 
     /// Returns the current time on the boot clock.
     #[must_use]
     pub fn now(&self) -> BootTime {
-        let base = match &self.0.hand {
-            Hand::Machine => boot_nanos(),
-            Hand::Nobody => FROZEN_BOOT,
-            Hand::Keeper(keeper) => FROZEN_BOOT + nanos(keeper()),
+        let base = match &self.0.source {
+            Source::System => boot_nanos(),
+            Source::Frozen => FROZEN_BOOT,
+            Source::Custom(elapsed) => FROZEN_BOOT + nanos(elapsed()),
         };
         BootTime(base.saturating_add_signed(self.0.ahead.load(Ordering::SeqCst)))
     }
@@ -190,20 +190,20 @@ impl Clock {
     /// lease.
     #[must_use]
     pub fn wall_micros(&self) -> u64 {
-        let base = match &self.0.hand {
-            Hand::Machine => wall_micros(),
-            Hand::Nobody => FROZEN_WALL_MICROS,
-            Hand::Keeper(keeper) => FROZEN_WALL_MICROS + nanos(keeper()) / 1000,
+        let base = match &self.0.source {
+            Source::System => wall_micros(),
+            Source::Frozen => FROZEN_WALL_MICROS,
+            Source::Custom(elapsed) => FROZEN_WALL_MICROS + nanos(elapsed()) / 1000,
         };
-        let moved = self.0.ahead.load(Ordering::SeqCst) + self.0.stepped.load(Ordering::SeqCst);
-        base.saturating_add_signed(moved / 1000)
+        let offset = self.0.ahead.load(Ordering::SeqCst) + self.0.stepped.load(Ordering::SeqCst);
+        base.saturating_add_signed(offset / 1000)
     }
 
     /// Advances the clock, as a test or a suspend would, and wakes the tasks that sleep on it.
     pub fn advance(&self, by: Duration) {
         let by = i64::try_from(by.as_nanos()).unwrap_or(i64::MAX);
         self.0.ahead.fetch_add(by, Ordering::SeqCst);
-        self.0.moved.send_replace(());
+        self.0.advanced.send_replace(());
     }
 
     /// Steps only the wall clock, as an administrator would. This must not affect any lease.
@@ -214,7 +214,7 @@ impl Clock {
     /// Returns a receiver that is notified on each [`advance`](Self::advance).
     #[must_use]
     pub fn moves(&self) -> watch::Receiver<()> {
-        self.0.moved.subscribe()
+        self.0.advanced.subscribe()
     }
 
     /// Returns whether the clock runs by itself, that is, is not frozen.
@@ -226,7 +226,7 @@ impl Clock {
     /// Returns whether this is the machine's clock, which operating system timers follow.
     #[must_use]
     pub fn is_the_machines(&self) -> bool {
-        matches!(self.0.hand, Hand::Machine)
+        matches!(self.0.source, Source::System)
     }
 
     /// Returns how far this clock has been advanced beyond the machine's, in nanoseconds.
@@ -240,7 +240,7 @@ impl Clock {
     #[must_use]
     pub fn next_alarm(&self) -> Option<BootTime> {
         let now = self.now();
-        self.0.alarms().range((Bound::Excluded((now, u64::MAX)), Bound::Unbounded)).next().map(|(at, _)| *at)
+        self.0.timers().range((Bound::Excluded((now, u64::MAX)), Bound::Unbounded)).next().map(|(at, _)| *at)
     }
 
     /// Runs `future` with a timeout, and returns `None` if it takes longer than `limit`. Meant for request
@@ -273,21 +273,21 @@ impl Clock {
     /// Dropping the future has no effect.
     pub async fn sleep_until(&self, until: BootTime) {
         let mut moves = self.moves();
-        let mut alarm = None;
+        let mut timer = None;
         loop {
             let left = until.since(self.now());
             if left.is_zero() {
                 return;
             }
-            if !self.0.runs() && alarm.is_none() {
-                alarm = Some(Alarm::set(&self.0, until));
+            if !self.0.runs() && timer.is_none() {
+                timer = Some(Timer::set(&self.0, until));
             }
             // The sender lives as long as `self`, so `changed` ends only when the clock moved.
-            let moved = async { drop(moves.changed().await) };
+            let advanced = async { drop(moves.changed().await) };
             if self.0.runs() {
-                drop(tokio::time::timeout(left, moved).await);
+                drop(tokio::time::timeout(left, advanced).await);
             } else {
-                moved.await;
+                advanced.await;
             }
         }
     }
@@ -295,10 +295,10 @@ impl Clock {
 
 impl fmt::Debug for Clock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.0.hand {
-            Hand::Machine => "Clock(system)",
-            Hand::Nobody => "Clock(frozen)",
-            Hand::Keeper(_) => "Clock(kept)",
+        f.write_str(match self.0.source {
+            Source::System => "Clock(system)",
+            Source::Frozen => "Clock(frozen)",
+            Source::Custom(_) => "Clock(kept)",
         })
     }
 }
@@ -335,7 +335,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frozen_clock_moves_only_when_told() {
+    fn frozen_clock_moves_only_when_advanced() {
         let clock = Clock::frozen();
         let (start, wall) = (clock.now(), clock.wall_micros());
         assert_eq!(clock.now(), start);
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn the_system_clock_runs() {
+    fn system_clock_runs() {
         let clock = Clock::system();
         let (start, wall) = (clock.now(), clock.wall_micros());
         while clock.now() == start || clock.wall_micros() == wall {}
@@ -360,7 +360,7 @@ mod tests {
 
     #[tokio::test]
     #[expect(clippy::disallowed_methods, reason = "this test clock runs on tokio's time")]
-    async fn a_kept_clock_wakes_who_waits_when_its_keeper_says_so() {
+    async fn custom_clock_controls_sleeps() {
         let start = tokio::time::Instant::now();
         let slow = Clock::kept(move || start.elapsed() / 2);
         slow.sleep_until(slow.now().after(Duration::from_millis(5))).await;
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_move_wakes_who_waits() {
+    async fn advance_wakes_sleepers() {
         let clock = Clock::frozen();
         let until = clock.now().after(Duration::from_secs(3600));
         let waits = clock.sleep_until(until);
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_frozen_clock_knows_what_is_waited_for_until_nobody_waits() {
+    async fn frozen_clock_tracks_pending_deadlines() {
         let clock = Clock::frozen();
         assert_eq!(clock.next_alarm(), None);
         let (soon, late) =

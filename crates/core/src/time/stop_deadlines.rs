@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::BootTime;
 
 /// Time reserved for signals to arrive and take effect, in addition to the lease's safety margin.
-const FOR_SIGNALS: Duration = Duration::from_millis(98);
+const SIGNAL_MARGIN: Duration = Duration::from_millis(98);
 /// The grace period is at most the lease divided by this.
-const MOST_OF_THE_LEASE: u32 = 3;
+const GRACE_DIVISOR: u32 = 3;
 
 /// The deadlines for stopping a process that runs under a lease, unless a renewal succeeds first.
 ///
@@ -20,10 +20,10 @@ const MOST_OF_THE_LEASE: u32 = 3;
 /// use leasehold_core::{BootTime, StopDeadlines};
 ///
 /// let now = BootTime::from_nanos(1_000_000_000);
-/// let table = StopDeadlines::new(now, Duration::from_secs(30), Duration::from_secs(5));
-/// assert_eq!(table.warn, now.after(Duration::from_secs(15)));
-/// assert_eq!(table.kill.since(table.term), Duration::from_secs(5));
-/// assert!(table.kill < now.after(Duration::from_secs(30)));
+/// let deadlines = StopDeadlines::new(now, Duration::from_secs(30), Duration::from_secs(5));
+/// assert_eq!(deadlines.warn, now.after(Duration::from_secs(15)));
+/// assert_eq!(deadlines.kill.since(deadlines.term), Duration::from_secs(5));
+/// assert!(deadlines.kill < now.after(Duration::from_secs(30)));
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct StopDeadlines {
@@ -43,7 +43,7 @@ impl StopDeadlines {
     #[must_use]
     pub fn new(now: BootTime, remaining: Duration, grace: Duration) -> Self {
         let end = now.after(remaining);
-        let kill = end.before(FOR_SIGNALS);
+        let kill = end.before(SIGNAL_MARGIN);
         // A grant after waiting is short until its first renewal, so cap the grace by the time actually left.
         let term = kill.before(grace.min(Self::most_grace(remaining)));
         Self { grace, end, warn: end.before(remaining / 2), term, kill }
@@ -52,17 +52,17 @@ impl StopDeadlines {
     /// Returns the longest grace period that a lease with this TTL allows.
     #[must_use]
     pub fn most_grace(ttl: Duration) -> Duration {
-        ttl / MOST_OF_THE_LEASE
+        ttl / GRACE_DIVISOR
     }
 
     /// Recomputes the deadlines if the lease was renewed, and returns whether it was.
     pub fn look(&mut self, now: BootTime, remaining: Duration) -> bool {
         // Allow for the gap between reading `remaining` and `now`. A renewal adds far more than that.
-        let prolonged = now.after(remaining) > self.end.after(Duration::from_millis(5));
-        if prolonged {
+        let renewed = now.after(remaining) > self.end.after(Duration::from_millis(5));
+        if renewed {
             *self = Self::new(now, remaining, self.grace);
         }
-        prolonged
+        renewed
     }
 }
 
@@ -75,22 +75,22 @@ mod tests {
     }
 
     #[test]
-    fn the_times_are_those_of_the_documentation() {
+    fn deadlines_match_the_documentation() {
         // TTL 2m, grace 10s: the lease is valid for 120 s minus 1% and 2 ms.
-        let table =
+        let deadlines =
             StopDeadlines::new(second(0.0), Duration::from_secs_f64(118.798), Duration::from_secs(10));
-        assert_eq!(table.kill, second(118.7));
-        assert_eq!(table.term, second(108.7));
-        assert_eq!(table.warn, second(59.399));
+        assert_eq!(deadlines.kill, second(118.7));
+        assert_eq!(deadlines.term, second(108.7));
+        assert_eq!(deadlines.warn, second(59.399));
     }
 
     #[test]
-    fn a_renewal_moves_all_and_a_second_look_nothing() {
-        let mut table = StopDeadlines::new(second(0.0), Duration::from_millis(1384), Duration::from_secs(10));
-        assert!(table.term > second(0.5), "a short grant must not be stopped immediately: {table:?}");
-        assert!(!table.look(second(0.4), Duration::from_millis(984)));
-        assert!(table.look(second(0.5), Duration::from_secs_f64(29.698)));
-        assert_eq!(table.kill, second(30.1));
-        assert_eq!(table.term, table.kill.before(Duration::from_secs_f64(29.698 / 3.0)));
+    fn only_a_renewal_moves_the_deadlines() {
+        let mut deadlines = StopDeadlines::new(second(0.0), Duration::from_millis(1384), Duration::from_secs(10));
+        assert!(deadlines.term > second(0.5), "a short grant must not be stopped immediately: {deadlines:?}");
+        assert!(!deadlines.look(second(0.4), Duration::from_millis(984)));
+        assert!(deadlines.look(second(0.5), Duration::from_secs_f64(29.698)));
+        assert_eq!(deadlines.kill, second(30.1));
+        assert_eq!(deadlines.term, deadlines.kill.before(Duration::from_secs_f64(29.698 / 3.0)));
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::BootTime;
 
 /// The fixed part of the safety margin, for the resolution of clocks and timers.
-const GRAIN: Duration = Duration::from_millis(2);
+const FIXED_MARGIN: Duration = Duration::from_millis(2);
 
 /// Returns the part of a TTL that is reserved for clock drift: 1% plus 2 ms, as in Redlock.
 ///
@@ -13,7 +13,7 @@ const GRAIN: Duration = Duration::from_millis(2);
 /// guest; that needs fencing tokens.
 #[must_use]
 pub fn margin(ttl: Duration) -> Duration {
-    ttl / 100 + GRAIN
+    ttl / 100 + FIXED_MARGIN
 }
 
 /// Returns when a lease with this TTL, requested at `sent`, stops being valid.
@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn validity_ends_before_the_store_lets_others_in() {
+    fn validity_ends_before_the_ttl() {
         let sent = BootTime::from_nanos(0);
         let end = valid_until(sent, Duration::from_secs(100));
         assert_eq!(end.since(sent), Duration::from_millis(98_998));

@@ -2,9 +2,9 @@
 
 /// The syntax of a URL after its scheme.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Shape {
+pub(super) enum Syntax {
     /// Nothing follows.
-    Bare,
+    Empty,
     /// A local file path.
     Path,
     /// `//[user[:password]@]host[:port][,host ..][/path]`.
@@ -12,7 +12,7 @@ pub(super) enum Shape {
 }
 
 macro_rules! schemes {
-    ($($(#[$doc:meta])+ $name:ident $text:literal $shape:ident [$($option:literal),*];)+) => {
+    ($($(#[$doc:meta])+ $name:ident $text:literal $syntax:ident [$($option:literal),*];)+) => {
         /// A URL scheme: the kind of store and its transport.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
@@ -34,8 +34,8 @@ macro_rules! schemes {
                 match self { $(Self::$name => &[$($option),*]),+ }
             }
 
-            pub(super) const fn shape(self) -> Shape {
-                match self { $(Self::$name => Shape::$shape),+ }
+            pub(super) const fn syntax(self) -> Syntax {
+                match self { $(Self::$name => Syntax::$syntax),+ }
             }
         }
     };
@@ -45,7 +45,7 @@ schemes! {
     /// A SQLite file on this host.
     Sqlite "sqlite" Path ["group"];
     /// The memory of this process.
-    Memory "memory" Bare [];
+    Memory "memory" Empty [];
     /// Redis.
     Redis "redis" Hosts ["prefix", "timeout", "min_replicas", "restart_delay", "ca", "password_file"];
     /// Redis over TLS.
@@ -107,7 +107,7 @@ schemes! {
 
 impl Scheme {
     /// Looks up a scheme by its name or an alias.
-    pub(super) fn named(name: &str) -> Option<Self> {
+    pub(super) fn from_name(name: &str) -> Option<Self> {
         match name {
             "postgresql" => Some(Self::Postgres),
             _ => Self::ALL.iter().copied().find(|scheme| scheme.as_str() == name),

@@ -7,16 +7,16 @@ use std::time::Duration;
 use super::{Endpoint, Secret, StoreUrl, UrlError};
 
 /// The default request timeout and its allowed range.
-const TIMEOUT: Duration = Duration::from_millis(1500);
-const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
+const DEFAULT_TIMEOUT: Duration = Duration::from_millis(1500);
+const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
 /// The maximum length of a secret. A longer file is probably the wrong one.
-const MOST_SECRET_BYTES: usize = 4096;
+const MAX_SECRET_BYTES: usize = 4096;
 
 impl Endpoint {
-    /// Returns this endpoint with `usual` as its port if it has none.
+    /// Returns this endpoint with `default` as its port if it has none.
     #[must_use]
-    pub fn or_port(&self, usual: u16) -> Self {
-        Self { host: self.host.clone(), port: Some(self.port.unwrap_or(usual)) }
+    pub fn or_port(&self, default: u16) -> Self {
+        Self { host: self.host.clone(), port: Some(self.port.unwrap_or(default)) }
     }
 }
 
@@ -41,20 +41,20 @@ impl StoreUrl {
     /// # Ok::<(), leasehold_core::UrlError>(())
     /// ```
     pub fn timeout(&self) -> Result<Duration, UrlError> {
-        self.timeout_or(TIMEOUT)
+        self.timeout_or(DEFAULT_TIMEOUT)
     }
 
-    /// Like [`timeout`](Self::timeout), with `usual` as the default, for stores that typically respond more
+    /// Like [`timeout`](Self::timeout), with `default` as the default, for stores that typically respond more
     /// slowly.
     ///
     /// # Errors
     ///
     /// As [`timeout`](Self::timeout).
-    pub fn timeout_or(&self, usual: Duration) -> Result<Duration, UrlError> {
-        self.span("timeout", usual, TIMEOUTS, "10ms to 60s, such as timeout=1500ms")
+    pub fn timeout_or(&self, default: Duration) -> Result<Duration, UrlError> {
+        self.span("timeout", default, TIMEOUT_RANGE, "10ms to 60s, such as timeout=1500ms")
     }
 
-    /// Parses an option as a duration, with `usual` as the default. `help` completes the advice "write ..."
+    /// Parses an option as a duration, with `default` as the default. `help` completes the advice "write ..."
     /// in the error, and should include an example.
     ///
     /// # Units and defaults
@@ -67,13 +67,13 @@ impl StoreUrl {
     pub fn span(
         &self,
         option: &str,
-        usual: Duration,
+        default: Duration,
         within: RangeInclusive<Duration>,
         help: &str,
     ) -> Result<Duration, UrlError> {
-        let Some(text) = self.options.get(option) else { return Ok(usual) };
-        let span = span(text).filter(|span| within.contains(span));
-        span.ok_or_else(|| UrlError::new(format!("invalid value {option}={text:?}"), format!("write {help}")))
+        let Some(text) = self.options.get(option) else { return Ok(default) };
+        let duration = parse_duration(text).filter(|duration| within.contains(duration));
+        duration.ok_or_else(|| UrlError::new(format!("invalid value {option}={text:?}"), format!("write {help}")))
     }
 
     /// Reads the file that an option names.
@@ -103,7 +103,7 @@ impl StoreUrl {
         let text = String::from_utf8(bytes).unwrap_or_default();
         let text = text.strip_suffix('\n').unwrap_or(&text);
         let text = text.strip_suffix('\r').unwrap_or(text);
-        if text.is_empty() || text.len() > MOST_SECRET_BYTES || text.contains(['\n', '\0']) {
+        if text.is_empty() || text.len() > MAX_SECRET_BYTES || text.contains(['\n', '\0']) {
             let path = self.options.get(option).map_or("", |path| path);
             return Err(UrlError::new(
                 format!("{option}={path} must contain exactly one line of text"),
@@ -127,8 +127,8 @@ impl StoreUrl {
         Ok(in_file.or_else(|| self.password.clone()))
     }
 
-    /// Returns the servers, with `usual` as the default port, for stores where a duplicate would count twice.
-    /// `each` is the word for one server in errors, such as "member".
+    /// Returns the servers, with `default` as the default port, for stores where a duplicate would count twice.
+    /// `noun` is the word for one server in errors, such as "member".
     ///
     /// # Errors
     ///
@@ -142,18 +142,18 @@ impl StoreUrl {
     /// assert_eq!(members[0].to_string(), "e1:2379");
     /// # Ok::<(), leasehold_core::UrlError>(())
     /// ```
-    pub fn each_once(&self, usual: u16, each: &str, help: &str) -> Result<Vec<Endpoint>, UrlError> {
-        let all: Vec<_> = self.hosts.iter().map(|host| host.or_port(usual)).collect();
+    pub fn each_once(&self, default: u16, noun: &str, help: &str) -> Result<Vec<Endpoint>, UrlError> {
+        let all: Vec<_> = self.hosts.iter().map(|host| host.or_port(default)).collect();
         let mut named = HashSet::new();
-        let twice = all.iter().find(|host| !named.insert((host.host.to_ascii_lowercase(), host.port)));
-        match twice {
-            Some(twice) => Err(UrlError::new(format!("the {each} {twice} appears twice in the URL"), help)),
+        let duplicate = all.iter().find(|host| !named.insert((host.host.to_ascii_lowercase(), host.port)));
+        match duplicate {
+            Some(duplicate) => Err(UrlError::new(format!("the {noun} {duplicate} appears twice in the URL"), help)),
             None => Ok(all),
         }
     }
 }
 
-fn span(text: &str) -> Option<Duration> {
+fn parse_duration(text: &str) -> Option<Duration> {
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
     let scale = match unit {
         "ms" => 1,
@@ -175,15 +175,15 @@ mod tests {
     }
 
     #[test]
-    fn a_span_has_a_unit_and_bounds() {
+    fn durations_need_a_unit_and_are_bounded() {
         for (text, millis) in [("0s", 0), ("15ms", 15), ("2s", 2000), ("3m", 180_000), ("1h", 3_600_000)] {
-            assert_eq!(span(text), Some(Duration::from_millis(millis)), "{text}");
+            assert_eq!(parse_duration(text), Some(Duration::from_millis(millis)), "{text}");
         }
         for bad in ["", "5", "ms", "s5", "-1s", "1.5s", "1 s", "1S", "1d", "99999999999999999h"] {
-            assert_eq!(span(bad), None, "{bad}");
+            assert_eq!(parse_duration(bad), None, "{bad}");
         }
         let timeout = |text: &str| url(&format!("etcd://a?timeout={text}")).timeout();
-        assert_eq!(url("etcd://a").timeout().unwrap(), TIMEOUT);
+        assert_eq!(url("etcd://a").timeout().unwrap(), DEFAULT_TIMEOUT);
         for (text, millis) in [("10ms", 10), ("60s", 60_000), ("1m", 60_000)] {
             assert_eq!(timeout(text).unwrap(), Duration::from_millis(millis));
         }
@@ -195,20 +195,20 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_one_line_and_a_password_stands_in_one_place() {
+    fn password_file_is_one_line_and_excludes_an_inline_password() {
         let path = std::env::temp_dir().join(format!("leasehold-secret-{}", std::process::id()));
         let at = path.display();
         let with = |content: &[u8], url: &str| {
             std::fs::write(&path, content).unwrap();
-            let told = url.parse::<StoreUrl>().unwrap().password_or_file();
+            let password = url.parse::<StoreUrl>().unwrap().password_or_file();
             std::fs::remove_file(&path).unwrap();
-            told
+            password
         };
         let there = format!("etcd://me@a?password_file={at}");
         for good in [&b"hunter2"[..], b"hunter2\n", b"hunter2\r\n"] {
             assert_eq!(with(good, &there).unwrap().unwrap().expose(), "hunter2");
         }
-        let long = [b'x'; MOST_SECRET_BYTES + 1];
+        let long = [b'x'; MAX_SECRET_BYTES + 1];
         for bad in [&b""[..], b"\n", b"hunter2\nhunter3", b"hunter2\n\n", b"hun\0ter2", b"\xff", &long] {
             let error = with(bad, &there).unwrap_err();
             assert_eq!(
@@ -226,12 +226,12 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_is_named_twice_in_any_letters_is_told() {
-        let each = |text: &str| url(text).each_once(2379, "member", "name each member once");
-        let all: Vec<_> = each("etcd://a,a:1,[::1],A:2").unwrap().iter().map(Endpoint::to_string).collect();
+    fn duplicate_hosts_are_rejected_ignoring_case() {
+        let parse = |text: &str| url(text).each_once(2379, "member", "name each member once");
+        let all: Vec<_> = parse("etcd://a,a:1,[::1],A:2").unwrap().iter().map(Endpoint::to_string).collect();
         assert_eq!(all, ["a:2379", "a:1", "[::1]:2379", "A:2"]);
         for bad in ["etcd://a,b,A:2379", "etcd://A,b,a"] {
-            let error = each(bad).unwrap_err();
+            let error = parse(bad).unwrap_err();
             assert!(error.to_string().to_lowercase().contains("member a:2379 appears twice"), "{error}");
             assert_eq!(error.help(), "name each member once");
         }

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token};
 
-use super::generate::truth;
-use crate::checker::{Least, check};
-use crate::{ClaimKey, FaultKind, Happened, Record};
+use super::generate::valid_history;
+use crate::checker::{MinActivity, check};
+use crate::{ClaimKey, FaultKind, EventKind, Record};
 
-const LEAST: Least = Least { grants: 40, contended: 20, faults: 3 };
+const MIN_ACTIVITY: MinActivity = MinActivity { grants: 40, contended: 20, faults: 3 };
 /// A valid history, with an index of its grants for corrupting it.
-struct Corrupt {
+struct Corruptor {
     records: Vec<Record>,
     grants: Vec<Grant>,
-    dice: fastrand::Rng,
+    rng: fastrand::Rng,
 }
 
 /// A grant, with the indices of its records.
@@ -35,16 +35,16 @@ fn grants(records: &[Record]) -> Vec<Grant> {
         by_key.entry((record.process, record.claim)).or_default().push(at);
     }
     let grant = |(key, all): (ClaimKey, Vec<usize>)| {
-        let places = |wanted: fn(&Happened) -> bool| -> Vec<usize> {
+        let indices = |wanted: fn(&EventKind) -> bool| -> Vec<usize> {
             all.iter().copied().filter(|at| wanted(&records[*at].what)).collect()
         };
         Some(Grant {
             key,
-            granted: *places(|what| matches!(what, Happened::Granted { .. })).first()?,
-            asked: places(|what| matches!(what, Happened::Asked { .. })),
-            queued: places(|what| *what == Happened::Queued).first().copied(),
-            released: places(|what| *what == Happened::ReleaseCalled).first().copied(),
-            renewed: places(|what| matches!(what, Happened::Renewed { .. })),
+            granted: *indices(|what| matches!(what, EventKind::Granted { .. })).first()?,
+            asked: indices(|what| matches!(what, EventKind::Asked { .. })),
+            queued: indices(|what| *what == EventKind::Queued).first().copied(),
+            released: indices(|what| *what == EventKind::ReleaseCalled).first().copied(),
+            renewed: indices(|what| matches!(what, EventKind::Renewed { .. })),
         })
     };
     let mut grants: Vec<Grant> = by_key.into_iter().filter_map(grant).collect();
@@ -52,14 +52,14 @@ fn grants(records: &[Record]) -> Vec<Grant> {
     grants
 }
 
-impl Corrupt {
+impl Corruptor {
     fn grants(&self) -> Vec<Grant> {
         self.grants.clone()
     }
 
     fn share(&self, grant: &Grant) -> (LockName, QueuePolicy, LockMode) {
         match &self.records[grant.asked[0]].what {
-            Happened::Asked { name, turn, share, .. } => (name.clone(), *turn, *share),
+            EventKind::Asked { name, turn, share, .. } => (name.clone(), *turn, *share),
             other => panic!("{other:?}"),
         }
     }
@@ -70,18 +70,18 @@ impl Corrupt {
 
     fn token(&self, grant: &Grant) -> Token {
         match self.records[grant.granted].what {
-            Happened::Granted { token, .. } => token,
+            EventKind::Granted { token, .. } => token,
             ref other => panic!("{other:?}"),
         }
     }
 
     fn set_token(&mut self, grant: &Grant, new: Token) {
-        let Happened::Granted { token, .. } = &mut self.records[grant.granted].what else { return };
+        let EventKind::Granted { token, .. } = &mut self.records[grant.granted].what else { return };
         *token = new;
     }
 
     fn any<T: Clone>(&mut self, of: &[T]) -> Option<T> {
-        self.dice.choice(of).cloned()
+        self.rng.choice(of).cloned()
     }
 
     /// Picks a random pair of grants of one lock that satisfies `wanted`.
@@ -98,17 +98,17 @@ impl Corrupt {
         self.any(&pairs)
     }
 
-    fn insert(&mut self, key: ClaimKey, at: BootTime, what: Happened) {
+    fn insert(&mut self, key: ClaimKey, at: BootTime, what: EventKind) {
         self.records.push(Record { at, process: key.0, claim: key.1, what });
     }
 
     /// Picks two grants where the later was first requested after the earlier was returned.
-    fn one_after_the_other(&mut self) -> Option<(Grant, Grant)> {
+    fn sequential_pair(&mut self) -> Option<(Grant, Grant)> {
         self.pair(|this, early, late| this.at(early.granted) < this.at(late.asked[0]))
     }
 
     /// Picks two conflicting grants where the earlier was released before the later was granted.
-    fn neighbours(&mut self) -> Option<(Grant, Grant)> {
+    fn conflicting_pair(&mut self) -> Option<(Grant, Grant)> {
         self.pair(|this, early, late| {
             let excludes = this.share(early).2.excludes(this.share(late).2);
             excludes && early.released.is_some_and(|released| this.at(released) < this.at(late.granted))
@@ -116,7 +116,7 @@ impl Corrupt {
     }
 }
 
-type Corruption = fn(&mut Corrupt) -> Option<()>;
+type Corruption = fn(&mut Corruptor) -> Option<()>;
 
 fn nanos(at: BootTime, by: i64) -> BootTime {
     BootTime::from_nanos(at.as_nanos().saturating_add_signed(by))
@@ -125,7 +125,7 @@ fn nanos(at: BootTime, by: i64) -> BootTime {
 /// The corruptions, each with its description.
 const CORRUPTIONS: &[(&str, Corruption)] = &[
     ("two tokens swapped", |it| {
-        let (early, late) = it.one_after_the_other()?;
+        let (early, late) = it.sequential_pair()?;
         let (one, two) = (it.token(&early), it.token(&late));
         it.set_token(&early, two);
         it.set_token(&late, one);
@@ -138,27 +138,27 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         Some(())
     }),
     ("tokens begin anew", |it| {
-        let (_, late) = it.one_after_the_other()?;
+        let (_, late) = it.sequential_pair()?;
         it.set_token(&late, Token::new(1)?);
         Some(())
     }),
     ("a lease that nobody gave back, valid for ever", |it| {
-        let (early, _) = it.neighbours()?;
+        let (early, _) = it.conflicting_pair()?;
         let last = early.renewed.last().copied().unwrap_or(early.granted);
-        if let Happened::Granted { valid_until, .. } | Happened::Renewed { valid_until } =
+        if let EventKind::Granted { valid_until, .. } | EventKind::Renewed { valid_until } =
             &mut it.records[last].what
         {
             *valid_until = BootTime::from_nanos(u64::MAX);
         }
         let key = early.key;
         it.records.retain(|record| {
-            let ends = matches!(record.what, Happened::ReleaseCalled | Happened::Released);
+            let ends = matches!(record.what, EventKind::ReleaseCalled | EventKind::Released);
             !(ends && (record.process, record.claim) == key)
         });
         Some(())
     }),
     ("a grant returned while another was valid", |it| {
-        let (early, late) = it.neighbours()?;
+        let (early, late) = it.conflicting_pair()?;
         it.records[late.granted].at = nanos(it.at(early.granted), 1);
         Some(())
     }),
@@ -166,7 +166,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         let grants = it.grants();
         let key = it.any(&grants)?.key;
         it.records.retain(|record| {
-            !matches!(record.what, Happened::Asked { .. }) || (record.process, record.claim) != key
+            !matches!(record.what, EventKind::Asked { .. }) || (record.process, record.claim) != key
         });
         Some(())
     }),
@@ -180,14 +180,14 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         let grants: Vec<Grant> = it.grants().into_iter().filter(|grant| grant.released.is_some()).collect();
         let grant = it.any(&grants)?;
         let at = nanos(it.at(grant.released?), 1);
-        it.insert(grant.key, at, Happened::Renewed { valid_until: nanos(at, 1_000_000_000) });
+        it.insert(grant.key, at, EventKind::Renewed { valid_until: nanos(at, 1_000_000_000) });
         Some(())
     }),
     ("a renewal after the lease had run out", |it| {
         let grants: Vec<Grant> = it.grants().into_iter().filter(|grant| !grant.renewed.is_empty()).collect();
         let grant = it.any(&grants)?;
         let renewed = it.at(grant.renewed[0]);
-        let Happened::Granted { valid_until, .. } = &mut it.records[grant.granted].what else { return None };
+        let EventKind::Granted { valid_until, .. } = &mut it.records[grant.granted].what else { return None };
         *valid_until = nanos(renewed, -1);
         Some(())
     }),
@@ -195,7 +195,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         let grants = it.grants();
         let grant = it.any(&grants)?;
         let (at, token) = (nanos(it.at(grant.granted), 1), it.token(&grant).after(1_000_000)?);
-        it.insert(grant.key, at, Happened::Granted { token, valid_until: nanos(at, 1) });
+        it.insert(grant.key, at, EventKind::Granted { token, valid_until: nanos(at, 1) });
         Some(())
     }),
     ("two who stood in line, served in the other order", |it| {
@@ -204,8 +204,8 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
             // Keep the wait short, because an expired queue entry would excuse the reordering.
             let kept = early.asked.len() > 1
                 && this.at(early.granted).since(this.at(early.asked[0])) < Duration::from_millis(1800);
-            let stood = early.queued.is_some_and(|queued| this.at(queued) < this.at(late.asked[0]));
-            strict && stood && kept && this.share(early).2.excludes(this.share(late).2)
+            let was_queued = early.queued.is_some_and(|queued| this.at(queued) < this.at(late.asked[0]));
+            strict && was_queued && kept && this.share(early).2.excludes(this.share(late).2)
         })?;
         let (one, two) = (it.token(&early), it.token(&late));
         it.set_token(&early, two);
@@ -219,12 +219,12 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
             readers && early.renewed.is_empty() && end.is_some_and(|end| this.at(late.granted) < end)
         })?;
         // The first lease must still be valid when the second is granted.
-        let Happened::Granted { valid_until, .. } = it.records[early.granted].what else { return None };
+        let EventKind::Granted { valid_until, .. } = it.records[early.granted].what else { return None };
         if valid_until <= it.at(late.granted) {
             return None;
         }
         for asked in late.asked {
-            let Happened::Asked { share, .. } = &mut it.records[asked].what else { return None };
+            let EventKind::Asked { share, .. } = &mut it.records[asked].what else { return None };
             *share = LockMode::EXCLUSIVE;
         }
         Some(())
@@ -232,7 +232,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
     ("a claim that changed its name", |it| {
         let grants: Vec<Grant> = it.grants().into_iter().filter(|grant| grant.asked.len() > 1).collect();
         let grant = it.any(&grants)?;
-        let Happened::Asked { name, .. } = &mut it.records[grant.asked[1]].what else { return None };
+        let EventKind::Asked { name, .. } = &mut it.records[grant.asked[1]].what else { return None };
         *name = LockName::parse("another").ok()?;
         Some(())
     }),
@@ -246,11 +246,11 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         let grants = it.grants();
         let grant = it.any(&grants)?;
         let at = nanos(it.at(grant.granted), -1);
-        it.insert(grant.key, at, Happened::Lost);
+        it.insert(grant.key, at, EventKind::Lost);
         Some(())
     }),
     ("two claims under one number", |it| {
-        let (early, late) = it.one_after_the_other()?;
+        let (early, late) = it.sequential_pair()?;
         for record in &mut it.records {
             if (record.process, record.claim) == late.key {
                 (record.process, record.claim) = early.key;
@@ -262,7 +262,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         let grants = it.grants();
         let grant = it.any(&grants)?;
         let at = nanos(it.at(grant.granted), 1);
-        it.insert(grant.key, at, Happened::Queued);
+        it.insert(grant.key, at, EventKind::Queued);
         Some(())
     }),
     ("the clock of one process a minute behind", |it| {
@@ -279,13 +279,13 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         Some(())
     }),
     ("no faults", |it| {
-        it.records.retain(|record| !matches!(record.what, Happened::Fault(FaultKind::Other(_))));
+        it.records.retain(|record| !matches!(record.what, EventKind::Fault(FaultKind::Other(_))));
         Some(())
     }),
     ("no contention", |it| {
         // Give each claim its own lock.
         for record in &mut it.records {
-            if let Happened::Asked { name, .. } = &mut record.what {
+            if let EventKind::Asked { name, .. } = &mut record.what {
                 *name = LockName::parse(&format!("{}:{}", record.process, record.claim)).ok()?;
             }
         }
@@ -294,29 +294,29 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
 ];
 
 #[test]
-fn every_corruption_of_a_true_history_is_rejected() {
-    let mut met: BTreeMap<&str, u32> = BTreeMap::new();
+fn every_corruption_is_rejected() {
+    let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
     for seed in 0..40 {
-        let records = truth(seed);
+        let records = valid_history(seed);
         let report = check(&records);
         if seed == 0 {
             println!("{report}");
         }
-        report.judge(&LEAST).unwrap();
+        report.judge(&MIN_ACTIVITY).unwrap();
         let grants = grants(&records);
         for (what, corruption) in CORRUPTIONS {
-            let dice = fastrand::Rng::with_seed(seed);
-            let mut corrupt = Corrupt { records: records.clone(), grants: grants.clone(), dice };
+            let rng = fastrand::Rng::with_seed(seed);
+            let mut corrupt = Corruptor { records: records.clone(), grants: grants.clone(), rng };
             if corruption(&mut corrupt).is_none() {
                 continue;
             }
             let report = check(&corrupt.records);
-            assert!(report.judge(&LEAST).is_err(), "seed {seed}, {what}: {report}");
-            *met.entry(what).or_default() += 1;
+            assert!(report.judge(&MIN_ACTIVITY).is_err(), "seed {seed}, {what}: {report}");
+            *counts.entry(what).or_default() += 1;
         }
     }
-    println!("{} corruptions of 40 histories rejected: {met:?}", met.values().sum::<u32>());
+    println!("{} corruptions of 40 histories rejected: {counts:?}", counts.values().sum::<u32>());
     for (what, _) in CORRUPTIONS {
-        assert!(met.get(what).is_some_and(|times| *times >= 5), "{what} must be tried: {met:?}");
+        assert!(counts.get(what).is_some_and(|times| *times >= 5), "{what} must be tried: {counts:?}");
     }
 }

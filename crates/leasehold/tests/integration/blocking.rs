@@ -12,12 +12,12 @@ use leasehold::{Clock, Error, LeaseState, LostReason, MemoryStore, Outcome};
 
 const TTL: Duration = Duration::from_millis(600);
 
-fn pass(sim: &Sim, time: Duration) {
+fn advance(sim: &Sim, time: Duration) {
     smol::block_on(sim.advance(time));
 }
 
 #[test]
-fn three_verbs_and_three_answers() {
+fn acquire_run_and_release() {
     let client = Leasehold::memory();
     let lock = client.lock("x").note("first");
     let lease = lock.acquire().unwrap();
@@ -37,7 +37,7 @@ fn three_verbs_and_three_answers() {
 }
 
 #[test]
-fn threads_take_turns_and_those_who_wait_are_woken_by_a_release() {
+fn threads_exclude_each_other() {
     let client = Leasehold::memory();
     let inside = Arc::new(AtomicBool::new(false));
     std::thread::scope(|scope| {
@@ -58,7 +58,7 @@ fn threads_take_turns_and_those_who_wait_are_woken_by_a_release() {
 }
 
 #[test]
-fn a_thread_that_computes_for_five_ttl_keeps_its_lease() {
+fn busy_thread_keeps_its_lease() {
     let client = Leasehold::memory();
     let lease = client.lock("x").ttl(TTL).acquire().unwrap();
     std::thread::sleep(TTL * 5);
@@ -67,13 +67,13 @@ fn a_thread_that_computes_for_five_ttl_keeps_its_lease() {
 }
 
 #[test]
-fn work_whose_lease_is_lost_goes_on_to_its_end_and_is_not_vouched_for() {
+fn work_finishes_after_a_loss_and_run_reports_it() {
     let sim = Sim::new();
     let client = Leasehold::from(sim.client());
     let mut ended = false;
     let ran = client.lock("x").run(|lease| {
         sim.pause_renewals(lease);
-        pass(&sim, Duration::from_secs(31));
+        advance(&sim, Duration::from_secs(31));
         assert!(lease.is_lost());
         ended = true;
     });
@@ -82,7 +82,7 @@ fn work_whose_lease_is_lost_goes_on_to_its_end_and_is_not_vouched_for() {
 }
 
 #[test]
-fn a_loss_is_waited_for_with_a_bound() {
+fn lost_within_times_out() {
     let sim = Sim::new();
     let lease = Leasehold::from(sim.client()).lock("x").acquire().unwrap();
     let (lease, hour) = (&lease, Duration::from_secs(3600));
@@ -92,19 +92,19 @@ fn a_loss_is_waited_for_with_a_bound() {
         let (clock, soon) = (Clock::system(), Clock::system().now().after(Duration::from_secs(10)));
         while !waits.is_finished() {
             assert!(clock.now() < soon, "an hour has passed many times");
-            pass(&sim, hour);
+            advance(&sim, hour);
         }
         assert_eq!(waits.join().unwrap(), None, "it was renewed all the time");
         sim.cut_off(lease);
         let waits = scope.spawn(move || lease.lost());
-        pass(&sim, Duration::from_secs(31));
+        advance(&sim, Duration::from_secs(31));
         assert_eq!(waits.join().unwrap().reason, LostReason::Expired);
     });
     assert!(lease.lost_within(hour).is_some(), "it is lost already");
 }
 
 #[test]
-fn a_panic_gives_the_lease_back() {
+fn panic_releases_the_lease() {
     let client = Leasehold::memory();
     let lock = client.lock("x");
     let work = std::panic::AssertUnwindSafe(|| lock.run(|_| panic!("work fails")));
@@ -113,7 +113,7 @@ fn a_panic_gives_the_lease_back() {
 }
 
 #[test]
-fn it_may_be_called_inside_runtimes_also_inside_one_another() {
+fn works_inside_runtimes_and_nested() {
     let client = Leasehold::builder().namespace("ns").store(Arc::new(MemoryStore::new()));
     let work = |client: &Leasehold| {
         let token = client.lock("x").run(|lease| lease.check()).unwrap().unwrap();
@@ -130,7 +130,7 @@ fn it_may_be_called_inside_runtimes_also_inside_one_another() {
 }
 
 #[test]
-fn a_lease_goes_on_elsewhere() {
+fn ticket_resumes_on_another_client() {
     let store = Arc::new(MemoryStore::new());
     let (first, second) =
         (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store.clone()));
@@ -145,10 +145,10 @@ fn a_lease_goes_on_elsewhere() {
 }
 
 #[test]
-fn an_acquire_inside_a_run_of_the_same_name_says_that_it_is_you() {
+fn nested_acquire_of_the_same_lock_is_busy() {
     let client = Leasehold::memory();
     let lock = client.lock("x");
-    let is_you = |answer: Result<(), Error>| matches!(answer, Err(Error::Busy(busy)) if busy.holder.as_ref().unwrap().is_you);
+    let is_you = |result: Result<(), Error>| matches!(result, Err(Error::Busy(busy)) if busy.holder.as_ref().unwrap().is_you);
     let acquire = || lock.acquire().map(drop);
     lock.run(|_| {
         assert!(is_you(lock.acquire_within(TTL).map(drop)), "with an end");

@@ -19,7 +19,7 @@ const KINDS: &[&str] =
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Methods {
     names: BTreeSet<String>,
-    gives: BTreeSet<String>,
+    returns: BTreeSet<String>,
     is_async: bool,
 }
 
@@ -30,7 +30,7 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
     files.chain(folders.iter().flat_map(|folder| sources(folder))).collect()
 }
 
-fn word(text: &str) -> &str {
+fn identifier(text: &str) -> &str {
     let end = text.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len());
     &text[..end]
 }
@@ -42,7 +42,7 @@ fn read(text: &str, into: &mut BTreeMap<String, Methods>) {
         if let Some(rest) = line.strip_prefix("impl") {
             let rest = if rest.starts_with('<') { rest.split_once("> ").unwrap_or(("", "")).1 } else { rest };
             let inherent = !rest.contains(" for ");
-            of = if inherent { word(rest.trim_start()).to_owned() } else { String::new() };
+            of = if inherent { identifier(rest.trim_start()).to_owned() } else { String::new() };
         }
         if of.is_empty() {
             continue;
@@ -50,10 +50,10 @@ fn read(text: &str, into: &mut BTreeMap<String, Methods>) {
         let line = line.trim_start();
         let methods = into.entry(of.clone()).or_default();
         // A public method's return type is on its first line or follows its closing parenthesis.
-        if let Some((start, gives)) = line.split_once("-> ")
+        if let Some((start, returns)) = line.split_once("-> ")
             && (start.starts_with("pub ") || start.starts_with(')'))
         {
-            methods.gives.extend(gives.split(|c: char| !c.is_alphanumeric()).map(str::to_owned));
+            methods.returns.extend(returns.split(|c: char| !c.is_alphanumeric()).map(str::to_owned));
         }
         let (is_async, rest) = match line {
             _ if line.starts_with("pub async fn ") => (true, &line["pub async fn ".len()..]),
@@ -63,18 +63,18 @@ fn read(text: &str, into: &mut BTreeMap<String, Methods>) {
                 _ => continue,
             },
         };
-        methods.names.insert(word(rest).to_owned());
+        methods.names.insert(identifier(rest).to_owned());
         methods.is_async |= is_async;
     }
 }
 
 /// Returns the types that need a blocking wrapper: those with an async method, and those that return such a
 /// type.
-fn that_wait(ours: &BTreeMap<String, Methods>) -> BTreeSet<&str> {
+fn types_that_wait(async_api: &BTreeMap<String, Methods>) -> BTreeSet<&str> {
     let mut wait = BTreeSet::new();
     loop {
-        let gives = |methods: &Methods| methods.gives.iter().any(|given| wait.contains(given.as_str()));
-        let more = ours.iter().filter(|(_, methods)| methods.is_async || gives(methods));
+        let returns = |methods: &Methods| methods.returns.iter().any(|given| wait.contains(given.as_str()));
+        let more = async_api.iter().filter(|(_, methods)| methods.is_async || returns(methods));
         let more: BTreeSet<_> = more.map(|(of, _)| of.as_str()).collect();
         if more == wait {
             return wait;
@@ -83,15 +83,15 @@ fn that_wait(ours: &BTreeMap<String, Methods>) -> BTreeSet<&str> {
     }
 }
 
-fn missing(ours: &BTreeMap<String, Methods>, twins: &BTreeMap<String, Methods>) -> Vec<String> {
+fn missing(async_api: &BTreeMap<String, Methods>, blocking_api: &BTreeMap<String, Methods>) -> Vec<String> {
     let exempt = |name: &str| EXEMPT.iter().any(|(exempt, _)| *exempt == name);
-    let (mut missing, wait) = (Vec::new(), that_wait(ours));
-    for (of, methods) in ours {
-        let twin = twins.get(of);
-        if exempt(&format!("{of}::*")) || (twin.is_none() && !wait.contains(of.as_str())) {
+    let (mut missing, wait) = (Vec::new(), types_that_wait(async_api));
+    for (of, methods) in async_api {
+        let counterpart = blocking_api.get(of);
+        if exempt(&format!("{of}::*")) || (counterpart.is_none() && !wait.contains(of.as_str())) {
             continue;
         }
-        let absent = |name: &&String| !twin.is_some_and(|twin| twin.names.contains(*name));
+        let absent = |name: &&String| !counterpart.is_some_and(|counterpart| counterpart.names.contains(*name));
         let names = methods.names.iter().filter(absent).map(|name| format!("{of}::{name}"));
         missing.extend(names.filter(|name| !exempt(name)));
     }
@@ -99,36 +99,36 @@ fn missing(ours: &BTreeMap<String, Methods>, twins: &BTreeMap<String, Methods>) 
 }
 
 #[test]
-fn every_public_verb_has_a_blocking_twin() {
+fn every_async_method_has_a_blocking_counterpart() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let (mut ours, mut twins) = (BTreeMap::new(), BTreeMap::new());
+    let (mut async_api, mut blocking_api) = (BTreeMap::new(), BTreeMap::new());
     for path in sources(&src) {
         let text = std::fs::read_to_string(&path).unwrap();
-        read(&text, if path.starts_with(src.join("blocking")) { &mut twins } else { &mut ours });
+        read(&text, if path.starts_with(src.join("blocking")) { &mut blocking_api } else { &mut async_api });
     }
-    assert!(ours["Lock"].is_async && ours["Lock"].names.contains("acquire"), "the files are read");
-    let missing = missing(&ours, &twins);
+    assert!(async_api["Lock"].is_async && async_api["Lock"].names.contains("acquire"), "the files are read");
+    let missing = missing(&async_api, &blocking_api);
     assert!(
         missing.is_empty(),
         "add these to src/blocking, or to EXEMPT here with the reason: {}",
         missing.join(", ")
     );
     for (name, _) in EXEMPT {
-        assert!(ours.contains_key(name.split("::").next().unwrap()), "{name} is exempt and does not exist");
+        assert!(async_api.contains_key(name.split("::").next().unwrap()), "{name} is exempt and does not exist");
     }
 }
 
 #[test]
-fn a_forgotten_verb_is_found() {
-    let (mut ours, mut twins) = (BTreeMap::new(), BTreeMap::new());
+fn missing_counterpart_is_found() {
+    let (mut async_api, mut blocking_api) = (BTreeMap::new(), BTreeMap::new());
     let text = "impl Lock {\n    pub async fn acquire(&self) {}\n    pub fn fair(self) {}\n    fn own() {}\n}\n\
                 impl fmt::Debug for Lock {\n    pub fn odd() {}\n}\nimpl<T> Plain<T> {\n    pub fn look() {}\n}\n\
                 impl<T> Gate<T> {\n    pub fn later(&self) -> impl Future<Output = ()> {}\n}\n\
                 impl Pair {\n    pub fn both(\n        &self,\n    ) -> Option<Two> {}\n}\nimpl Two {\n    \
                 pub fn lock() -> Lock {}\n}\n";
-    read(text, &mut ours);
-    let absent = missing(&ours, &twins);
+    read(text, &mut async_api);
+    let absent = missing(&async_api, &blocking_api);
     assert_eq!(absent, ["Gate::later", "Lock::acquire", "Lock::fair", "Pair::both", "Two::lock"]);
-    read("impl Lock {\n    mirror! { \"Lock\"\n        option fair();\n    }\n}\n", &mut twins);
-    assert_eq!(missing(&ours, &twins), ["Gate::later", "Lock::acquire", "Pair::both", "Two::lock"]);
+    read("impl Lock {\n    mirror! { \"Lock\"\n        option fair();\n    }\n}\n", &mut blocking_api);
+    assert_eq!(missing(&async_api, &blocking_api), ["Gate::later", "Lock::acquire", "Pair::both", "Two::lock"]);
 }

@@ -38,13 +38,13 @@ impl Nodes {
     }
 
     /// Returns the number of nodes on which the lock has a holder.
-    async fn having(&self, name: &str) -> usize {
+    async fn holder_count(&self, name: &str) -> usize {
         let name = leasehold::LockName::parse(name).unwrap();
-        let mut having = 0;
+        let mut holder_count = 0;
         for node in &self.0 {
-            having += usize::from(!node.inspect(&name).await.unwrap().holders.is_empty());
+            holder_count += usize::from(!node.inspect(&name).await.unwrap().holders.is_empty());
         }
-        having
+        holder_count
     }
 }
 
@@ -72,7 +72,7 @@ async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> 
 }
 
 #[test]
-fn two_or_four_nodes_make_no_quorum() {
+fn node_count_must_be_odd_and_at_least_three() {
     for count in [0, 1, 2, 4, 6] {
         let nodes = (0..count).map(|_| Arc::new(MemoryStore::new()) as Arc<dyn Store>).collect();
         let error = Quorum::new(nodes).unwrap_err();
@@ -81,7 +81,7 @@ fn two_or_four_nodes_make_no_quorum() {
 }
 
 #[tokio::test]
-async fn two_dead_nodes_of_five_are_no_loss() {
+async fn survives_two_dead_nodes_of_five() {
     let (nodes, first) = (Nodes::new(), Token::new(1).unwrap());
     let host = nodes.host();
     let mut last = first;
@@ -94,7 +94,7 @@ async fn two_dead_nodes_of_five_are_no_loss() {
 }
 
 #[tokio::test]
-async fn three_dead_nodes_are_named_within_the_deadline() {
+async fn three_dead_nodes_fail_within_the_deadline() {
     let nodes = Nodes::new();
     let host = nodes.host();
     host.cut(0..3);
@@ -105,11 +105,11 @@ async fn three_dead_nodes_are_named_within_the_deadline() {
     assert_eq!(error.code(), Code::QUORUM, "{error}");
     assert!(error.to_string().contains("2 of 5 nodes answered, 3 are needed"), "{error}");
     // The grants on the two reachable nodes are released.
-    until("nothing is left", async || nodes.having("x").await == 0).await;
+    until("nothing is left", async || nodes.holder_count("x").await == 0).await;
 }
 
 #[tokio::test]
-async fn a_claim_that_is_not_won_is_given_back_by_the_quorum_itself() {
+async fn minority_grants_are_released() {
     let nodes = Nodes::new();
     let host = nodes.host();
     host.cut(0..3);
@@ -132,11 +132,11 @@ async fn a_claim_that_is_not_won_is_given_back_by_the_quorum_itself() {
         not_after: None,
     };
     assert!(host.quorum.claim(&claim).await.is_err());
-    until("the minority grants are released", async || nodes.having("x").await == 0).await;
+    until("the minority grants are released", async || nodes.holder_count("x").await == 0).await;
 }
 
 #[tokio::test]
-async fn who_has_a_majority_keeps_all_others_out() {
+async fn majority_holder_excludes_others() {
     let nodes = Nodes::new();
     let (one, two) = (nodes.host(), nodes.host());
     let lease = one.client.lock("x").ttl(TTL).acquire().await.unwrap();
@@ -152,7 +152,7 @@ async fn who_has_a_majority_keeps_all_others_out() {
 }
 
 #[tokio::test]
-async fn a_lease_is_kept_while_a_majority_answers_and_lost_when_none_does() {
+async fn lease_is_lost_without_a_majority() {
     let nodes = Nodes::new();
     let host = nodes.host();
     let lease = host.client.lock("x").ttl(TTL).acquire().await.unwrap();
@@ -174,18 +174,18 @@ async fn lost_replies_of_a_majority_leave_nothing_behind() {
     // The retry succeeds, with the same ID or a new one, and the first attempt does not block it.
     let token = host.token("x").await;
     assert!(host.token("x").await > token);
-    until("nothing is left", async || nodes.having("x").await == 0).await;
+    until("nothing is left", async || nodes.holder_count("x").await == 0).await;
 }
 
 #[tokio::test]
-async fn a_node_that_forgot_is_mended_by_the_holder_so_that_two_restarts_far_apart_lose_nothing() {
+async fn holder_restores_the_lease_on_a_node_that_lost_it() {
     let nodes = Nodes::new();
     let (host, other) = (nodes.host(), nodes.host());
     let lease = host.client.lock("x").ttl(TTL).acquire().await.unwrap();
-    until("all have it", async || nodes.having("x").await == 5).await;
-    for forgets in 0..4 {
-        nodes.0[forgets].forget(Duration::MAX);
-        until("the lease is restored on the node that lost it", async || nodes.having("x").await == 5).await;
+    until("all have it", async || nodes.holder_count("x").await == 5).await;
+    for node in 0..4 {
+        nodes.0[node].forget(Duration::MAX);
+        until("the lease is restored on the node that lost it", async || nodes.holder_count("x").await == 5).await;
         assert!(other.client.lock("x").ttl(TTL).try_acquire().await.unwrap().is_none());
     }
     assert_eq!(lease.state(), LeaseState::Held);
@@ -195,7 +195,7 @@ async fn a_node_that_forgot_is_mended_by_the_holder_so_that_two_restarts_far_apa
 }
 
 #[tokio::test]
-async fn a_node_whose_clock_jumped_has_no_say() {
+async fn node_whose_clock_jumped_does_not_vote() {
     let clocks: Vec<Clock> = (0..3).map(|_| Clock::system()).collect();
     let stores: Vec<_> = clocks.iter().map(|clock| MemoryStore::with_clock(clock.clone())).collect();
     let nodes = || stores.iter().map(|node| Arc::new(node.clone()) as Arc<dyn Store>).collect();
@@ -214,7 +214,7 @@ async fn a_node_whose_clock_jumped_has_no_say() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_clients_hold_one_after_the_other_with_rising_tokens() {
+async fn contending_clients_get_rising_tokens() {
     let nodes = Nodes::new();
     let held = Arc::new(std::sync::Mutex::new(None::<Token>));
     let mut tasks = Vec::new();
@@ -244,11 +244,11 @@ async fn many_clients_hold_one_after_the_other_with_rising_tokens() {
     for task in tasks {
         task.await.unwrap();
     }
-    until("nothing is left", async || nodes.having("x").await == 0).await;
+    until("nothing is left", async || nodes.holder_count("x").await == 0).await;
 }
 
 #[tokio::test]
-async fn what_a_late_node_will_have_to_give_back_is_not_claimed_again() {
+async fn claim_being_rolled_back_is_not_reused() {
     let nodes = Nodes::new();
     let wires: Vec<_> = nodes.0.iter().map(|node| Arc::new(Wire::around(Arc::new(node.clone())))).collect();
     let stores = wires.iter().map(|wire| wire.clone() as Arc<dyn Store>).collect();
@@ -283,24 +283,24 @@ async fn what_a_late_node_will_have_to_give_back_is_not_claimed_again() {
     // The lock is free now, but the two grants that are being released must not count towards a majority.
     let again = quorum.claim(&claim).await.unwrap().state;
     assert_eq!(again, State::Spent, "a claim that is being released must not be reused");
-    until("nothing is left", async || nodes.having("x").await == 0).await;
+    until("nothing is left", async || nodes.holder_count("x").await == 0).await;
     let anew = Claim { id: ClaimId::random().unwrap(), ..claim };
     let granted = quorum.claim(&anew).await.unwrap().state;
     assert!(matches!(granted, State::Granted(_)), "{granted:?}");
     tokio::time::sleep(ms(100)).await;
-    assert_eq!(nodes.having("x").await, 5);
+    assert_eq!(nodes.holder_count("x").await, 5);
 }
 
 #[tokio::test]
-async fn what_a_quorum_does_not_offer_is_refused_at_once_and_by_name() {
+async fn unsupported_features_fail_immediately() {
     let nodes = Nodes::new();
     let client = nodes.host().client;
-    let mut said = Vec::new();
+    let mut messages = Vec::new();
     let mut refused = |what: &'static str, error: Error| {
         assert!(matches!(error, Error::Unsupported(_)), "{what}: {error:?}");
         assert!(!error.outcome_unknown() && !error.is_retryable(), "{what}: {error}");
         assert!(error.help().is_some(), "{what} says what to do: {error}");
-        said.push(error.to_string());
+        messages.push(error.to_string());
     };
     let (rwlock, permits) = (client.rwlock("x"), client.semaphore("x", 3).permits(1));
     refused("a reader", rwlock.read().acquire().await.unwrap_err());
@@ -317,15 +317,15 @@ async fn what_a_quorum_does_not_offer_is_refused_at_once_and_by_name() {
     refused("too long a lease", client.lock("x").ttl(TTL * 10_000).acquire().await.unwrap_err());
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     refused("a hand-over", lease.hand_over().await.unwrap_err());
-    for (says, what) in said.iter().zip(["shared", "shared", "shared", "permits", "permits", "FIFO", "FIFO"])
+    for (message, what) in messages.iter().zip(["shared", "shared", "shared", "permits", "permits", "FIFO", "FIFO"])
     {
-        assert!(says.contains(what), "{says}");
+        assert!(message.contains(what), "{message}");
     }
     // The failed handover released its lease, and nothing else was acquired.
-    until("nothing is left", async || nodes.having("x").await == 0).await;
+    until("nothing is left", async || nodes.holder_count("x").await == 0).await;
     // Several locks are acquired one at a time.
     client.lock_all(["a", "b"]).ttl(TTL).acquire().await.unwrap().release().await.unwrap();
-    until("nothing is left", async || nodes.having("a").await + nodes.having("b").await == 0).await;
+    until("nothing is left", async || nodes.holder_count("a").await + nodes.holder_count("b").await == 0).await;
 }
 
 /// Acquires the lock on these nodes only, like a contender without a majority.
@@ -383,7 +383,7 @@ async fn a_failed_renewal_counts_only_the_nodes_that_renewed() {
     let nodes = Nodes::new();
     let host = nodes.host();
     let lease = host.client.lock("x").ttl(TTL * 100).acquire().await.unwrap();
-    until("all have it", async || nodes.having("x").await == 5).await;
+    until("all have it", async || nodes.holder_count("x").await == 5).await;
     host.wires[..3].iter().for_each(|wire| wire.always(Op::Renew, Mishap::Refused));
     let error = lease.ensure(TTL * 100).await.unwrap_err().to_string();
     assert!(error.contains("2 of 5 nodes answered") && error.contains("simulated failure"), "{error}");
@@ -394,11 +394,11 @@ async fn close_finishes_the_release_on_a_slow_node() {
     let nodes = Nodes::new();
     let host = nodes.host();
     let lease = host.client.lock("x").ttl(TTL * 100).acquire().await.unwrap();
-    until("all have it", async || nodes.having("x").await == 5).await;
+    until("all have it", async || nodes.holder_count("x").await == 5).await;
     host.wires[0].next(Op::Release, Mishap::Silent, 1);
     lease.release().await.unwrap();
     host.client.close_within(Duration::from_secs(5)).await.unwrap();
-    assert_eq!(nodes.having("x").await, 0);
+    assert_eq!(nodes.holder_count("x").await, 0);
 }
 
 #[tokio::test]

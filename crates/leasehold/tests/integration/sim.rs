@@ -28,7 +28,7 @@ impl Log {
 }
 
 #[tokio::test]
-async fn time_stands_still_until_it_is_moved_and_then_everything_due_happens_in_its_order() {
+async fn advance_fires_due_timers_in_order() {
     let (sim, log) = (Sim::new(), Arc::new(Log::default()));
     let client = sim.host_with("a", |builder| builder.observer(log.clone()));
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
@@ -46,7 +46,7 @@ async fn time_stands_still_until_it_is_moved_and_then_everything_due_happens_in_
 }
 
 #[tokio::test]
-async fn a_host_that_is_cut_off_loses_its_lease_before_another_gets_it() {
+async fn partitioned_host_loses_its_lease_before_the_next_grant() {
     let sim = Sim::new();
     let (a, b) = (sim.client(), sim.host("b"));
     let lease = a.lock("x").ttl(TTL).acquire().await.unwrap();
@@ -68,7 +68,7 @@ async fn a_host_that_is_cut_off_loses_its_lease_before_another_gets_it() {
 }
 
 #[tokio::test]
-async fn a_frozen_host_believes_in_its_lease_until_it_wakes_up() {
+async fn frozen_host_sees_the_loss_when_it_resumes() {
     let sim = Sim::new();
     let lease = sim.client().lock("x").ttl(TTL).acquire().await.unwrap();
     sim.freeze(&lease);
@@ -81,7 +81,7 @@ async fn a_frozen_host_believes_in_its_lease_until_it_wakes_up() {
 }
 
 #[tokio::test]
-async fn renewals_alone_may_fail() {
+async fn pause_renewals_affects_only_renewals() {
     let sim = Sim::new();
     let client = sim.client();
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
@@ -92,7 +92,7 @@ async fn renewals_alone_may_fail() {
 }
 
 #[tokio::test]
-async fn one_lease_runs_out_and_the_others_of_its_host_do_not() {
+async fn expire_affects_one_lease() {
     let sim = Sim::new();
     let lock = sim.client().lock("x").ttl(TTL);
     let (lease, other) = (lock.acquire().await.unwrap(), sim.client().lock("y").acquire().await.unwrap());
@@ -105,7 +105,7 @@ async fn one_lease_runs_out_and_the_others_of_its_host_do_not() {
 }
 
 #[tokio::test]
-async fn a_broken_lease_is_free_at_once_and_its_holder_hears_of_it_with_the_next_renewal() {
+async fn broken_lease_is_lost_at_the_next_renewal() {
     let sim = Sim::new();
     let lease = sim.client().lock("x").ttl(TTL).acquire().await.unwrap();
     sim.break_lease(&lease).await;
@@ -116,7 +116,7 @@ async fn a_broken_lease_is_free_at_once_and_its_holder_hears_of_it_with_the_next
 }
 
 #[tokio::test]
-async fn a_store_that_fails_over_has_forgotten_and_its_tokens_rise() {
+async fn failover_loses_leases_and_tokens_rise() {
     let sim = Sim::new();
     let old = sim.client().lock("old").ttl(TTL).acquire().await.unwrap();
     sim.advance(secs(10)).await;
@@ -138,7 +138,7 @@ async fn a_store_that_fails_over_has_forgotten_and_its_tokens_rise() {
 }
 
 #[tokio::test]
-async fn lost_replies_and_slow_answers_cost_time_and_no_lease() {
+async fn lost_and_slow_replies_only_cost_time() {
     let sim = Sim::new();
     let client = sim.client();
     sim.lose_replies(&client, 3);
@@ -156,7 +156,7 @@ async fn lost_replies_and_slow_answers_cost_time_and_no_lease() {
 }
 
 #[tokio::test]
-async fn an_answer_that_is_under_way_when_the_wire_is_cut_does_not_arrive() {
+async fn partition_drops_replies_in_flight() {
     let sim = Sim::new();
     let client = sim.client();
     sim.delay(secs(2));
@@ -175,7 +175,7 @@ async fn an_answer_that_is_under_way_when_the_wire_is_cut_does_not_arrive() {
 }
 
 #[tokio::test]
-async fn a_wait_ends_when_its_time_is_up_by_this_clock() {
+async fn timeouts_follow_the_simulated_clock() {
     let sim = Sim::new();
     let _held = sim.client().lock("x").acquire().await.unwrap();
     let started = sim.clock().now();
@@ -185,7 +185,7 @@ async fn a_wait_ends_when_its_time_is_up_by_this_clock() {
 }
 
 #[tokio::test]
-async fn a_waiter_keeps_its_place_while_time_flies_and_gets_its_turn_without_it() {
+async fn waiter_keeps_its_position_while_time_advances() {
     let sim = Sim::new();
     let held = sim.client().lock("x").acquire().await.unwrap();
     let waits = tokio::spawn({
@@ -208,7 +208,7 @@ async fn a_waiter_keeps_its_place_while_time_flies_and_gets_its_turn_without_it(
 }
 
 #[tokio::test]
-async fn anything_else_may_go_wrong_on_the_wire() {
+async fn arbitrary_faults_can_be_injected() {
     let sim = Sim::new();
     let client = sim.client();
     sim.wire(&client).next(Op::Claim, Mishap::Refused, 1);
@@ -221,7 +221,7 @@ async fn anything_else_may_go_wrong_on_the_wire() {
 }
 
 #[test]
-fn it_works_on_smol_and_without_any_runtime() {
+fn works_without_tokio() {
     let sim = Sim::new();
     smol::block_on(async {
         let lease = sim.client().lock("x").ttl(TTL).acquire().await.unwrap();
@@ -237,6 +237,6 @@ fn it_works_on_smol_and_without_any_runtime() {
 
 #[tokio::test]
 #[should_panic(expected = "not a host of this simulation")]
-async fn a_stranger_is_no_host() {
+async fn unknown_client_panics() {
     Sim::new().cut_off(&leasehold::Leasehold::memory());
 }

@@ -15,11 +15,11 @@ const TICK: Duration = Duration::from_millis(149);
 const NAMES: [&str; 3] = ["a", "a:b", "c"];
 
 /// The lock delays and the `at_least` times to choose from, in milliseconds.
-const AFTERMATHS: [[u64; 3]; 2] = [[0, 800, 4000], [0, 1200, 10_000]];
+const LOCK_DELAYS: [[u64; 3]; 2] = [[0, 800, 4000], [0, 1200, 10_000]];
 
 /// The parameters of a new claim.
 #[derive(Debug, Clone)]
-pub(crate) struct Asked {
+pub(crate) struct ClaimParams {
     pub(crate) name: &'static str,
     pub(crate) turn: QueuePolicy,
     pub(crate) share: LockMode,
@@ -33,26 +33,26 @@ pub(crate) struct Asked {
 #[derive(Debug, Clone)]
 pub(crate) enum Step {
     /// Sends a new claim, which takes the slot.
-    State { slot: usize, asked: Asked },
+    Submit { slot: usize, params: ClaimParams },
     /// Sends a successor to the slot's claim, in the same mode or another. It takes the slot.
-    Succeed { slot: usize, asked: Asked, as_it_is: bool },
+    Transfer { slot: usize, params: ClaimParams, same_mode: bool },
     /// Repeats the slot's claim.
-    Again(usize),
+    Repeat(usize),
     /// Sends the slot's claim in another mode. Unless `newer` is set, this simulates a delayed old request,
     /// and does not affect the claim's later requests.
-    Reshape { slot: usize, share: LockMode, turn: QueuePolicy, newer: bool },
+    Convert { slot: usize, share: LockMode, turn: QueuePolicy, newer: bool },
     /// Sends a batch of new claims, which take consecutive slots from this one.
-    Together { slot: usize, asked: Vec<Asked> },
+    Batch { slot: usize, params: Vec<ClaimParams> },
     /// Repeats the claims of these slots as one batch.
-    AgainTogether(Vec<usize>),
+    RepeatBatch(Vec<usize>),
     /// Renews the claims of these slots in one batch.
     Renew(Vec<usize>),
     /// Releases the slot's claim, optionally with a cooldown.
-    Release { slot: usize, shut: Option<Duration> },
+    Release { slot: usize, cooldown: Option<Duration> },
     /// Waits on the slot's claim, if the wait has ended in the model.
     Wait(usize),
     /// Advances time.
-    Pass(Duration),
+    Advance(Duration),
     /// Steps the wall clock.
     Wall(i64),
     /// Lists the names with a prefix.
@@ -60,86 +60,86 @@ pub(crate) enum Step {
 }
 
 /// Generates the steps for a seed, using only the given capabilities.
-pub(crate) fn generate(seed: u64, steps: usize, may: &Capabilities) -> Vec<Step> {
-    let mut dice = fastrand::Rng::with_seed(seed);
+pub(crate) fn generate(seed: u64, steps: usize, capabilities: &Capabilities) -> Vec<Step> {
+    let mut rng = fastrand::Rng::with_seed(seed);
     // Vary the pace per run, because long and short holds reach different edge cases.
-    let hurry = dice.u32(1..30);
-    (0..steps).map(|_| step(&mut dice, may, hurry)).collect()
+    let max_ticks = rng.u32(1..30);
+    (0..steps).map(|_| step(&mut rng, capabilities, max_ticks)).collect()
 }
 
-fn step(dice: &mut fastrand::Rng, may: &Capabilities, hurry: u32) -> Step {
-    let slot = dice.usize(..SLOTS);
-    match dice.u8(..100) {
-        0..15 => Step::State { slot, asked: asked(dice, may) },
-        15..19 if may.succession => {
-            Step::Succeed { slot, asked: asked(dice, may), as_it_is: dice.u8(..4) > 0 }
+fn step(rng: &mut fastrand::Rng, capabilities: &Capabilities, max_ticks: u32) -> Step {
+    let slot = rng.usize(..SLOTS);
+    match rng.u8(..100) {
+        0..15 => Step::Submit { slot, params: params(rng, capabilities) },
+        15..19 if capabilities.succession => {
+            Step::Transfer { slot, params: params(rng, capabilities), same_mode: rng.u8(..4) > 0 }
         }
-        19..24 if may.together => {
-            let names = dice.usize(1..=NAMES.len());
-            let mut asked: Vec<Asked> = (0..names).map(|_| asked(dice, may)).collect();
+        19..24 if capabilities.together => {
+            let names = rng.usize(1..=NAMES.len());
+            let mut params: Vec<ClaimParams> = (0..names).map(|_| params(rng, capabilities)).collect();
             // Occasionally allow a duplicate name.
-            if dice.u8(..8) > 0 {
-                asked.iter_mut().zip(NAMES).for_each(|(asked, name)| asked.name = name);
+            if rng.u8(..8) > 0 {
+                params.iter_mut().zip(NAMES).for_each(|(params, name)| params.name = name);
             }
-            Step::Together { slot, asked }
+            Step::Batch { slot, params }
         }
-        24..26 if may.together => {
-            Step::AgainTogether((0..dice.usize(1..4)).map(|_| dice.usize(..SLOTS)).collect())
+        24..26 if capabilities.together => {
+            Step::RepeatBatch((0..rng.usize(1..4)).map(|_| rng.usize(..SLOTS)).collect())
         }
-        26..36 if may.reshaping => {
-            let turn = if dice.u8(..4) == 0 { QueuePolicy::Now } else { QueuePolicy::Any };
-            Step::Reshape { slot, share: some_share(dice, may), turn, newer: dice.u8(..5) > 0 }
+        26..36 if capabilities.reshaping => {
+            let turn = if rng.u8(..4) == 0 { QueuePolicy::Now } else { QueuePolicy::Any };
+            Step::Convert { slot, share: random_mode(rng, capabilities), turn, newer: rng.u8(..5) > 0 }
         }
         // Also replaces the operations that the store does not support.
-        15..50 => Step::Again(slot),
-        50..60 => Step::Renew((0..dice.usize(1..4)).map(|_| dice.usize(..SLOTS)).collect()),
+        15..50 => Step::Repeat(slot),
+        50..60 => Step::Renew((0..rng.usize(1..4)).map(|_| rng.usize(..SLOTS)).collect()),
         60..72 => {
-            let shuts = may.closing && dice.u8(..6) == 0;
-            Step::Release { slot, shut: shuts.then(|| Duration::from_secs(3)) }
+            let with_cooldown = capabilities.closing && rng.u8(..6) == 0;
+            Step::Release { slot, cooldown: with_cooldown.then(|| Duration::from_secs(3)) }
         }
         72..80 => Step::Wait(slot),
-        80..96 => Step::Pass(TICK * dice.u32(1..=hurry)),
-        96..98 => Step::Wall(dice.i64(-5_000_000..5_000_000)),
-        _ => Step::List(["", "a", "a:", "b"][dice.usize(..4)]),
+        80..96 => Step::Advance(TICK * rng.u32(1..=max_ticks)),
+        96..98 => Step::Wall(rng.i64(-5_000_000..5_000_000)),
+        _ => Step::List(["", "a", "a:", "b"][rng.usize(..4)]),
     }
 }
 
 /// Returns the lock modes that random claims choose from.
-fn some_shares() -> crate::Check<Vec<LockMode>> {
+fn lock_modes() -> crate::Check<Vec<LockMode>> {
     let permits = [LockMode::permits(1, 3)?, LockMode::permits(2, 3)?, LockMode::permits(1, 2)?];
     let kinds = [LockMode::EXCLUSIVE, LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::UPGRADEABLE];
     Ok(kinds.into_iter().chain(permits).collect())
 }
 
-fn some_share(dice: &mut fastrand::Rng, may: &Capabilities) -> LockMode {
-    let shares = if may.shares == LockModeSupport::Any { some_shares().unwrap_or_default() } else { vec![] };
-    dice.choice(shares).unwrap_or(LockMode::EXCLUSIVE)
+fn random_mode(rng: &mut fastrand::Rng, capabilities: &Capabilities) -> LockMode {
+    let shares = if capabilities.shares == LockModeSupport::Any { lock_modes().unwrap_or_default() } else { vec![] };
+    rng.choice(shares).unwrap_or(LockMode::EXCLUSIVE)
 }
 
-fn some_aftermath(dice: &mut fastrand::Rng, may: &Capabilities) -> LockDelay {
-    if !may.aftermath || dice.u8(..3) > 0 {
+fn random_lock_delay(rng: &mut fastrand::Rng, capabilities: &Capabilities) -> LockDelay {
+    if !capabilities.aftermath || rng.u8(..3) > 0 {
         return LockDelay::NONE;
     }
-    let [delay, at_least] = AFTERMATHS.map(|times| Duration::from_millis(times[dice.usize(..times.len())]));
+    let [delay, at_least] = LOCK_DELAYS.map(|times| Duration::from_millis(times[rng.usize(..times.len())]));
     LockDelay { delay, at_least }
 }
 
-fn asked(dice: &mut fastrand::Rng, may: &Capabilities) -> Asked {
-    let queues = may.queueing != Queueing::Never;
+fn params(rng: &mut fastrand::Rng, capabilities: &Capabilities) -> ClaimParams {
+    let queues = capabilities.queueing != Queueing::Never;
     let turns = if queues {
         &[QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Any, QueuePolicy::Fifo][..]
     } else {
         &[QueuePolicy::Now][..]
     };
-    let ttl = Duration::from_millis([500, 1000, 5000, 30_000][dice.usize(..4)]);
-    Asked {
-        name: NAMES[dice.usize(..NAMES.len())],
-        turn: turns[dice.usize(..turns.len())],
-        share: some_share(dice, may),
-        ttl: ttl.clamp(*may.ttl.start(), *may.ttl.end()),
-        tokens: dice.u32(1..4),
-        late: dice.u8(..40) == 0,
-        aftermath: some_aftermath(dice, may),
+    let ttl = Duration::from_millis([500, 1000, 5000, 30_000][rng.usize(..4)]);
+    ClaimParams {
+        name: NAMES[rng.usize(..NAMES.len())],
+        turn: turns[rng.usize(..turns.len())],
+        share: random_mode(rng, capabilities),
+        ttl: ttl.clamp(*capabilities.ttl.start(), *capabilities.ttl.end()),
+        tokens: rng.u32(1..4),
+        late: rng.u8(..40) == 0,
+        aftermath: random_lock_delay(rng, capabilities),
     }
 }
 
@@ -149,19 +149,19 @@ mod tests {
     use leasehold_core::{LONG_WAIT, SHORT_GRANT, TOMBSTONE_TTL, WAITER_TTL};
 
     #[test]
-    fn no_step_of_time_comes_near_an_end() {
+    fn no_tick_lands_near_an_expiry() {
         let ttls = [500, 1000, 5000, 30_000].map(Duration::from_millis);
         // A tombstone lasts this long after its lease, which has either the full TTL or a short one.
         let tombs = ttls.map(|ttl| ttl + TOMBSTONE_TTL);
         let of_grants = ttls.iter().flat_map(|ttl| [2 * *ttl, *ttl + SHORT_GRANT.min(*ttl)]);
         let of_grants = of_grants.map(|life| life + TOMBSTONE_TTL);
         let lives = [LONG_WAIT, WAITER_TTL, SHORT_GRANT, TOMBSTONE_TTL, Duration::from_secs(3)];
-        let [delays, least] = AFTERMATHS.map(|times| times.map(Duration::from_millis));
+        let [delays, least] = LOCK_DELAYS.map(|times| times.map(Duration::from_millis));
         // A lock delay starts at an expiry. No step comes near the expiry, but one could come near the sum.
         let ends = ttls.into_iter().chain([SHORT_GRANT]);
-        let shut = ends.flat_map(|ttl| delays.map(|delay| ttl + delay));
-        let shut: Vec<_> = shut.chain(least.into_iter().filter(|least| !least.is_zero())).collect();
-        for life in ttls.into_iter().chain(tombs).chain(of_grants).chain(lives).chain(shut) {
+        let cooldown = ends.flat_map(|ttl| delays.map(|delay| ttl + delay));
+        let cooldown: Vec<_> = cooldown.chain(least.into_iter().filter(|least| !least.is_zero())).collect();
+        for life in ttls.into_iter().chain(tombs).chain(of_grants).chain(lives).chain(cooldown) {
             let after = life.as_millis() % TICK.as_millis();
             assert!(after >= 3 && after <= TICK.as_millis() - 3, "{life:?}");
         }

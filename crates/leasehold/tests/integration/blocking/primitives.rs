@@ -8,23 +8,23 @@ use leasehold::blocking::{Backed, Held, Lease, Leasehold};
 use leasehold::sim::Sim;
 use leasehold::{Clock, Error, LockMode, MemoryStore, OnceOutcome, Outcome};
 
-use crate::blocking::{TTL, pass};
+use crate::blocking::{TTL, advance};
 
 /// Runs blocking work and advances the clock until it finishes.
-fn meanwhile<T: Send>(sim: &Sim, work: impl FnOnce() -> T + Send) -> T {
+fn with_clock_running<T: Send>(sim: &Sim, work: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| {
         let work = scope.spawn(work);
         let (clock, soon) = (Clock::system(), Clock::system().now().after(Duration::from_secs(20)));
         while !work.is_finished() {
             assert!(clock.now() < soon, "it still waits, however much time passes");
-            pass(sim, Duration::from_secs(1));
+            advance(sim, Duration::from_secs(1));
         }
         work.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })
 }
 
 #[test]
-fn readers_make_room_for_one_writer_and_get_in_beside_it_again() {
+fn upgrade_and_downgrade() {
     let config = Leasehold::memory().rwlock("config");
     let reader = config.read().acquire().unwrap();
     let mut lease = config.upgradeable().acquire().unwrap();
@@ -41,7 +41,7 @@ fn readers_make_room_for_one_writer_and_get_in_beside_it_again() {
 }
 
 #[test]
-fn permits_are_taken_together_and_no_more_than_there_are() {
+fn semaphore_limits_permits() {
     let gpus = Leasehold::memory().semaphore("gpus", 8);
     let job = gpus.clone().permits(6).acquire().unwrap();
     assert!(gpus.clone().permits(3).try_acquire().unwrap().is_none());
@@ -51,7 +51,7 @@ fn permits_are_taken_together_and_no_more_than_there_are() {
 }
 
 #[test]
-fn several_locks_are_held_together_or_not_at_all() {
+fn lock_all_is_all_or_nothing() {
     let sim = Sim::new();
     let client = Leasehold::from(sim.client());
     let all = client.lock_all(["b", "a"]);
@@ -66,7 +66,7 @@ fn several_locks_are_held_together_or_not_at_all() {
     let mut lost = Vec::new();
     let ran = all.run(|set| {
         client.break_lease("a", set.leases()[0].token()).unwrap().expect("it was held");
-        pass(&sim, Duration::from_secs(31));
+        advance(&sim, Duration::from_secs(31));
         lost = set.leases().iter().map(Lease::is_lost).collect();
     });
     assert!(matches!(ran, Err(Error::Lost(_))), "{ran:?}");
@@ -78,7 +78,7 @@ fn several_locks_are_held_together_or_not_at_all() {
 }
 
 #[test]
-fn two_locks_are_held_as_one() {
+fn lock_pair_is_held_as_one() {
     let client = Leasehold::memory();
     let (old, new) = (client.lock("old"), client.lock("new"));
     let both = old.clone().and(new.clone());
@@ -104,7 +104,7 @@ fn two_locks_are_held_as_one() {
 }
 
 #[test]
-fn a_store_that_cannot_be_reached_is_gone_on_without_if_that_was_asked_for() {
+fn fail_open_and_fallback() {
     let sim = Sim::new();
     let (client, other) = (Leasehold::from(sim.client()), Leasehold::memory());
     let (open, backed) = (client.lock("x").or_open(), client.lock("x").or_else(other.lock("x")));
@@ -114,7 +114,7 @@ fn a_store_that_cannot_be_reached_is_gone_on_without_if_that_was_asked_for() {
 
     let lose = |lease: &Lease| {
         client.break_lease("x", lease.token()).unwrap().expect("it was held");
-        pass(&sim, Duration::from_secs(31));
+        advance(&sim, Duration::from_secs(31));
     };
     let ran = open.run(|held| lose(held.lease().unwrap()));
     assert!(matches!(ran, Err(Error::Lost(_))), "{ran:?}");
@@ -122,7 +122,7 @@ fn a_store_that_cannot_be_reached_is_gone_on_without_if_that_was_asked_for() {
     assert!(matches!(ran, Err(Error::Lost(_))), "{ran:?}");
 
     sim.cut_off(&sim.client());
-    meanwhile(&sim, || {
+    with_clock_running(&sim, || {
         assert!(open.run(|held| matches!(held, Held::Open(_)) && held.lease().is_none()).unwrap());
         open.attempt().unwrap().release().expect("there is nothing to give back");
         let lease = backed.acquire().unwrap().into_lease();
@@ -133,7 +133,7 @@ fn a_store_that_cannot_be_reached_is_gone_on_without_if_that_was_asked_for() {
 }
 
 #[test]
-fn who_leads_works_until_its_term_is_over_and_campaigns_again() {
+fn leader_campaigns_again_after_its_term() {
     let sim = Sim::new();
     let client = Leasehold::from(sim.client());
     let mut leader = client.election("x").watch();
@@ -145,7 +145,7 @@ fn who_leads_works_until_its_term_is_over_and_campaigns_again() {
             assert!(term.ends_within(Duration::ZERO).is_none() && !term.is_cancelled());
             assert!(client.lock("x").try_acquire().unwrap().is_none(), "somebody leads");
             sim.pause_renewals(&client);
-            pass(&sim, Duration::from_secs(31));
+            advance(&sim, Duration::from_secs(31));
             smol::block_on(sim.mend(&client));
             assert!(term.is_cancelled() && term.ends_within(Duration::ZERO).is_some());
             return ControlFlow::Continue(());
@@ -159,7 +159,7 @@ fn who_leads_works_until_its_term_is_over_and_campaigns_again() {
 }
 
 #[test]
-fn what_the_work_of_a_term_answers_counts_after_its_end_too() {
+fn break_after_the_term_ends_is_returned() {
     let sim = Sim::new();
     let client = Leasehold::from(sim.client());
     let mut rounds = 0;
@@ -167,14 +167,14 @@ fn what_the_work_of_a_term_answers_counts_after_its_end_too() {
         rounds += 1;
         assert_eq!(rounds, 1, "it was told to end");
         sim.pause_renewals(&client);
-        pass(&sim, Duration::from_secs(31));
+        advance(&sim, Duration::from_secs(31));
         ControlFlow::Break(term.check().is_err())
     });
     assert!(ended.unwrap());
 }
 
 #[test]
-fn a_term_whose_work_panics_is_given_up() {
+fn panic_ends_the_term() {
     let election = Leasehold::memory().election("x");
     let work =
         std::panic::AssertUnwindSafe(|| election.lead(|_| -> ControlFlow<()> { panic!("work fails") }));
@@ -198,7 +198,7 @@ fn a_nested_acquire_inside_once_or_lead_is_busy() {
 }
 
 #[test]
-fn followers_hear_who_leads_and_wait_with_a_bound() {
+fn followers_see_leader_changes() {
     let client = Leasehold::memory();
     let mut leader = client.election("x").watch();
     assert!(leader.changed().unwrap().is_none());
@@ -213,14 +213,14 @@ fn followers_hear_who_leads_and_wait_with_a_bound() {
 }
 
 #[test]
-fn what_is_done_once_is_not_done_again() {
+fn once_runs_once() {
     let sim = Sim::new();
     let client = Leasehold::from(sim.client());
     let once = client.once("x");
     assert!(matches!(once.run(|_| Err::<(), _>("no")), Ok(OnceOutcome::Ran(Err("no")))));
     let lost = once.run(|run| {
         sim.pause_renewals(&client);
-        pass(&sim, Duration::from_secs(31));
+        advance(&sim, Duration::from_secs(31));
         assert!(run.lease().is_lost());
         Ok::<_, Error>(())
     });
@@ -234,13 +234,13 @@ fn what_is_done_once_is_not_done_again() {
     assert!(matches!(ran, Ok(OnceOutcome::Ran(Ok(1)))), "neither an error nor a loss leaves a mark: {ran:?}");
     let again = once.run_within(TTL, |_| Ok::<_, Error>(2)).unwrap();
     assert!(
-        matches!(again, OnceOutcome::AlreadyDone { remembered: Some(told), .. } if told.text() == "done")
+        matches!(again, OnceOutcome::AlreadyDone { remembered: Some(value), .. } if value.text() == "done")
     );
     assert!(once.forget().unwrap() && client.list("").unwrap().is_empty());
 }
 
 #[test]
-fn a_scope_takes_again_what_it_holds_in_any_thread() {
+fn scope_is_reentrant_across_threads() {
     let client = Leasehold::memory();
     let me = client.scope("me");
     let lease = me.lock("x").acquire().unwrap();
@@ -256,19 +256,19 @@ fn a_scope_takes_again_what_it_holds_in_any_thread() {
 }
 
 #[test]
-fn a_lease_is_handed_over_or_given_back() {
+fn transfer_is_taken_or_released() {
     let store = Arc::new(MemoryStore::new());
-    let (giver, taker) =
+    let (old_owner, new_owner) =
         (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store.clone()));
-    let lease = giver.lock("x").acquire().unwrap();
+    let lease = old_owner.lock("x").acquire().unwrap();
     let old = lease.token();
     let given = lease.hand_over().unwrap();
-    assert!(taker.lock("x").try_acquire().unwrap().is_none(), "it is never free");
-    let taken = taker.take_over(given.ticket().clone()).unwrap();
+    assert!(new_owner.lock("x").try_acquire().unwrap().is_none(), "it is never free");
+    let taken = new_owner.take_over(given.ticket().clone()).unwrap();
     assert!(taken.check().unwrap() > old);
     assert!(given.taken_within(Duration::from_secs(20)).unwrap());
 
     let given = taken.hand_over().unwrap();
     assert!(!given.taken_within(Duration::from_millis(5)).unwrap());
-    giver.lock("x").acquire_within(TTL).expect("nobody took it, so it was given back").release().unwrap();
+    old_owner.lock("x").acquire_within(TTL).expect("nobody took it, so it was given back").release().unwrap();
 }

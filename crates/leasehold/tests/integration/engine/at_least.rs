@@ -7,12 +7,12 @@ use crate::engine::common::{TTL, ms, until};
 use leasehold::{Clock, Leasehold, MemoryStore, Outcome};
 
 #[tokio::test]
-async fn five_hosts_whose_clocks_differ_run_a_short_task_once() {
+async fn hosts_with_skewed_clocks_run_a_task_once() {
     let (store, ran) = (Arc::new(MemoryStore::new()), AtomicU32::new(0));
-    let least = TTL * 2;
+    let interval = TTL * 2;
     let first = store_client(&store, 0).clock().now();
     for offset in [0, 3, 8, -3, -8] {
-        let task = store_client(&store, offset).lock("task").at_least(least);
+        let task = store_client(&store, offset).lock("task").at_least(interval);
         let outcome = task.try_run(async |_| ran.fetch_add(1, Ordering::SeqCst)).await.unwrap();
         if let Outcome::Skipped(busy) = outcome {
             assert!(busy.closed.is_some(), "it is kept shut, not held: {busy}");
@@ -20,7 +20,7 @@ async fn five_hosts_whose_clocks_differ_run_a_short_task_once() {
     }
     assert_eq!(ran.load(Ordering::SeqCst), 1);
     let lease = store_client(&store, 0).lock("task").acquire_within(TTL * 10).await.unwrap();
-    assert!(lease.remaining() > ms(0) && Clock::system().now().since(first) >= least, "not before its time");
+    assert!(lease.remaining() > ms(0) && Clock::system().now().since(first) >= interval, "not before its time");
 }
 
 /// Creates a client whose wall clock is off by `offset` seconds.
@@ -31,14 +31,14 @@ fn store_client(store: &Arc<MemoryStore>, offset: i64) -> Leasehold {
 }
 
 #[tokio::test]
-async fn whoever_did_nothing_keeps_nobody_out() {
+async fn unused_lease_starts_no_cooldown() {
     let client = Leasehold::memory();
     let lock = client.lock("x").at_least(TTL * 100);
     lock.acquire().await.unwrap().unused().release().await.unwrap();
     drop(lock.acquire_within(TTL).await.expect("it was left open").unused());
     // A future that is dropped before it returns its lease starts no cooldown either.
     for polls in 0..4 {
-        crate::engine::common::polled(polls, async { drop(lock.acquire().await.unwrap().unused()) }).await;
+        crate::engine::common::poll_and_drop(polls, async { drop(lock.acquire().await.unwrap().unused()) }).await;
         until("it is open", async || client.inspect("x").await.unwrap().holders.is_empty()).await;
     }
     drop(lock.acquire_within(TTL).await.expect("it was left open"));

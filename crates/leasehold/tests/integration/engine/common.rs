@@ -19,6 +19,9 @@ use leasehold_core::{
 
 pub(crate) const TTL: Duration = Duration::from_millis(600);
 
+/// More calls than any test makes.
+pub(crate) const ALWAYS: u32 = u32::MAX;
+
 pub(crate) fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
@@ -34,14 +37,14 @@ pub(crate) async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
 }
 
 /// Returns whether the lock has no holders and no waiters.
-pub(crate) async fn is_deserted(client: &Leasehold, name: &str) -> bool {
+pub(crate) async fn is_free(client: &Leasehold, name: &str) -> bool {
     let snapshot = client.inspect(name).await.unwrap();
     snapshot.holders.is_empty() && snapshot.waiters.is_empty()
 }
 
 /// Polls a future once, gives the store time to respond, and drops the future without polling it again.
 /// Returns whether that one poll completed it.
-pub(crate) async fn unheard<T>(future: impl Future<Output = T>) -> bool {
+pub(crate) async fn drop_unpolled<T>(future: impl Future<Output = T>) -> bool {
     let mut future = std::pin::pin!(future);
     let first = std::future::poll_fn(|context| std::task::Poll::Ready(future.as_mut().poll(context)));
     let heard = first.await.is_ready();
@@ -70,84 +73,84 @@ impl Log {
 
 /// The fault to inject into a store call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mood {
-    Fine,
+pub(crate) enum Fault {
+    None,
     /// Returns an error without executing the request.
     Refuse,
     /// Executes the request but loses the response.
-    Lose,
+    LoseReply,
     /// Claims only: executes the request, undoes it and returns an error.
-    Undo,
+    RevokeGrant,
     /// Never responds.
     Hang,
     /// Claims only: executes the request after this many milliseconds and does not respond.
-    Stray(u64),
+    ArriveLate(u64),
     /// Panics.
     Panic,
 }
 
 /// A memory store with injectable faults.
 #[derive(Debug)]
-pub(crate) struct Moody {
+pub(crate) struct FaultyStore {
     pub(crate) inner: MemoryStore,
-    moods: Mutex<Vec<(Op, Mood, u32)>>,
+    faults: Mutex<Vec<(Op, Fault, u32)>>,
     asked: Mutex<Vec<Op>>,
-    apart: Mutex<Apart>,
-    strayed: Arc<AtomicUsize>,
+    batch_support: Mutex<BatchSupport>,
+    late_arrivals: Arc<AtomicUsize>,
     expiry: Expiry,
 }
 
 /// Whether a store can claim several locks atomically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Apart {
-    Together,
+pub(crate) enum BatchSupport {
+    Full,
     /// Supports atomic claims for some names, but not for the requested ones.
-    NotThese,
-    Never,
+    RejectsBatch,
+    Unsupported,
 }
 
-impl Moody {
+impl FaultyStore {
     pub(crate) fn new() -> Self {
-        Self::over(MemoryStore::new())
+        Self::wrap(MemoryStore::new())
     }
 
     /// Creates a store whose claims expire only with their session.
-    pub(crate) fn of_sessions() -> Self {
+    pub(crate) fn with_sessions() -> Self {
         Self { expiry: Expiry::Session, ..Self::new() }
     }
 
     /// Wraps a shared store for one client.
-    pub(crate) fn over(inner: MemoryStore) -> Self {
+    pub(crate) fn wrap(inner: MemoryStore) -> Self {
         Self {
             inner,
-            moods: Mutex::default(),
+            faults: Mutex::default(),
             asked: Mutex::default(),
-            apart: Mutex::new(Apart::Together),
-            strayed: Arc::default(),
+            batch_support: Mutex::new(BatchSupport::Full),
+            late_arrivals: Arc::default(),
             expiry: Expiry::PerClaim,
         }
     }
 
     /// Creates a store with the given support for atomic multi-lock claims.
-    pub(crate) fn claiming(apart: Apart) -> Self {
-        Self { apart: Mutex::new(apart), ..Self::new() }
+    pub(crate) fn with_batch_support(batch_support: BatchSupport) -> Self {
+        Self { batch_support: Mutex::new(batch_support), ..Self::new() }
     }
 
-    /// Injects `mood` into the next `times` calls of `op`.
-    pub(crate) fn be(&self, op: Op, mood: Mood, times: u32) {
-        let mut moods = self.moods.lock().unwrap();
-        moods.retain(|(other, ..)| *other != op);
-        moods.push((op, mood, times));
+    /// Injects `fault` into the next `times` calls of `op`.
+    pub(crate) fn inject(&self, op: Op, fault: Fault, times: u32) {
+        let mut faults = self.faults.lock().unwrap();
+        faults.retain(|(other, ..)| *other != op);
+        faults.push((op, fault, times));
     }
 
     /// Returns how many delayed claims have reached the store.
-    pub(crate) fn strayed(&self) -> usize {
-        self.strayed.load(Ordering::SeqCst)
+    pub(crate) fn late_arrivals(&self) -> usize {
+        self.late_arrivals.load(Ordering::SeqCst)
     }
 
-    fn next_mood(&self, op: Op) -> Option<Mood> {
-        let moods = self.moods.lock().unwrap();
-        moods.iter().find(|(other, _, times)| *other == op && *times > 0).map(|(_, mood, _)| *mood)
+    fn peek_fault(&self, op: Op) -> Option<Fault> {
+        let faults = self.faults.lock().unwrap();
+        faults.iter().find(|(other, _, times)| *other == op && *times > 0).map(|(_, fault, _)| *fault)
     }
 
     /// Returns how many times `op` was called.
@@ -155,64 +158,64 @@ impl Moody {
         self.asked.lock().unwrap().iter().filter(|other| **other == op).count()
     }
 
-    fn mood(&self, op: Op) -> Mood {
+    fn take_fault(&self, op: Op) -> Fault {
         self.asked.lock().unwrap().push(op);
-        let mut moods = self.moods.lock().unwrap();
-        match moods.iter_mut().find(|(other, _, times)| *other == op && *times > 0) {
-            Some((_, mood, times)) => {
+        let mut faults = self.faults.lock().unwrap();
+        match faults.iter_mut().find(|(other, _, times)| *other == op && *times > 0) {
+            Some((_, fault, times)) => {
                 *times -= 1;
-                *mood
+                *fault
             }
-            None => Mood::Fine,
+            None => Fault::None,
         }
     }
 
-    async fn go<T>(&self, op: Op, call: impl Future<Output = Result<T>>) -> Result<T> {
+    async fn call<T>(&self, op: Op, call: impl Future<Output = Result<T>>) -> Result<T> {
         let error = || StoreError::new(StoreErrorKind::Unavailable, op, self).saying("it was told to fail");
-        match self.mood(op) {
-            Mood::Fine => call.await,
-            Mood::Refuse | Mood::Undo => Err(error().into()),
-            Mood::Lose => {
+        match self.take_fault(op) {
+            Fault::None => call.await,
+            Fault::Refuse | Fault::RevokeGrant => Err(error().into()),
+            Fault::LoseReply => {
                 call.await?;
                 Err(error().unknown().into())
             }
-            Mood::Panic => std::panic::resume_unwind(Box::new("it was told to panic")),
-            Mood::Hang | Mood::Stray(_) => std::future::pending().await,
+            Fault::Panic => std::panic::resume_unwind(Box::new("it was told to panic")),
+            Fault::Hang | Fault::ArriveLate(_) => std::future::pending().await,
         }
     }
 }
 
-impl fmt::Display for Moody {
+impl fmt::Display for FaultyStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("moody:")
+        f.write_str("faulty:")
     }
 }
 
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
-impl Store for Moody {
+impl Store for FaultyStore {
     fn capabilities(&self) -> Capabilities {
-        let together = *self.apart.lock().unwrap() != Apart::Never;
+        let together = *self.batch_support.lock().unwrap() != BatchSupport::Unsupported;
         Capabilities { together, expiry: self.expiry, ..self.inner.capabilities() }
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        if let Some(Mood::Stray(millis)) = self.next_mood(Op::Claim) {
-            let (inner, claim, strayed) = (self.inner.clone(), claim.clone(), self.strayed.clone());
+        if let Some(Fault::ArriveLate(millis)) = self.peek_fault(Op::Claim) {
+            let (inner, claim, late_arrivals) = (self.inner.clone(), claim.clone(), self.late_arrivals.clone());
             tokio::spawn(async move {
                 tokio::time::sleep(ms(millis)).await;
                 drop(inner.claim(&claim).await);
-                strayed.fetch_add(1, Ordering::SeqCst);
+                late_arrivals.fetch_add(1, Ordering::SeqCst);
             });
         }
-        if self.next_mood(Op::Claim) == Some(Mood::Undo) {
-            let standing = self.inner.claim(claim).await?;
-            if standing.state == State::Spent {
-                return Ok(standing);
+        if self.peek_fault(Op::Claim) == Some(Fault::RevokeGrant) {
+            let status = self.inner.claim(claim).await?;
+            if status.state == State::Spent {
+                return Ok(status);
             }
             self.inner.release(&claim.name, claim.id, ReleaseMode::Open).await?;
         }
-        self.go(Op::Claim, self.inner.claim(claim)).await
+        self.call(Op::Claim, self.inner.claim(claim)).await
     }
 
     async fn claim_with_allowance(&self, claim: &Claim, _: Duration) -> Result<ClaimStatus> {
@@ -220,37 +223,37 @@ impl Store for Moody {
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
-        if *self.apart.lock().unwrap() != Apart::Together {
+        if *self.batch_support.lock().unwrap() != BatchSupport::Full {
             return Err(Unsupported::new("these names in one step").into());
         }
-        self.go(Op::Claim, self.inner.claim_all(claims)).await
+        self.call(Op::Claim, self.inner.claim_all(claims)).await
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
-        self.go(Op::Wait, self.inner.changed(name, since)).await
+        self.call(Op::Wait, self.inner.changed(name, since)).await
     }
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        match self.go(Op::Renew, async { Ok(self.inner.renew(batch).await) }).await {
-            Ok(answers) => answers,
+        match self.call(Op::Renew, async { Ok(self.inner.renew(batch).await) }).await {
+            Ok(results) => results,
             Err(error) => batch.iter().map(|_| Err(error.clone())).collect(),
         }
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
-        self.go(Op::Release, self.inner.release(name, id, leave)).await
+    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
+        self.call(Op::Release, self.inner.release(name, id, mode)).await
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &leasehold::Owner) -> Result<bool> {
-        self.go(Op::Release, self.inner.end_cooldown(name, by)).await
+        self.call(Op::Release, self.inner.end_cooldown(name, by)).await
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        self.go(Op::Inspect, self.inner.inspect(name)).await
+        self.call(Op::Inspect, self.inner.inspect(name)).await
     }
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        self.go(Op::List, self.inner.list(prefix, after)).await
+        self.call(Op::List, self.inner.list(prefix, after)).await
     }
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
@@ -279,35 +282,35 @@ impl Store for Moody {
 }
 
 #[async_trait]
-impl Ledger for Moody {
+impl Ledger for FaultyStore {
     async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
-        self.go(Op::Ledger, self.inner.mark(mark)).await
+        self.call(Op::Ledger, self.inner.mark(mark)).await
     }
 
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        self.go(Op::Ledger, self.inner.marks(kind, name)).await
+        self.call(Op::Ledger, self.inner.marks(kind, name)).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
-        self.go(Op::Ledger, self.inner.unmark(kind, name, key)).await
+        self.call(Op::Ledger, self.inner.unmark(kind, name, key)).await
     }
 
     async fn record(&self, record: &Record) -> Result<RecordId> {
-        self.go(Op::Ledger, self.inner.record(record)).await
+        self.call(Op::Ledger, self.inner.record(record)).await
     }
 
     async fn records(
         &self,
         name: Option<&LockName>,
         after: RecordId,
-        most: usize,
+        max_wait: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
-        self.go(Op::Ledger, self.inner.records(name, after, most)).await
+        self.call(Op::Ledger, self.inner.records(name, after, max_wait)).await
     }
 }
 
 /// Polls a future up to `polls` times, 1 ms apart, then drops it.
-pub(crate) async fn polled(polls: usize, future: impl Future) {
+pub(crate) async fn poll_and_drop(polls: usize, future: impl Future) {
     let mut future = std::pin::pin!(future);
     for _ in 0..polls {
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
@@ -319,10 +322,6 @@ pub(crate) async fn polled(polls: usize, future: impl Future) {
 }
 
 /// Waits until the lock has no holders and no waiters.
-pub(crate) async fn deserted(client: &leasehold::Leasehold, name: &str) {
-    until("nothing is left", async || {
-        let snapshot = client.inspect(name).await.unwrap();
-        snapshot.holders.is_empty() && snapshot.waiters.is_empty()
-    })
-    .await;
+pub(crate) async fn wait_until_free(client: &leasehold::Leasehold, name: &str) {
+    until("nothing is left", async || is_free(client, name).await).await;
 }

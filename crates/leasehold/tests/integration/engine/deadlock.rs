@@ -13,24 +13,24 @@ fn client() -> (Arc<Log>, Leasehold) {
 }
 
 /// Long enough, on a slow machine, for an event that is emitted after one second.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-async fn in_time<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, Box::pin(what)).await.unwrap_or_else(|_| panic!("it hangs"))
+async fn with_timeout<T>(what: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TIMEOUT, Box::pin(what)).await.unwrap_or_else(|_| panic!("it hangs"))
 }
 
-fn is_you<T: std::fmt::Debug>(answer: Result<T>) -> bool {
-    matches!(answer, Err(Error::Busy(busy)) if busy.holder.as_ref().is_some_and(|holder| holder.is_you))
+fn is_you<T: std::fmt::Debug>(result: Result<T>) -> bool {
+    matches!(result, Err(Error::Busy(busy)) if busy.holder.as_ref().is_some_and(|holder| holder.is_you))
 }
 
 #[tokio::test]
-async fn an_acquire_inside_a_run_of_the_same_name_says_that_it_is_you() {
+async fn nested_acquire_of_the_same_lock_is_busy() {
     let (_, client) = client();
     let lock = client.lock("x");
-    in_time(lock.run(async |_| {
-        let nested = tokio::time::timeout(PATIENCE / 2, lock.acquire()).await;
+    with_timeout(lock.run(async |_| {
+        let nested = tokio::time::timeout(TIMEOUT / 2, lock.acquire()).await;
         assert!(is_you(nested.expect("a nested acquire must not wait for its own run")), "without end");
-        assert!(is_you(lock.acquire_within(PATIENCE).await), "and with");
+        assert!(is_you(lock.acquire_within(TIMEOUT).await), "and with");
         assert!(is_you(lock.attempt().await));
         assert!(lock.try_acquire().await.unwrap().is_none());
         assert!(is_you(lock.run(async |_| ()).await), "a run in it, too");
@@ -49,24 +49,24 @@ async fn an_acquire_inside_a_run_of_the_same_name_says_that_it_is_you() {
 }
 
 #[tokio::test]
-async fn what_is_done_once_and_a_term_are_runs_too() {
+async fn nested_acquire_inside_once_or_lead_is_busy() {
     let (_, client) = client();
     let once = client.once("x");
-    let done = in_time(once.run(async |_| Ok::<_, Error>(is_you(client.lock("x").acquire().await)))).await;
+    let done = with_timeout(once.run(async |_| Ok::<_, Error>(is_you(client.lock("x").acquire().await)))).await;
     assert!(matches!(done.unwrap(), leasehold::OnceOutcome::Ran(Ok(true))));
     let election = client.election("y");
     let led = election.lead(async |_| std::ops::ControlFlow::Break(is_you(client.lock("y").acquire().await)));
-    assert!(in_time(led).await.unwrap());
+    assert!(with_timeout(led).await.unwrap());
 }
 
 #[tokio::test]
-async fn another_name_another_client_and_another_task_are_not_inside_a_run() {
+async fn other_locks_clients_and_tasks_are_not_nested() {
     let (_, client) = client();
-    let (_, stranger) = self::client();
+    let (_, other_client) = self::client();
     let lock = client.lock("x");
-    let other = in_time(lock.run(async |_| {
+    let other = with_timeout(lock.run(async |_| {
         client.lock("y").acquire().await.unwrap().release().await.unwrap();
-        stranger.lock("x").acquire().await.unwrap().release().await.unwrap();
+        other_client.lock("x").acquire().await.unwrap().release().await.unwrap();
         // A task spawned inside the run is not part of it, so it waits and acquires the lock.
         let lock = lock.clone();
         vec![tokio::spawn(async move { lock.acquire().await.map(|lease| lease.token()) })]
@@ -74,12 +74,12 @@ async fn another_name_another_client_and_another_task_are_not_inside_a_run() {
     .await
     .unwrap();
     for other in other {
-        in_time(other).await.unwrap().expect("its turn came");
+        with_timeout(other).await.unwrap().expect("its turn came");
     }
 }
 
 #[tokio::test]
-async fn tasks_that_a_run_only_drives_wait_as_ever() {
+async fn tasks_polled_inside_a_run_are_not_nested() {
     // The work drives an executor whose task is unrelated to the run.
     let (_, client) = client();
     let executor = Arc::new(smol::Executor::new());
@@ -92,15 +92,15 @@ async fn tasks_that_a_run_only_drives_wait_as_ever() {
     let in_run = lock.run(async |_| {
         drives.run(smol::Timer::after(ms(50))).await;
     });
-    in_time(in_run).await.unwrap();
-    in_time(executor.run(waits)).await.expect("it was not told busy");
+    with_timeout(in_run).await.unwrap();
+    with_timeout(executor.run(waits)).await.expect("it was not told busy");
 }
 
 #[tokio::test]
-async fn a_run_of_which_the_lease_is_gone_keeps_nobody_out() {
+async fn nested_acquire_after_a_break_is_not_busy() {
     let (_, client) = client();
     let lock = client.lock("x");
-    let got = in_time(lock.run(async |lease| {
+    let got = with_timeout(lock.run(async |lease| {
         client.break_lease("x", lease.token()).await.unwrap();
         lock.attempt().await.map(|lease| lease.token())
     }))
@@ -110,35 +110,35 @@ async fn a_run_of_which_the_lease_is_gone_keeps_nobody_out() {
 }
 
 #[tokio::test]
-async fn a_task_that_waits_for_its_own_lease_is_told_of_and_goes_on_waiting() {
+async fn waiting_for_own_lease_is_reported_once() {
     let (log, client) = client();
     let lock = client.lock("x").ttl(TTL);
-    let told = |event: &Event| matches!(event, Event::WaitsForItself { name, .. } if name.as_str() == "x");
+    let reported = |event: &Event| matches!(event, Event::WaitsForItself { name, .. } if name.as_str() == "x");
     let lease = lock.acquire().await.unwrap();
     let mut waits = std::pin::pin!(lock.acquire());
     tokio::select! {
         _ = &mut waits => panic!("it is held"),
-        () = until("it is told", async || log.count(told) > 0) => {}
+        () = until("it is told", async || log.count(reported) > 0) => {}
     }
     tokio::select! {
         _ = &mut waits => panic!("a wait is never ended by a suspicion"),
         () = tokio::time::sleep(ms(2500)) => {}
     }
-    assert_eq!(log.count(told), 1, "told once");
+    assert_eq!(log.count(reported), 1, "told once");
     lease.release().await.unwrap();
-    in_time(waits).await.unwrap().release().await.unwrap();
+    with_timeout(waits).await.unwrap().release().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_wait_inside_a_run_with_a_waker_of_its_own_is_told_of() {
+async fn nested_wait_with_its_own_waker_is_reported() {
     let (log, client) = client();
     let lock = client.lock("x");
-    let told = |event: &Event| matches!(event, Event::WaitsForItself { .. });
-    in_time(lock.run(async |_| {
+    let reported = |event: &Event| matches!(event, Event::WaitsForItself { .. });
+    with_timeout(lock.run(async |_| {
         let mut waits = futures_unordered(vec![lock.clone()]);
         tokio::select! {
             _ = &mut waits => panic!("it is held"),
-            () = until("it is told", async || log.count(told) > 0) => {}
+            () = until("it is told", async || log.count(reported) > 0) => {}
         }
     }))
     .await
@@ -154,13 +154,13 @@ fn futures_unordered(locks: Vec<Lock>) -> std::pin::Pin<Box<dyn Future<Output = 
 }
 
 #[tokio::test]
-async fn what_is_only_unusual_never_fails() {
+async fn unusual_but_valid_usage_succeeds() {
     let (log, client) = client();
     let lock = client.lock("x").ttl(TTL);
     // Each lease is acquired here and released by another task, the first of them long after one TTL.
     let mut tasks = Vec::new();
     for round in 0..2 {
-        let lease = in_time(lock.acquire()).await.unwrap();
+        let lease = with_timeout(lock.acquire()).await.unwrap();
         tasks.push(tokio::spawn(async move {
             tokio::time::sleep(TTL * 2 * (1 - round)).await;
             lease.release().await
@@ -175,22 +175,22 @@ async fn what_is_only_unusual_never_fails() {
         tokio::time::sleep(work).await;
         lease.release().await
     };
-    let (one, other) = in_time(async { tokio::join!(turn(TTL * 2), turn(ms(1))) }).await;
+    let (one, other) = with_timeout(async { tokio::join!(turn(TTL * 2), turn(ms(1))) }).await;
     one.and(other).unwrap();
     assert_eq!(log.count(|event| matches!(event, Event::Deadlock { .. })), 0);
 }
 
-fn circles(log: &Log) -> Vec<Vec<Stuck>> {
+fn cycles(log: &Log) -> Vec<Vec<Stuck>> {
     let events = log.events();
-    let circle = |event: &Event| match event {
-        Event::Deadlock { circle } => Some(circle.clone()),
+    let cycle = |event: &Event| match event {
+        Event::Deadlock { circle: cycle } => Some(cycle.clone()),
         _ => None,
     };
-    events.iter().filter_map(circle).collect()
+    events.iter().filter_map(cycle).collect()
 }
 
 #[tokio::test]
-async fn scopes_that_wait_for_each_other_are_reported_once() {
+async fn deadlock_between_scopes_is_reported_once() {
     for number in [2, 3] {
         let (log, client) = client();
         let scopes: Vec<_> = (0..number).map(|n| client.scope(format!("s{n}"))).collect();
@@ -206,31 +206,31 @@ async fn scopes_that_wait_for_each_other_are_reported_once() {
                 tokio::spawn(async move { lock.acquire().await.map(drop) })
             })
             .collect();
-        until("the deadlock is reported", async || !circles(&log).is_empty()).await;
+        until("the deadlock is reported", async || !cycles(&log).is_empty()).await;
         tokio::time::sleep(ms(2500)).await;
-        let circles = circles(&log);
-        assert_eq!(circles.len(), 1, "once: {circles:?}");
-        let mut circle = circles[0].clone();
-        assert_eq!(circle.len(), number);
-        for (n, stuck) in circle.iter().enumerate() {
+        let cycles = cycles(&log);
+        assert_eq!(cycles.len(), 1, "once: {cycles:?}");
+        let mut cycle = cycles[0].clone();
+        assert_eq!(cycle.len(), number);
+        for (n, stuck) in cycle.iter().enumerate() {
             assert_eq!(
                 stuck.waits_for,
-                circle[(n + 1) % number].holds,
-                "each waits for the next: {circle:?}"
+                cycle[(n + 1) % number].holds,
+                "each waits for the next: {cycle:?}"
             );
         }
-        circle.sort_by(|a, b| a.who.cmp(&b.who));
-        assert_eq!(circle[0].to_string(), "scope s0 holds l0 and waits for l1");
+        cycle.sort_by(|a, b| a.who.cmp(&b.who));
+        assert_eq!(cycle[0].to_string(), "scope s0 holds l0 and waits for l1");
         // Releasing one lock breaks the cycle.
         drop(held);
         for task in tasks {
-            in_time(task).await.unwrap().unwrap();
+            with_timeout(task).await.unwrap().unwrap();
         }
     }
 }
 
 #[tokio::test]
-async fn runs_inside_runs_in_opposite_orders_are_reported() {
+async fn deadlock_between_nested_runs_is_reported() {
     let (log, client) = client();
     let (x, y) = (client.lock("x"), client.lock("y"));
     let nested = async |outer: Lock, inner: Lock, met: Arc<tokio::sync::Barrier>| {
@@ -245,16 +245,16 @@ async fn runs_inside_runs_in_opposite_orders_are_reported() {
     let met = Arc::new(tokio::sync::Barrier::new(2));
     let one = tokio::spawn(nested(x.clone(), y.clone(), met.clone()));
     let other = tokio::spawn(nested(y, x, met));
-    until("it is reported", async || !circles(&log).is_empty()).await;
-    let circle = circles(&log).remove(0);
-    assert!(circle.iter().any(|stuck| stuck.to_string() == "run of x holds x and waits for y"), "{circle:?}");
+    until("it is reported", async || !cycles(&log).is_empty()).await;
+    let cycle = cycles(&log).remove(0);
+    assert!(cycle.iter().any(|stuck| stuck.to_string() == "run of x holds x and waits for y"), "{cycle:?}");
     // Waits with a timeout end on their own.
-    let answers = [in_time(one).await.unwrap(), in_time(other).await.unwrap()];
-    assert!(answers.iter().any(|answer| matches!(answer, Err(Error::TimedOut { .. }))), "{answers:?}");
+    let results = [with_timeout(one).await.unwrap(), with_timeout(other).await.unwrap()];
+    assert!(results.iter().any(|result| matches!(result, Err(Error::TimedOut { .. }))), "{results:?}");
 }
 
 #[tokio::test]
-async fn a_chain_that_ends_is_no_circle() {
+async fn wait_chain_without_a_cycle_is_not_reported() {
     let (log, client) = client();
     let (one, two) = (client.scope("one"), client.scope("two"));
     let x = one.lock("x").acquire().await.unwrap();
@@ -262,7 +262,7 @@ async fn a_chain_that_ends_is_no_circle() {
     let lock = two.lock("x");
     let waits = tokio::spawn(async move { lock.acquire().await.map(drop) });
     tokio::time::sleep(ms(2200)).await;
-    assert!(circles(&log).is_empty());
+    assert!(cycles(&log).is_empty());
     drop((x, y));
-    in_time(waits).await.unwrap().unwrap();
+    with_timeout(waits).await.unwrap().unwrap();
 }

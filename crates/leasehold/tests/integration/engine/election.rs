@@ -5,30 +5,28 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::engine::common::{Mood, Moody, TTL, deserted, ms, polled, until};
+use crate::engine::common::{ALWAYS, Fault, FaultyStore, TTL, wait_until_free, ms, poll_and_drop, until};
 use leasehold::{Clock, Error, Leasehold, MemoryStore, Op, Token};
 
-/// More calls than any test makes.
-const ALWAYS: u32 = u32::MAX;
 
 fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
 /// Creates a client with a frozen clock and a fault-injecting store.
-fn frozen() -> (Clock, Arc<Moody>, Leasehold) {
+fn frozen() -> (Clock, Arc<FaultyStore>, Leasehold) {
     let clock = Clock::frozen();
-    let store = Arc::new(Moody::over(MemoryStore::with_clock(clock.clone())));
+    let store = Arc::new(FaultyStore::over(MemoryStore::with_clock(clock.clone())));
     let client = Leasehold::builder().clock(clock.clone()).store(store.clone());
     (clock, store, client)
 }
 
 #[tokio::test]
-async fn a_term_is_over_before_its_lease_is() {
+async fn term_ends_before_its_lease() {
     let (clock, store, client) = frozen();
     let election = client.election("x").ttl(secs(100)).grace(secs(20));
     let term = election.campaign().await.unwrap();
-    store.be(Op::Renew, Mood::Refuse, ALWAYS);
+    store.inject(Op::Renew, Fault::Refuse, ALWAYS);
     // The lease lasts 100 s in the store and 1.002 s less in the client. The term is another 1.002 s shorter.
     clock.advance(ms(78_000));
     until("renewals fail", async || store.asked(Op::Renew) > 0).await;
@@ -45,15 +43,15 @@ async fn a_term_is_over_before_its_lease_is() {
 }
 
 #[tokio::test]
-async fn a_term_that_was_told_to_wind_down_never_recovers() {
+async fn cancelled_term_never_recovers() {
     let (clock, store, client) = frozen();
     let term = client.election("x").ttl(secs(100)).grace(secs(20)).campaign().await.unwrap();
-    store.be(Op::Renew, Mood::Refuse, ALWAYS);
+    store.inject(Op::Renew, Fault::Refuse, ALWAYS);
     clock.advance(ms(78_000));
     until("renewals fail", async || store.asked(Op::Renew) > 0).await;
     clock.advance(ms(1_200));
     until("it is told to wind down", async || term.cancelled().is_cancelled()).await;
-    store.be(Op::Renew, Mood::Fine, 0);
+    store.inject(Op::Renew, Fault::None, 0);
     clock.advance(ms(10_000));
     until("its lease is renewed", async || client.inspect("x").await.unwrap().holders[0].left > secs(90))
         .await;
@@ -64,7 +62,7 @@ async fn a_term_that_was_told_to_wind_down_never_recovers() {
 }
 
 #[tokio::test]
-async fn who_asks_after_the_end_ends_it_whatever_is_answered_later() {
+async fn check_after_the_deadline_ends_the_term() {
     let (clock, _, client) = frozen();
     let term = client.election("x").ttl(secs(100)).campaign().await.unwrap();
     clock.advance(ms(98_500));
@@ -75,12 +73,12 @@ async fn who_asks_after_the_end_ends_it_whatever_is_answered_later() {
 
 /// All leaders run on the test's one thread, so the order of their steps is exact however slow the machine is.
 #[tokio::test]
-async fn terms_follow_one_another_however_they_end() {
+async fn terms_never_overlap() {
     let shared = MemoryStore::new();
     let (steps, lost) = (Arc::new(Mutex::new(Vec::<Token>::new())), Arc::new(AtomicU32::new(0)));
     let leaders: Vec<_> = (0..4)
         .map(|number| {
-            let store = Arc::new(Moody::over(shared.clone()));
+            let store = Arc::new(FaultyStore::over(shared.clone()));
             let client = Leasehold::builder().store(store.clone());
             let (steps, lost) = (steps.clone(), lost.clone());
             tokio::spawn(async move {
@@ -88,7 +86,7 @@ async fn terms_follow_one_another_however_they_end() {
                 loop {
                     let leads = election.lead(async |term| {
                         if number < 2 {
-                            store.be(Op::Renew, Mood::Refuse, 100);
+                            store.inject(Op::Renew, Fault::Refuse, 100);
                         }
                         lost.fetch_add(u32::from(number == 0), Ordering::SeqCst);
                         for step in 0.. {
@@ -103,12 +101,12 @@ async fn terms_follow_one_another_however_they_end() {
                             }
                             tokio::time::sleep(ms(2)).await;
                         }
-                        store.be(Op::Renew, Mood::Fine, 0);
+                        store.inject(Op::Renew, Fault::None, 0);
                         ControlFlow::<()>::Continue(())
                     });
                     // One leader's future is dropped periodically.
-                    let patience = if number == 2 { ms(50) } else { secs(3600) };
-                    assert!(tokio::time::timeout(patience, leads).await.is_err(), "it leads for ever");
+                    let timeout = if number == 2 { ms(50) } else { secs(3600) };
+                    assert!(tokio::time::timeout(timeout, leads).await.is_err(), "it leads for ever");
                 }
             })
         })
@@ -132,7 +130,7 @@ async fn terms_follow_one_another_however_they_end() {
 }
 
 #[tokio::test]
-async fn it_leads_again_after_each_term_until_it_says_stop() {
+async fn lead_repeats_until_break() {
     let client = Leasehold::memory();
     let tokens = std::cell::RefCell::new(Vec::new());
     let stopped = client
@@ -163,7 +161,7 @@ async fn it_leads_again_after_each_term_until_it_says_stop() {
 }
 
 #[tokio::test]
-async fn whoever_resigns_goes_to_the_end_of_the_line() {
+async fn resigned_leader_queues_behind_others() {
     let store = Arc::new(MemoryStore::new());
     let (one, two) = (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store));
     let (first, second) = (one.election("x"), two.election("x"));
@@ -179,10 +177,10 @@ async fn whoever_resigns_goes_to_the_end_of_the_line() {
 }
 
 #[tokio::test]
-async fn a_broken_lease_ends_the_work_and_a_store_that_fails_is_asked_again() {
-    let store = Arc::new(Moody::new());
+async fn lead_survives_store_errors_and_broken_leases() {
+    let store = Arc::new(FaultyStore::new());
     let client = Leasehold::builder().timeout(TTL / 3).store(store.clone());
-    store.be(Op::Claim, Mood::Refuse, 8);
+    store.inject(Op::Claim, Fault::Refuse, 8);
     let terms = Arc::new(AtomicU32::new(0));
     let leads = tokio::spawn({
         let (election, terms) = (client.election("x").ttl(TTL), terms.clone());
@@ -197,21 +195,21 @@ async fn a_broken_lease_ends_the_work_and_a_store_that_fails_is_asked_again() {
     });
     for wanted in 1..=2 {
         until("it leads", async || terms.load(Ordering::SeqCst) == wanted).await;
-        store.be(Op::Claim, Mood::Fine, 0);
+        store.inject(Op::Claim, Fault::None, 0);
         let token = client.inspect("x").await.unwrap().holders[0].token.unwrap();
         client.break_lease("x", token).await.unwrap();
     }
     until("it leads again", async || terms.load(Ordering::SeqCst) == 3).await;
     leads.abort();
     assert!(leads.await.unwrap_err().is_cancelled());
-    deserted(&client, "x").await;
+    wait_until_free(&client, "x").await;
     // A permanent error is not retried.
     let never = client.election("").lead(async |_| ()).await;
     assert!(matches!(never, Err(Error::Name(_))));
 }
 
 #[tokio::test]
-async fn a_dropped_future_leaves_nothing_behind_however_often_it_was_polled() {
+async fn cancellation_leaves_nothing() {
     let store = Arc::new(MemoryStore::new());
     let (client, other) = (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store));
     for polls in 0..8 {
@@ -219,19 +217,19 @@ async fn a_dropped_future_leaves_nothing_behind_however_often_it_was_polled() {
             let name = format!("x:{polls}:{held}");
             let blocker = if held { Some(other.lock(&name).acquire().await.unwrap()) } else { None };
             let election = client.election(&name);
-            polled(polls, election.campaign()).await;
-            polled(polls, election.lead(async |_| std::future::pending::<()>().await)).await;
-            polled(polls, election.lead(async |_| ())).await;
+            poll_and_drop(polls, election.campaign()).await;
+            poll_and_drop(polls, election.lead(async |_| std::future::pending::<()>().await)).await;
+            poll_and_drop(polls, election.lead(async |_| ())).await;
             if let Some(blocker) = blocker {
                 blocker.release().await.unwrap();
             }
-            deserted(&other, &name).await;
+            wait_until_free(&other, &name).await;
         }
     }
 }
 
 #[tokio::test]
-async fn followers_hear_of_each_change_within_a_second() {
+async fn followers_see_each_change_promptly() {
     let folder = tempfile::tempdir().unwrap();
     let url = format!("sqlite:{}", folder.path().join("locks.db").display());
     let memory = Arc::new(MemoryStore::new());
@@ -263,9 +261,9 @@ async fn followers_hear_of_each_change_within_a_second() {
 }
 
 #[tokio::test]
-async fn a_follower_looks_once_for_a_change_and_never_when_nothing_changes() {
+async fn follower_inspects_only_on_change() {
     let shared = MemoryStore::new();
-    let store = Arc::new(Moody::over(shared.clone()));
+    let store = Arc::new(FaultyStore::over(shared.clone()));
     let (leads, follows) =
         (Leasehold::builder().store(Arc::new(shared)), Leasehold::builder().store(store.clone()));
     let mut leader = follows.election("x").watch();
@@ -289,19 +287,19 @@ async fn a_follower_looks_once_for_a_change_and_never_when_nothing_changes() {
 }
 
 #[tokio::test]
-async fn a_follower_hears_that_it_is_not_known_who_leads_and_then_that_it_is() {
-    let store = Arc::new(Moody::new());
+async fn follower_reports_store_errors_and_recovers() {
+    let store = Arc::new(FaultyStore::new());
     let client = Leasehold::builder().timeout(TTL / 2).store(store.clone());
     let term = client.election("x").campaign().await.unwrap();
     let mut leader = client.election("x").watch();
     leader.changed().await.unwrap().expect("somebody leads");
-    store.be(Op::Inspect, Mood::Refuse, ALWAYS);
-    store.be(Op::Wait, Mood::Refuse, ALWAYS);
+    store.inject(Op::Inspect, Fault::Refuse, ALWAYS);
+    store.inject(Op::Wait, Fault::Refuse, ALWAYS);
     // The pending wait reports the end of the term. All later requests fail.
     term.resign().await.unwrap();
     let unknown = tokio::time::timeout(TTL * 20, leader.changed()).await.expect("it is told");
     assert!(matches!(unknown, Err(Error::Store(_))), "{unknown:?}");
-    store.be(Op::Inspect, Mood::Fine, 0);
+    store.inject(Op::Inspect, Fault::None, 0);
     let known = tokio::time::timeout(TTL * 20, leader.changed()).await.expect("it is told");
     assert!(known.unwrap().is_none());
     assert!(matches!(client.election("").watch().changed().await, Err(Error::Name(_))));
@@ -310,7 +308,7 @@ async fn a_follower_hears_that_it_is_not_known_who_leads_and_then_that_it_is() {
 }
 
 #[test]
-fn futures_and_handles_may_cross_threads() {
+fn futures_and_handles_are_send() {
     fn check<T: Send + Sync>(_: &T) {}
     fn send<T: Send>(_: &T) {}
     let client = Leasehold::memory();

@@ -66,8 +66,8 @@ fn exit_does_not_wait_out_a_silent_store() {
 
 #[test]
 #[expect(unsafe_code, reason = "std has no fork")]
-fn a_forked_child_hears_of_the_loss_at_once() {
-    let output = in_child("engine::exit::a_forked_child_hears_of_the_loss_at_once", async || {
+fn forked_child_sees_its_leases_as_lost() {
+    let output = in_child("engine::exit::forked_child_sees_its_leases_as_lost", async || {
         let client = Leasehold::memory();
         let lease = client.lock("lease").acquire().await.unwrap();
         let set = client.lock_all(["a", "b"]).acquire().await.unwrap();

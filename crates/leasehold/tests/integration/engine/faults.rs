@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::common::{Log, Mood, Moody, TTL, deserted, ms, until};
+use crate::engine::common::{Log, Fault, FaultyStore, TTL, wait_until_free, ms, until};
 use leasehold::sim::{Mishap, Sim, Wire};
 use leasehold::{Clock, Error, Event, LeaseState, Leasehold, LostReason, MemoryStore, Op};
 use leasehold_core::{ReleaseMode, SuspectedLoss};
@@ -15,7 +15,7 @@ fn client() -> (Arc<Wire>, Arc<Log>, Leasehold) {
 }
 
 #[tokio::test]
-async fn a_lost_answer_is_cured_by_asking_again_with_the_same_id() {
+async fn lost_reply_is_retried_with_the_same_id() {
     let (store, _, client) = client();
     store.next(Op::Claim, Mishap::ReplyLost, 3);
     let lease = client.lock("x").acquire_within(TTL * 20).await.expect("the retry must find its own claim");
@@ -28,7 +28,7 @@ async fn a_lost_answer_is_cured_by_asking_again_with_the_same_id() {
 }
 
 #[tokio::test]
-async fn a_store_that_fails_for_longer_than_the_timeout_is_an_error_and_nothing_is_left() {
+async fn persistent_failure_is_an_error_and_leaves_nothing() {
     let (store, _, client) = client();
     for mishap in [Mishap::Refused, Mishap::ReplyLost, Mishap::Silent] {
         store.always(Op::Claim, mishap);
@@ -46,7 +46,7 @@ async fn a_store_that_fails_for_longer_than_the_timeout_is_an_error_and_nothing_
 }
 
 #[tokio::test]
-async fn a_wait_that_ends_while_the_store_is_silent_says_that_and_not_busy() {
+async fn timeout_during_an_outage_is_a_store_error() {
     let (store, _, client) = client();
     store.always(Op::Claim, Mishap::Refused);
     let error = client.lock("x").acquire_within(TTL / 3).await.unwrap_err();
@@ -54,7 +54,7 @@ async fn a_wait_that_ends_while_the_store_is_silent_says_that_and_not_busy() {
 }
 
 #[tokio::test]
-async fn a_wait_is_a_hard_bound_also_when_the_store_hangs() {
+async fn timeout_holds_when_the_store_hangs() {
     let (store, _, client) = client();
     let _held = client.lock("x").acquire().await.unwrap();
     store.always(Op::Inspect, Mishap::Silent);
@@ -66,7 +66,7 @@ async fn a_wait_is_a_hard_bound_also_when_the_store_hangs() {
 }
 
 #[tokio::test]
-async fn who_only_looks_is_answered_once_the_store_answers_again() {
+async fn reads_are_retried() {
     let (store, _, client) = client();
     let lease = client.lock("x").acquire().await.unwrap();
     store.next(Op::Inspect, Mishap::Refused, 3);
@@ -86,7 +86,7 @@ async fn who_only_looks_is_answered_once_the_store_answers_again() {
 }
 
 #[tokio::test]
-async fn renewals_that_fail_for_a_while_cost_nothing() {
+async fn transient_renewal_failures_keep_the_lease() {
     let (store, log, client) = client();
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     for mishap in [Mishap::Refused, Mishap::ReplyLost, Mishap::Silent] {
@@ -109,7 +109,7 @@ async fn renewals_that_fail_for_a_while_cost_nothing() {
 
 /// A lease granted from the queue lasts only a second or two until its first renewal, whatever its TTL.
 #[tokio::test]
-async fn a_lease_from_the_line_outlives_a_renewal_that_is_not_answered() {
+async fn short_grant_survives_an_unanswered_renewal() {
     let (store, log) = (Arc::new(Wire::around(Arc::new(MemoryStore::new()))), Arc::new(Log::default()));
     let builder = Leasehold::builder().timeout(Duration::from_secs(20)).observer(log.clone());
     let client = builder.store(store.clone());
@@ -130,7 +130,7 @@ async fn a_lease_from_the_line_outlives_a_renewal_that_is_not_answered() {
 }
 
 #[tokio::test]
-async fn renewals_that_fail_for_good_endanger_the_lease_and_then_lose_it_before_its_end() {
+async fn persistent_renewal_failures_endanger_then_lose() {
     let (store, log, client) = client();
     let clock = Clock::system();
     let asked = clock.now();
@@ -152,7 +152,7 @@ async fn renewals_that_fail_for_good_endanger_the_lease_and_then_lose_it_before_
 }
 
 #[tokio::test]
-async fn a_store_that_was_replaced_endangers_what_is_held_until_it_has_been_asked() {
+async fn replaced_store_endangers_leases_until_renewed() {
     let (store, log, client) = client();
     // Its renewal is not due for ten minutes.
     let ttl = Duration::from_secs(1800);
@@ -181,7 +181,7 @@ async fn a_store_that_was_replaced_endangers_what_is_held_until_it_has_been_aske
 }
 
 #[tokio::test]
-async fn an_answer_from_before_a_doubt_does_not_settle_it() {
+async fn earlier_renewal_does_not_clear_a_suspected_loss() {
     let (store, _, client) = client();
     let ttl = Duration::from_secs(1800);
     let gone = client.lock("gone").ttl(ttl).acquire().await.unwrap();
@@ -203,7 +203,7 @@ async fn an_answer_from_before_a_doubt_does_not_settle_it() {
 }
 
 #[tokio::test]
-async fn doubts_about_a_store_that_answers_nothing_make_nobody_ask_faster() {
+async fn suspected_losses_do_not_bypass_backoff() {
     let (store, log, client) = client();
     let lease = client.lock("x").ttl(Duration::from_secs(1800)).acquire().await.unwrap();
     store.always(Op::Renew, Mishap::Refused);
@@ -221,7 +221,7 @@ async fn doubts_about_a_store_that_answers_nothing_make_nobody_ask_faster() {
 }
 
 #[tokio::test]
-async fn an_answer_that_comes_after_the_end_brings_nothing_back() {
+async fn late_renewal_does_not_revive_a_lease() {
     let (store, _, _) = client();
     let (clock, log) = (Clock::system(), Arc::new(Log::default()));
     let client = Leasehold::builder().clock(clock.clone()).observer(log.clone()).store(store.clone());
@@ -263,7 +263,7 @@ async fn validity_counts_from_before_the_request_was_sent() {
 }
 
 #[tokio::test]
-async fn a_try_whose_answer_came_too_late_is_not_in_its_own_way() {
+async fn late_grant_does_not_block_its_own_try() {
     let (sim, ttl) = (Sim::new(), Duration::from_secs(2));
     let client = sim.client();
     // The grant arrives after it has expired for the client, but before it expires in the store.
@@ -280,21 +280,21 @@ fn lease_end(ttl: Duration) -> Duration {
 }
 
 #[tokio::test]
-async fn a_repeated_grant_holds_no_longer_than_the_first() {
+async fn repeated_grant_is_not_extended() {
     let (store, _, client) = client();
     store.next(Op::Claim, Mishap::ReplyLost, 4);
     let clock = Clock::system();
     let asked = clock.now();
     let lease = client.lock("x").ttl(Duration::from_secs(2)).acquire().await.unwrap();
-    let promised = lease.remaining() + clock.now().since(asked);
+    let validity = lease.remaining() + clock.now().since(asked);
     let snapshot = store.store().inspect(lease.name()).await.unwrap();
     assert!(lease.remaining() < snapshot.holders[0].left, "it ends before the store lets others in");
-    assert!(promised <= Duration::from_secs(2), "counted from the first time it was asked");
+    assert!(validity <= Duration::from_secs(2), "counted from the first time it was asked");
     drop(lease);
 }
 
 #[tokio::test]
-async fn a_lease_that_the_store_no_longer_knows_is_lost_at_the_next_renewal() {
+async fn forgotten_lease_is_lost_at_the_next_renewal() {
     let (store, _, client) = client();
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     let id = store.store().inspect(lease.name()).await.unwrap().holders[0].id;
@@ -304,7 +304,7 @@ async fn a_lease_that_the_store_no_longer_knows_is_lost_at_the_next_renewal() {
 }
 
 #[tokio::test]
-async fn a_release_of_what_somebody_else_ended_says_so() {
+async fn releasing_a_broken_lease_reports_the_loss() {
     let (store, _, client) = client();
     let lease = client.lock("x").ttl(Duration::from_secs(60)).acquire().await.unwrap();
     let id = store.store().inspect(lease.name()).await.unwrap().holders[0].id;
@@ -313,7 +313,7 @@ async fn a_release_of_what_somebody_else_ended_says_so() {
 }
 
 #[tokio::test]
-async fn a_release_that_is_not_answered_goes_on_in_the_background() {
+async fn failed_release_continues_in_the_background() {
     let (store, log, client) = client();
     let lease = client.lock("x").ttl(Duration::from_secs(60)).acquire().await.unwrap();
     store.always(Op::Release, Mishap::Refused);
@@ -326,21 +326,21 @@ async fn a_release_that_is_not_answered_goes_on_in_the_background() {
 /// Simulates a store that has lost its replicas and revokes each grant. A retry with the same ID then gets
 /// `Spent`, which is a successful response.
 #[tokio::test]
-async fn a_store_that_takes_each_grant_back_is_given_up_too() {
-    let store = Arc::new(Moody::new());
+async fn repeatedly_revoked_grants_time_out() {
+    let store = Arc::new(FaultyStore::new());
     let client = Leasehold::builder().timeout(TTL).store(store.clone());
-    store.be(Op::Claim, Mood::Undo, u32::MAX);
+    store.inject(Op::Claim, Fault::RevokeGrant, u32::MAX);
     let clock = Clock::system();
     let started = clock.now();
     let tried = tokio::time::timeout(TTL * 30, client.lock("x").acquire()).await;
     let error = tried.expect("it never gives up").unwrap_err();
     assert!(matches!(error, Error::Store(_)), "{error}");
     assert!(clock.now().since(started) >= TTL, "not before its time");
-    deserted(&client, "x").await;
+    wait_until_free(&client, "x").await;
 }
 
 #[tokio::test]
-async fn a_grant_that_nobody_takes_lapses() {
+async fn unclaimed_grant_expires() {
     let (store, _, client) = client();
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     // A fast engine may complete the acquire on the first poll. Retry in that case.

@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use crate::engine::common::{Log, Mood, Moody, TTL, ms, until};
+use crate::engine::common::{Log, Fault, FaultyStore, TTL, ms, until};
 use leasehold::sim::Sim;
 use leasehold::{
     Clock, Error, Event, LeaseState, LeaseTicket, Leasehold, LostReason, MemoryStore, Op, Outcome, Token,
 };
 
 #[tokio::test]
-async fn one_has_it_and_the_others_hear_who() {
+async fn busy_lock_reports_its_holder() {
     let client = Leasehold::memory();
     let lock = client.lock("report:daily").note("first");
     let lease = lock.acquire().await.unwrap();
@@ -32,7 +32,7 @@ async fn one_has_it_and_the_others_hear_who() {
 }
 
 #[tokio::test]
-async fn bad_names_notes_and_ttls_are_told_when_it_is_asked_for() {
+async fn invalid_names_notes_and_ttls_are_rejected() {
     let client = Leasehold::memory();
     assert!(matches!(client.lock("").acquire().await, Err(Error::Name(_))));
     assert!(matches!(client.lock("a").note("\n").acquire().await, Err(Error::Config(_))));
@@ -45,7 +45,7 @@ async fn bad_names_notes_and_ttls_are_told_when_it_is_asked_for() {
 }
 
 #[tokio::test]
-async fn tasks_of_one_process_hand_a_lease_on_each_with_a_higher_token() {
+async fn tokens_rise_with_each_local_handoff() {
     let log = Arc::new(Log::default());
     let client = Leasehold::builder().observer(log.clone()).memory();
     let inside = Arc::new(Mutex::new(Vec::<Token>::new()));
@@ -80,7 +80,7 @@ async fn tasks_of_one_process_hand_a_lease_on_each_with_a_higher_token() {
 }
 
 #[tokio::test]
-async fn hand_on_leaves_other_processes_their_turn() {
+async fn local_handoffs_do_not_starve_other_clients() {
     // Two clients of one store behave like two processes.
     let store = Arc::new(MemoryStore::new());
     let log = Arc::new(Log::default());
@@ -112,7 +112,7 @@ async fn hand_on_leaves_other_processes_their_turn() {
 }
 
 #[tokio::test]
-async fn a_dropped_future_leaves_nothing_behind_however_often_it_was_polled() {
+async fn cancellation_leaves_nothing() {
     let store = Arc::new(MemoryStore::new());
     let client = Leasehold::builder().store(store.clone());
     let other = Leasehold::builder().store(store);
@@ -146,7 +146,7 @@ async fn a_dropped_future_leaves_nothing_behind_however_often_it_was_polled() {
 }
 
 #[tokio::test]
-async fn a_dropped_lease_is_given_back() {
+async fn drop_releases_the_lease() {
     let client = Leasehold::memory();
     drop(client.lock("x").acquire().await.unwrap());
     let next = client.lock("x").acquire_within(TTL * 20).await.expect("a dropped lease must be released");
@@ -154,7 +154,7 @@ async fn a_dropped_lease_is_given_back() {
 }
 
 #[tokio::test]
-async fn a_panic_gives_the_lease_back() {
+async fn panic_releases_the_lease() {
     let client = Leasehold::memory();
     let lock = client.lock("x");
     let panicked = tokio::spawn(async move { lock.run(async |_| panic!("work fails")).await }).await;
@@ -163,7 +163,7 @@ async fn a_panic_gives_the_lease_back() {
 }
 
 #[test]
-fn a_program_that_blocks_its_only_thread_for_five_ttl_keeps_its_lease() {
+fn blocked_runtime_keeps_its_lease() {
     let store = Arc::new(MemoryStore::new());
     let client = Leasehold::builder().store(store.clone());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -179,7 +179,7 @@ fn a_program_that_blocks_its_only_thread_for_five_ttl_keeps_its_lease() {
 }
 
 #[test]
-fn it_works_on_smol_and_without_any_runtime() {
+fn works_without_tokio() {
     let client = Leasehold::memory();
     smol::block_on(async {
         let first = client.lock("x").acquire().await.unwrap();
@@ -196,7 +196,7 @@ fn it_works_on_smol_and_without_any_runtime() {
 }
 
 #[tokio::test]
-async fn a_jump_of_the_boot_clock_ends_the_lease_at_once() {
+async fn boot_clock_jump_expires_the_lease() {
     let clock = Clock::system();
     // The store has its own clock, which does not jump.
     let client = Leasehold::builder().clock(clock.clone()).store(Arc::new(MemoryStore::new()));
@@ -231,7 +231,7 @@ async fn work_is_stopped_when_the_lease_is_lost() {
 }
 
 #[tokio::test]
-async fn held_too_long_is_lost_even_if_it_could_be_renewed() {
+async fn max_hold_ends_the_lease() {
     let client = Leasehold::memory();
     let lease = client.lock("x").ttl(TTL).max_hold(TTL * 2).acquire().await.unwrap();
     let started = client.clock().now();
@@ -251,7 +251,7 @@ async fn ensure_renews_if_too_little_is_left() {
 }
 
 #[tokio::test]
-async fn a_closed_client_says_so() {
+async fn closed_client_rejects_acquires() {
     let client = Leasehold::memory();
     let clone = client.clone();
     let lease = client.lock("x").acquire().await.unwrap();
@@ -261,7 +261,7 @@ async fn a_closed_client_says_so() {
 }
 
 #[tokio::test]
-async fn a_lease_of_a_closed_client_is_endangered_at_once_and_lost_at_its_end() {
+async fn close_endangers_held_leases() {
     let client = Leasehold::memory();
     let lease = client.lock("x").ttl(TTL * 5).acquire().await.unwrap();
     let other = client.lock("y").ttl(TTL).acquire().await.unwrap();
@@ -280,7 +280,7 @@ async fn a_lease_of_a_closed_client_is_endangered_at_once_and_lost_at_its_end() 
 }
 
 #[tokio::test]
-async fn a_client_that_is_closed_while_it_waits_leaves_no_place_behind() {
+async fn close_while_waiting_leaves_no_queue_entry() {
     let store = Arc::new(MemoryStore::new());
     let holder = Leasehold::builder().store(store.clone());
     let _held = holder.lock("x").acquire().await.unwrap();
@@ -296,7 +296,7 @@ async fn a_client_that_is_closed_while_it_waits_leaves_no_place_behind() {
 }
 
 #[tokio::test]
-async fn a_lease_that_is_kept_can_be_found_and_gone_on_with_under_its_token() {
+async fn kept_lease_can_be_found_and_resumed() {
     let store = Arc::new(MemoryStore::new());
     let first = Leasehold::builder().store(store.clone());
     let second = Leasehold::builder().store(store);
@@ -316,13 +316,13 @@ async fn a_lease_that_is_kept_can_be_found_and_gone_on_with_under_its_token() {
 
 #[tokio::test]
 async fn resume_retries_a_failed_renewal() {
-    let store = Arc::new(Moody::new());
+    let store = Arc::new(FaultyStore::new());
     let client = Leasehold::builder().store(store.clone());
-    for mood in [Mood::Refuse, Mood::Lose] {
+    for fault in [Fault::Refuse, Fault::LoseReply] {
         let lease = client.lock("x").acquire().await.unwrap();
         let (token, ticket) = (lease.token(), lease.ticket().await.unwrap());
         lease.keep();
-        store.be(Op::Renew, mood, 2);
+        store.inject(Op::Renew, fault, 2);
         let resumed = client.resume(ticket).await.unwrap();
         assert_eq!(resumed.check().unwrap(), token);
         resumed.release().await.unwrap();
@@ -330,7 +330,7 @@ async fn resume_retries_a_failed_renewal() {
 }
 
 #[tokio::test]
-async fn only_the_lease_with_that_token_is_broken_and_its_holder_hears_of_it() {
+async fn break_lease_needs_the_current_token() {
     let client = Leasehold::memory();
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     let other = Token::new(lease.token().get() - 1).unwrap();
@@ -343,7 +343,7 @@ async fn only_the_lease_with_that_token_is_broken_and_its_holder_hears_of_it() {
 }
 
 #[tokio::test]
-async fn a_name_may_be_kept_shut_after_the_release() {
+async fn release_can_start_a_cooldown() {
     let client = Leasehold::memory();
     let lock = client.lock("x");
     lock.acquire().await.unwrap().release_closed(TTL, "cooling").await.unwrap();
@@ -365,16 +365,16 @@ async fn names_are_listed_within_their_namespace() {
 }
 
 #[tokio::test]
-async fn a_no_says_who_has_it_since_when_why_and_how_many_are_ahead() {
+async fn busy_reports_holder_age_note_and_position() {
     let sim = Sim::new();
     let (a, b, c) = (sim.client(), sim.host("b"), sim.host("c"));
     let lease = a.lock("import").note("import of June").acquire().await.unwrap();
     sim.advance(Duration::from_secs(72)).await;
     let mut waits = Vec::new();
     // The last waiter to arrive times out first.
-    for (client, most) in [(&b, 60), (&c, 50), (&c, 40)] {
+    for (client, max_wait) in [(&b, 60), (&c, 50), (&c, 40)] {
         let lock = client.lock("import").fair();
-        waits.push(tokio::spawn(async move { lock.acquire_within(Duration::from_secs(most)).await }));
+        waits.push(tokio::spawn(async move { lock.acquire_within(Duration::from_secs(max_wait)).await }));
         sim.advance(Duration::from_secs(1)).await;
     }
     sim.advance(Duration::from_secs(60)).await;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use crate::engine::common::{Mood, Moody, until};
+use crate::engine::common::{Fault, FaultyStore, until};
 use leasehold::{Clock, Error, Leasehold, MemoryStore, Op};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -54,7 +54,7 @@ async fn work_is_not_resumed_after_an_expiry_that_the_engine_has_not_noticed() {
             let jumped = jumped.clone();
             move || if jumped.load(Ordering::SeqCst) { HOUR * 2 } else { Duration::ZERO }
         });
-        let store = Arc::new(Moody::over(MemoryStore::with_clock(clock.clone())));
+        let store = Arc::new(FaultyStore::over(MemoryStore::with_clock(clock.clone())));
         let client = Leasehold::builder().clock(clock).store(store.clone());
         let work = || {
             std::future::poll_fn(|_| {
@@ -76,7 +76,7 @@ async fn work_is_not_resumed_after_an_expiry_that_the_engine_has_not_noticed() {
             started.load(Ordering::SeqCst)
         })
         .await;
-        store.be(Op::Claim, Mood::Hang, u32::MAX);
+        store.inject(Op::Claim, Fault::Hang, u32::MAX);
         jumped.store(true, Ordering::SeqCst);
         poll();
         assert!(!resumed.load(Ordering::SeqCst), "leads: {leads}");

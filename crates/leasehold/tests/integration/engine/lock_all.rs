@@ -3,26 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::common::{Apart, Mood, Moody, TTL, is_deserted, ms, unheard, until};
+use crate::engine::common::{ALWAYS, BatchSupport, Fault, FaultyStore, TTL, is_free, ms, drop_unpolled, until};
 use leasehold::{Clock, Error, LeaseState, Leasehold, LockName, LostReason, Op, Outcome};
 use leasehold_conformance::drop_after;
 use leasehold_core::{ReleaseMode, Store};
 
-/// More calls than any test makes.
-const ALWAYS: u32 = u32::MAX;
 /// More polls than any method here needs to complete or start waiting.
-const MOST_POLLS: usize = 10;
-const EACH_WAY: [Apart; 3] = [Apart::Together, Apart::NotThese, Apart::Never];
+const MAX_POLLS: usize = 10;
+const BATCH_SUPPORT: [BatchSupport; 3] = [BatchSupport::Full, BatchSupport::RejectsBatch, BatchSupport::Unsupported];
 
-fn two(apart: Apart) -> (Arc<Moody>, Leasehold, Leasehold) {
-    let store = Arc::new(Moody::claiming(apart));
+fn clients(batch_support: BatchSupport) -> (Arc<FaultyStore>, Leasehold, Leasehold) {
+    let store = Arc::new(FaultyStore::with_batch_support(batch_support));
     let client = Leasehold::builder().timeout(TTL).store(store.clone());
     (store.clone(), client, Leasehold::builder().store(store))
 }
 
-async fn all_deserted(client: &Leasehold, names: &[&str]) -> bool {
+async fn all_free(client: &Leasehold, names: &[&str]) -> bool {
     for name in names {
-        if !is_deserted(client, name).await {
+        if !is_free(client, name).await {
             return false;
         }
     }
@@ -30,9 +28,9 @@ async fn all_deserted(client: &Leasehold, names: &[&str]) -> bool {
 }
 
 #[tokio::test]
-async fn all_are_held_each_under_a_token_of_its_own() {
-    for apart in EACH_WAY {
-        let store = Arc::new(Moody::claiming(apart));
+async fn each_lock_has_its_own_token() {
+    for batch_support in BATCH_SUPPORT {
+        let store = Arc::new(FaultyStore::with_batch_support(batch_support));
         let client = Leasehold::builder().namespace("bank").store(store);
         let set = client.lock_all(["b", "a", "b"]).note("transfer").ttl(TTL).acquire().await.unwrap();
         let names: Vec<_> = set.tokens().map(|(name, _)| name.to_string()).collect();
@@ -52,12 +50,12 @@ async fn all_are_held_each_under_a_token_of_its_own() {
         tokio::time::sleep(TTL * 2).await;
         set.check().unwrap();
         set.release().await.unwrap();
-        assert!(all_deserted(&client, &["a", "b"]).await);
+        assert!(all_free(&client, &["a", "b"]).await);
     }
 }
 
 #[tokio::test]
-async fn one_to_sixty_four_names() {
+async fn accepts_1_to_64_names() {
     let client = Leasehold::memory();
     let names = |count: usize| (0..count).map(|number| format!("shelf:{number}")).collect::<Vec<_>>();
     for wrong in [0, 65, 1000] {
@@ -66,8 +64,8 @@ async fn one_to_sixty_four_names() {
     }
     assert!(matches!(client.lock_all(["a", ""]).acquire().await, Err(Error::Name(_))));
     assert!(matches!(client.lock_all(["a"]).note("\n").acquire().await, Err(Error::Config(_))));
-    for apart in EACH_WAY {
-        let (_, client, other) = two(apart);
+    for batch_support in BATCH_SUPPORT {
+        let (_, client, other) = clients(batch_support);
         let set = client.lock_all(names(64)).acquire().await.unwrap();
         assert_eq!(set.tokens().count(), 64);
         let last = other.lock("shelf:63");
@@ -78,16 +76,16 @@ async fn one_to_sixty_four_names() {
 }
 
 #[tokio::test]
-async fn a_no_says_which_is_in_the_way_and_leaves_nothing() {
-    for apart in EACH_WAY {
-        let (_, client, other) = two(apart);
+async fn busy_names_the_blocker_and_leaves_nothing() {
+    for batch_support in BATCH_SUPPORT {
+        let (_, client, other) = clients(batch_support);
         let all = client.lock_all(["c", "a", "b"]);
         let held = other.lock("b").acquire().await.unwrap();
         let Err(Error::Busy(busy)) = all.attempt().await else { panic!("one is held") };
         assert_eq!((busy.name.as_str(), &*busy.holder.unwrap().id), ("b", held.owner_id()));
-        assert!(all_deserted(&other, &["a", "c"]).await, "{apart:?}: nothing is left when it answers");
+        assert!(all_free(&other, &["a", "c"]).await, "{batch_support:?}: nothing is left when it answers");
         assert!(all.try_acquire().await.unwrap().is_none());
-        assert!(all_deserted(&other, &["a", "c"]).await);
+        assert!(all_free(&other, &["a", "c"]).await);
         assert!(
             matches!(all.try_run(async |_| ()).await, Ok(Outcome::Skipped(busy)) if busy.name.as_str() == "b")
         );
@@ -95,7 +93,7 @@ async fn a_no_says_which_is_in_the_way_and_leaves_nothing() {
             panic!("one is held")
         };
         assert_eq!((waited, busy.name.as_str()), (ms(30), "b"));
-        until("nothing is left", async || all_deserted(&other, &["a", "c"]).await).await;
+        until("nothing is left", async || all_free(&other, &["a", "c"]).await).await;
         held.release().await.unwrap();
         let three = all.run_within(TTL * 5, async |set| set.tokens().count()).await.unwrap();
         assert_eq!(three, 3);
@@ -104,8 +102,8 @@ async fn a_no_says_which_is_in_the_way_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_wait_is_one_for_all_of_them_not_one_for_each() {
-    let (_, client, other) = two(Apart::Together);
+async fn timeout_covers_all_locks() {
+    let (_, client, other) = clients(BatchSupport::Full);
     let names = ["a", "b", "c", "d", "e"];
     let mut held = Vec::new();
     for name in names {
@@ -125,15 +123,15 @@ async fn a_wait_is_one_for_all_of_them_not_one_for_each() {
         tokio::time::sleep(ms(150)).await;
         lease.release().await.unwrap();
     }
-    let answer = waits.await.unwrap();
-    assert!(matches!(answer, Err(Error::TimedOut { waited, .. }) if waited == ms(300)), "{answer:?}");
-    until("nothing is left", async || all_deserted(&other, &names).await).await;
+    let result = waits.await.unwrap();
+    assert!(matches!(result, Err(Error::TimedOut { waited, .. }) if waited == ms(300)), "{result:?}");
+    until("nothing is left", async || all_free(&other, &names).await).await;
 }
 
 #[tokio::test]
-async fn opposite_orders_never_wait_for_each_other() {
-    for apart in EACH_WAY {
-        let (_, client, other) = two(apart);
+async fn opposite_orders_do_not_deadlock() {
+    for batch_support in BATCH_SUPPORT {
+        let (_, client, other) = clients(batch_support);
         let tasks: Vec<_> = [["a", "b", "c"], ["c", "b", "a"], ["b", "c", "a"], ["c", "a", "b"]]
             .into_iter()
             .enumerate()
@@ -153,24 +151,24 @@ async fn opposite_orders_never_wait_for_each_other() {
         for task in tasks {
             task.await.unwrap();
         }
-        until("nothing is left", async || all_deserted(&other, &["a", "b", "c"]).await).await;
+        until("nothing is left", async || all_free(&other, &["a", "b", "c"]).await).await;
     }
 }
 
 #[tokio::test]
-async fn what_is_held_while_others_are_waited_for_stays_held() {
-    for apart in EACH_WAY {
-        let (_, client, other) = two(apart);
-        let in_the_way = other.lock("b").ttl(TTL).acquire().await.unwrap();
+async fn held_locks_are_renewed_while_waiting() {
+    for batch_support in BATCH_SUPPORT {
+        let (_, client, other) = clients(batch_support);
+        let blocker = other.lock("b").ttl(TTL).acquire().await.unwrap();
         let waits = tokio::spawn({
             let all = client.lock_all(["a", "b", "c"]).ttl(TTL);
             async move { all.acquire().await.unwrap() }
         });
         until("it waits", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
         let token = other.inspect("a").await.unwrap().holders[0].token;
-        assert!(is_deserted(&other, "c").await, "what comes after is left alone");
+        assert!(is_free(&other, "c").await, "what comes after is left alone");
         tokio::time::sleep(TTL * 3).await;
-        in_the_way.release().await.unwrap();
+        blocker.release().await.unwrap();
         let set = waits.await.unwrap();
         assert_eq!(set.token_of("a"), token);
         set.release().await.unwrap();
@@ -178,9 +176,9 @@ async fn what_is_held_while_others_are_waited_for_stays_held() {
 }
 
 #[tokio::test]
-async fn how_long_they_may_be_held_is_counted_from_when_all_are() {
-    let (_, client, other) = two(Apart::Together);
-    let in_the_way = other.lock("b").acquire().await.unwrap();
+async fn max_hold_starts_when_all_are_held() {
+    let (_, client, other) = clients(BatchSupport::Full);
+    let blocker = other.lock("b").acquire().await.unwrap();
     let waits = tokio::spawn({
         let all = client.lock_all(["a", "b"]).ttl(TTL * 100).max_hold(TTL);
         async move { all.acquire().await.unwrap() }
@@ -188,7 +186,7 @@ async fn how_long_they_may_be_held_is_counted_from_when_all_are() {
     until("it waits", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
     let token = other.inspect("a").await.unwrap().holders[0].token;
     tokio::time::sleep(TTL * 2).await;
-    in_the_way.release().await.unwrap();
+    blocker.release().await.unwrap();
     let set = waits.await.unwrap();
     assert_eq!(set.token_of("a"), token, "it was not lost meanwhile");
     set.check().unwrap();
@@ -202,9 +200,9 @@ async fn how_long_they_may_be_held_is_counted_from_when_all_are() {
 }
 
 #[tokio::test]
-async fn a_future_that_nobody_polls_keeps_nothing() {
-    let (_, client, other) = two(Apart::Together);
-    let in_the_way = other.lock("b").acquire().await.unwrap();
+async fn locks_of_an_unpolled_future_expire() {
+    let (_, client, other) = clients(BatchSupport::Full);
+    let blocker = other.lock("b").acquire().await.unwrap();
     let all = client.lock_all(["a", "b"]).ttl(TTL);
     let mut waits = Box::pin(all.acquire());
     // Poll until it holds the first lock and waits for the second.
@@ -215,17 +213,17 @@ async fn a_future_that_nobody_polls_keeps_nothing() {
         other.inspect("b").await.unwrap().waiters.len() == 1
     })
     .await;
-    assert!(!is_deserted(&other, "a").await);
-    until("what it holds lapses", async || is_deserted(&other, "a").await).await;
+    assert!(!is_free(&other, "a").await);
+    until("what it holds lapses", async || is_free(&other, "a").await).await;
     // When polled again, the future resumes and returns valid leases.
-    in_the_way.release().await.unwrap();
+    blocker.release().await.unwrap();
     waits.await.unwrap().check().unwrap();
 }
 
 #[tokio::test]
-async fn one_that_is_lost_while_others_are_waited_for_is_asked_for_again() {
-    let (store, client, other) = two(Apart::Together);
-    let in_the_way = other.lock("b").acquire().await.unwrap();
+async fn lock_lost_while_waiting_is_reacquired() {
+    let (store, client, other) = clients(BatchSupport::Full);
+    let blocker = other.lock("b").acquire().await.unwrap();
     let waits = tokio::spawn({
         let all = client.lock_all(["a", "b"]).ttl(TTL);
         async move { all.acquire().await.unwrap() }
@@ -237,15 +235,15 @@ async fn one_that_is_lost_while_others_are_waited_for_is_asked_for_again() {
         other.inspect("a").await.unwrap().holders.first().is_some_and(|holder| holder.token > entry.token)
     })
     .await;
-    in_the_way.release().await.unwrap();
+    blocker.release().await.unwrap();
     let set = waits.await.unwrap();
     set.check().unwrap();
     assert!(set.token_of("a") > entry.token);
 }
 
 #[tokio::test]
-async fn the_set_is_lost_when_one_of_it_is() {
-    let (store, client, other) = two(Apart::Together);
+async fn losing_one_loses_the_set() {
+    let (store, client, other) = clients(BatchSupport::Full);
     let set = client.lock_all(["a", "b", "c"]).ttl(TTL).acquire().await.unwrap();
     let cancelled = set.cancelled();
     assert!(!cancelled.is_cancelled());
@@ -261,12 +259,12 @@ async fn the_set_is_lost_when_one_of_it_is() {
     assert!(set.leases()[0].check().is_ok(), "the others are held until it is given back");
     assert!(set.token_of("b").is_some(), "for logs");
     assert!(matches!(set.release().await, Err(Error::Lost(_))));
-    until("nothing is left", async || all_deserted(&other, &["a", "b", "c"]).await).await;
+    until("nothing is left", async || all_free(&other, &["a", "b", "c"]).await).await;
 }
 
 #[tokio::test]
 async fn work_is_stopped_when_one_is_lost() {
-    let (store, client, _) = two(Apart::Together);
+    let (store, client, _) = clients(BatchSupport::Full);
     let all = client.lock_all(["a", "b"]).ttl(TTL);
     let ran = all.run(async |set| {
         set.check().unwrap();
@@ -279,81 +277,81 @@ async fn work_is_stopped_when_one_is_lost() {
 }
 
 #[tokio::test]
-async fn a_store_that_fails_is_an_error_and_nothing_is_left() {
-    let (store, client, other) = two(Apart::Together);
-    for mood in [Mood::Refuse, Mood::Lose, Mood::Hang] {
-        store.be(Op::Claim, mood, ALWAYS);
+async fn store_failure_leaves_nothing() {
+    let (store, client, other) = clients(BatchSupport::Full);
+    for fault in [Fault::Refuse, Fault::LoseReply, Fault::Hang] {
+        store.inject(Op::Claim, fault, ALWAYS);
         let clock = Clock::system();
         let started = clock.now();
         let all = client.lock_all(["a", "b"]);
         let error = all.acquire().await.unwrap_err();
-        assert!(matches!(error, Error::Store(_)), "{mood:?}: {error}");
+        assert!(matches!(error, Error::Store(_)), "{fault:?}: {error}");
         assert!(clock.now().since(started) >= TTL, "not before its time");
         let error = all.acquire_within(TTL / 3).await.unwrap_err();
-        assert!(matches!(error, Error::Store(_) | Error::TimedOut { .. }), "{mood:?}: {error}");
-        until("what was granted unseen is given back", async || all_deserted(&other, &["a", "b"]).await)
+        assert!(matches!(error, Error::Store(_) | Error::TimedOut { .. }), "{fault:?}: {error}");
+        until("what was granted unseen is given back", async || all_free(&other, &["a", "b"]).await)
             .await;
     }
 }
 
 #[tokio::test]
-async fn lost_replies_are_cured_by_asking_again_with_the_same_ids() {
-    for apart in EACH_WAY {
-        let (store, client, other) = two(apart);
-        store.be(Op::Claim, Mood::Lose, 3);
+async fn lost_replies_are_retried_with_the_same_ids() {
+    for batch_support in BATCH_SUPPORT {
+        let (store, client, other) = clients(batch_support);
+        store.inject(Op::Claim, Fault::LoseReply, 3);
         let set = client.lock_all(["a", "b"]).acquire_within(TTL * 5).await.unwrap();
         for name in ["a", "b"] {
             let holders = other.inspect(name).await.unwrap().holders;
             assert_eq!(holders.iter().map(|holder| holder.token).collect::<Vec<_>>(), [set.token_of(name)]);
         }
-        store.be(Op::Release, Mood::Lose, 2);
+        store.inject(Op::Release, Fault::LoseReply, 2);
         set.release().await.expect("the first tries succeeded, though their answers were lost");
-        assert!(all_deserted(&other, &["a", "b"]).await);
+        assert!(all_free(&other, &["a", "b"]).await);
     }
 }
 
 #[tokio::test]
-async fn a_dropped_future_leaves_none_of_them_behind_however_often_it_was_polled() {
+async fn cancellation_leaves_nothing() {
     let names = ["a", "b", "c"];
-    for apart in EACH_WAY {
-        let (_, client, other) = two(apart);
+    for batch_support in BATCH_SUPPORT {
+        let (_, client, other) = clients(batch_support);
         let all = client.lock_all(names);
-        for in_the_way in [None, Some("a"), Some("b"), Some("c")] {
-            for polls in 0..=MOST_POLLS {
-                for verb in 0..6 {
-                    let held = match in_the_way {
+        for blocker in [None, Some("a"), Some("b"), Some("c")] {
+            for polls in 0..=MAX_POLLS {
+                for method in 0..6 {
+                    let held = match blocker {
                         Some(name) => Some(other.lock(name).acquire().await.unwrap()),
                         None => None,
                     };
-                    match verb {
+                    match method {
                         0 => drop(drop_after(polls, all.acquire()).await),
                         1 => drop(drop_after(polls, all.acquire_within(ms(4))).await),
                         2 => drop(drop_after(polls, all.try_acquire()).await),
                         3 => drop(drop_after(polls, all.run(async |_| ms(1))).await),
                         4 => drop(drop_after(polls, all.attempt()).await),
-                        _ => drop(unheard(all.acquire()).await),
+                        _ => drop(drop_unpolled(all.acquire()).await),
                     }
                     if let Some(held) = held {
                         held.release().await.unwrap();
                     }
                     until("the cancelled acquire releases its locks", async || {
-                        all_deserted(&other, &names).await
+                        all_free(&other, &names).await
                     })
                     .await;
                 }
             }
         }
-        for polls in 0..=MOST_POLLS {
+        for polls in 0..=MAX_POLLS {
             let set = all.acquire().await.unwrap();
             drop(drop_after(polls, set.release()).await);
-            until("nothing is left", async || all_deserted(&other, &names).await).await;
+            until("nothing is left", async || all_free(&other, &names).await).await;
         }
     }
 }
 
 #[tokio::test]
-async fn a_client_that_is_closed_while_it_waits_leaves_nothing_behind() {
-    let (_, client, other) = two(Apart::Together);
+async fn close_while_waiting_leaves_nothing() {
+    let (_, client, other) = clients(BatchSupport::Full);
     let held = other.lock("b").acquire().await.unwrap();
     let waits = tokio::spawn({
         let all = client.lock_all(["a", "b"]).ttl(TTL);
@@ -363,5 +361,5 @@ async fn a_client_that_is_closed_while_it_waits_leaves_nothing_behind() {
     client.close().await.unwrap();
     assert!(waits.await.unwrap().is_err());
     held.release().await.unwrap();
-    until("nothing is left", async || all_deserted(&other, &["a", "b"]).await).await;
+    until("nothing is left", async || all_free(&other, &["a", "b"]).await).await;
 }

@@ -4,21 +4,16 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use crate::engine::common::{Mood, Moody, TTL, ms, until};
+use crate::engine::common::{Fault, FaultyStore, TTL, is_free, ms, until};
 use leasehold::{Clock, Error, LeaseState, Leasehold, Op, Outcome};
 
-fn client() -> (Arc<Moody>, Leasehold) {
-    let store = Arc::new(Moody::new());
+fn client() -> (Arc<FaultyStore>, Leasehold) {
+    let store = Arc::new(FaultyStore::new());
     (store.clone(), Leasehold::builder().timeout(TTL).store(store))
 }
 
-async fn is_free(client: &Leasehold, name: &str) -> bool {
-    let snapshot = client.inspect(name).await.unwrap();
-    snapshot.holders.is_empty() && snapshot.waiters.is_empty()
-}
-
 #[tokio::test]
-async fn both_are_held_and_both_are_given_back() {
+async fn acquires_and_releases_both() {
     let ((_, old), (_, new)) = (client(), client());
     let lock = old.lock("cron:report").and(new.lock("report:daily"));
     let pair = lock.acquire().await.unwrap();
@@ -54,7 +49,7 @@ async fn an_incomplete_pair_starts_no_cooldown() {
 }
 
 #[tokio::test]
-async fn all_or_none_within_one_deadline() {
+async fn acquires_both_or_neither_within_one_deadline() {
     let ((_, old), (_, new)) = (client(), client());
     let lock = old.lock("x").and(new.lock("y"));
     for (client, name) in [(&old, "x"), (&new, "y")] {
@@ -75,7 +70,7 @@ async fn all_or_none_within_one_deadline() {
 }
 
 #[tokio::test]
-async fn who_writes_them_the_other_way_round_waits_and_never_for_ever() {
+async fn opposite_orders_do_not_deadlock() {
     let ((_, old), (_, new)) = (client(), client());
     let tasks: Vec<_> = (0..40)
         .map(|n| {
@@ -91,7 +86,7 @@ async fn who_writes_them_the_other_way_round_waits_and_never_for_ever() {
 }
 
 #[tokio::test]
-async fn the_loss_of_one_is_the_loss_of_both() {
+async fn losing_one_loses_both() {
     for first in [true, false] {
         let ((_, old), (_, new)) = (client(), client());
         let lock = old.lock("x").ttl(TTL).and(new.lock("y").ttl(TTL));
@@ -111,7 +106,7 @@ async fn the_loss_of_one_is_the_loss_of_both() {
 }
 
 #[tokio::test]
-async fn one_that_is_lost_while_the_other_is_waited_for_is_taken_again() {
+async fn lock_lost_while_waiting_is_reacquired() {
     let ((_, old), (_, new)) = (client(), client());
     // Block both locks, since either may be acquired first.
     let blockers = [old.lock("x").acquire().await.unwrap(), new.lock("x").acquire().await.unwrap()];
@@ -138,26 +133,26 @@ async fn one_that_is_lost_while_the_other_is_waited_for_is_taken_again() {
 }
 
 #[tokio::test]
-async fn a_store_that_fails_or_loses_its_answers_leaves_none_held() {
-    for mood in [Mood::Refuse, Mood::Lose, Mood::Hang] {
+async fn store_failure_leaves_neither_held() {
+    for fault in [Fault::Refuse, Fault::LoseReply, Fault::Hang] {
         let ((old_store, old), (new_store, new)) = (client(), client());
         let lock = old.lock("x").and(new.lock("y"));
         for store in [&old_store, &new_store] {
-            store.be(Op::Claim, mood, u32::MAX);
-            assert!(matches!(lock.acquire().await, Err(Error::Store(_))), "{mood:?}");
-            store.be(Op::Claim, Mood::Fine, 0);
+            store.inject(Op::Claim, fault, u32::MAX);
+            assert!(matches!(lock.acquire().await, Err(Error::Store(_))), "{fault:?}");
+            store.inject(Op::Claim, Fault::None, 0);
             until("none is left", async || is_free(&old, "x").await && is_free(&new, "y").await).await;
         }
     }
     let ((old_store, old), (_, new)) = (client(), client());
-    old_store.be(Op::Claim, Mood::Lose, 2);
-    old_store.be(Op::Release, Mood::Lose, 2);
+    old_store.inject(Op::Claim, Fault::LoseReply, 2);
+    old_store.inject(Op::Release, Fault::LoseReply, 2);
     let pair = old.lock("x").and(new.lock("y")).acquire().await.unwrap();
     pair.release().await.expect("lost answers are cured");
 }
 
 #[tokio::test]
-async fn a_dropped_acquire_of_both_leaves_nothing_behind_however_often_it_was_polled() {
+async fn cancellation_leaves_nothing() {
     let ((_, old), (_, new)) = (client(), client());
     for polls in 0..10 {
         for held in [false, true] {
@@ -180,7 +175,7 @@ async fn a_dropped_acquire_of_both_leaves_nothing_behind_however_often_it_was_po
 }
 
 #[tokio::test]
-async fn the_same_lock_twice_is_refused_before_it_waits_for_itself() {
+async fn same_lock_twice_is_rejected() {
     let (store, client) = client();
     let again = Leasehold::builder().store(store);
     for lock in [client.lock("x").and(client.lock("x")), client.lock("x").and(again.lock("x"))] {
@@ -193,7 +188,7 @@ async fn the_same_lock_twice_is_refused_before_it_waits_for_itself() {
 }
 
 #[test]
-fn both_may_cross_threads() {
+fn futures_are_send() {
     fn send<T: Send>(_: &T) {}
     let client = Leasehold::memory();
     let lock = client.lock("x").and(client.lock("y"));

@@ -6,20 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::engine::common::{Mood, Moody, TTL, deserted, ms, polled, until};
+use crate::engine::common::{ALWAYS, Fault, FaultyStore, TTL, wait_until_free, ms, poll_and_drop, until};
 use leasehold::config::OnceAfter;
 use leasehold::{
     Clock, Code, Error, Leasehold, Ledger as _, LockName, MarkerKind, MemoryStore, OnceOutcome, OnceRun, Op,
 };
 
-/// More calls than any test makes.
-const ALWAYS: u32 = u32::MAX;
 
 /// The result of the work in these tests.
 type Done = Result<u32, String>;
 
 /// Returns a one-word label for the outcome.
-fn word<T, E>(outcome: &OnceOutcome<T, E>) -> &'static str {
+fn label<T, E>(outcome: &OnceOutcome<T, E>) -> &'static str {
     match outcome {
         OnceOutcome::Ran(Ok(_)) => "ran",
         OnceOutcome::Ran(Err(_)) => "failed",
@@ -33,7 +31,7 @@ async fn marks(store: &MemoryStore, name: &str) -> usize {
 }
 
 #[tokio::test]
-async fn it_is_done_once_and_what_was_remembered_is_told() {
+async fn runs_once_and_returns_the_remembered_value() {
     let client = Leasehold::memory();
     let once = client.once("report:2025-06-03").note("building");
     // Failed work leaves no marker.
@@ -62,12 +60,12 @@ async fn it_is_done_once_and_what_was_remembered_is_told() {
     assert_eq!(remembered.value::<(String, u32)>().unwrap(), ("seventeen".to_owned(), 17));
     assert!(remembered.value::<u32>().is_err());
     assert!(once.forget().await.unwrap() && !once.forget().await.unwrap());
-    assert_eq!(word(&once.run(async |_| Done::Ok(1)).await.unwrap()), "ran");
+    assert_eq!(label(&once.run(async |_| Done::Ok(1)).await.unwrap()), "ran");
     assert!(client.inspect("report:2025-06-03").await.unwrap().holders.is_empty(), "it was given back");
 }
 
 #[tokio::test]
-async fn of_many_who_wait_one_does_it_and_the_others_hear_of_it() {
+async fn one_of_many_waiters_runs() {
     let (store, ran) = (Arc::new(MemoryStore::new()), Arc::new(AtomicU32::new(0)));
     let all: Vec<_> = (0..20)
         .map(|_| {
@@ -87,21 +85,21 @@ async fn of_many_who_wait_one_does_it_and_the_others_hear_of_it() {
             })
         })
         .collect();
-    let mut words = Vec::new();
+    let mut labels = Vec::new();
     for one in all {
         let outcome = one.await.unwrap();
         if let OnceOutcome::AlreadyDone { remembered, .. } = &outcome {
             assert_eq!(remembered.as_ref().map(|text| text.text()), Some("receipt"));
         }
-        words.push(word(&outcome));
+        labels.push(label(&outcome));
     }
-    words.sort_unstable();
-    assert_eq!((words[0], words[17], words[18], words[19]), ("done", "done", "failed", "ran"));
+    labels.sort_unstable();
+    assert_eq!((labels[0], labels[17], labels[18], labels[19]), ("done", "done", "failed", "ran"));
     assert_eq!(ran.load(Ordering::SeqCst), 2);
 }
 
 #[tokio::test]
-async fn a_wait_that_ends_before_the_run_does_says_who_is_at_it() {
+async fn timeout_reports_the_running_holder() {
     let client = Leasehold::memory();
     let _busy = client.lock("x").acquire().await.unwrap();
     let outcome = client.once("x").run_within(ms(20), async |_| Done::Ok(0)).await.unwrap();
@@ -109,33 +107,33 @@ async fn a_wait_that_ends_before_the_run_does_says_who_is_at_it() {
 }
 
 #[tokio::test]
-async fn a_mark_whose_answer_was_lost_is_made_again_until_it_is_acknowledged() {
+async fn marker_write_is_retried() {
     let inner = MemoryStore::new();
-    let store = Arc::new(Moody::over(inner.clone()));
+    let store = Arc::new(FaultyStore::over(inner.clone()));
     let client = Leasehold::builder().timeout(TTL / 4).store(store.clone());
-    for (name, mood) in [("lost", Mood::Lose), ("refused", Mood::Refuse), ("silent", Mood::Hang)] {
+    for (name, fault) in [("lost", Fault::LoseReply), ("refused", Fault::Refuse), ("silent", Fault::Hang)] {
         let outcome = client
             .once(name)
             .run(async |_| {
-                store.be(Op::Ledger, mood, 3);
+                store.inject(Op::Ledger, fault, 3);
                 Done::Ok(1)
             })
             .await;
-        assert_eq!(word(&outcome.unwrap()), "ran", "{mood:?}");
-        assert_eq!(marks(&inner, name).await, 1, "{mood:?}");
-        assert_eq!(word(&client.once(name).run(async |_| Done::Ok(1)).await.unwrap()), "done");
+        assert_eq!(label(&outcome.unwrap()), "ran", "{fault:?}");
+        assert_eq!(marks(&inner, name).await, 1, "{fault:?}");
+        assert_eq!(label(&client.once(name).run(async |_| Done::Ok(1)).await.unwrap()), "done");
     }
 }
 
 #[tokio::test]
-async fn work_whose_lease_ends_before_it_is_marked_says_so_and_may_be_done_again() {
-    let store = Arc::new(Moody::new());
+async fn loss_before_the_marker_is_an_error_and_allows_a_rerun() {
+    let store = Arc::new(FaultyStore::new());
     let client = Leasehold::builder().timeout(TTL).store(store.clone());
     let once = client.once("x").ttl(TTL);
     let unmarked = once
         .run(async |_| {
-            store.be(Op::Ledger, Mood::Refuse, ALWAYS);
-            store.be(Op::Renew, Mood::Refuse, ALWAYS);
+            store.inject(Op::Ledger, Fault::Refuse, ALWAYS);
+            store.inject(Op::Renew, Fault::Refuse, ALWAYS);
             Done::Ok(1)
         })
         .await
@@ -143,14 +141,14 @@ async fn work_whose_lease_ends_before_it_is_marked_says_so_and_may_be_done_again
     assert_eq!(unmarked.code(), Code::LOST);
     assert!(unmarked.to_string().contains("the work is done, but could not be marked as done"), "{unmarked}");
     assert!(unmarked.help().is_some());
-    store.be(Op::Ledger, Mood::Fine, 0);
-    store.be(Op::Renew, Mood::Fine, 0);
+    store.inject(Op::Ledger, Fault::None, 0);
+    store.inject(Op::Renew, Fault::None, 0);
     let again = once.run_within(TTL * 10, async |_| Done::Ok(2)).await.unwrap();
-    assert_eq!(word(&again), "ran");
+    assert_eq!(label(&again), "ran");
 }
 
 #[tokio::test]
-async fn work_that_somebody_else_has_marked_as_done_meanwhile_does_not_count_as_done_here() {
+async fn marker_from_another_client_is_an_error() {
     let store = Arc::new(MemoryStore::new());
     let once = Leasehold::builder().store(store.clone()).once("x");
     let theirs = leasehold::Marker {
@@ -174,11 +172,11 @@ async fn work_that_somebody_else_has_marked_as_done_meanwhile_does_not_count_as_
     assert_eq!(both.code(), Code::LOST);
     assert!(both.to_string().contains("other/1/one had already marked it as done"), "{both}");
     let later = once.run(async |_| Done::Ok(2)).await.unwrap();
-    assert_eq!(word(&later), "done");
+    assert_eq!(label(&later), "done");
 }
 
 #[tokio::test]
-async fn work_whose_lease_is_lost_is_stopped_and_leaves_no_mark() {
+async fn loss_stops_the_work_and_leaves_no_marker() {
     let (clock, store) = (Clock::system(), MemoryStore::new());
     let client = Leasehold::builder().clock(clock.clone()).store(Arc::new(store.clone()));
     let stopped = client
@@ -193,7 +191,7 @@ async fn work_whose_lease_is_lost_is_stopped_and_leaves_no_mark() {
 }
 
 #[tokio::test]
-async fn what_counts_from_its_start_is_never_started_twice() {
+async fn after_start_never_starts_twice() {
     let store = MemoryStore::new();
     let client = Leasehold::builder().store(Arc::new(store.clone()));
     let once = client.once("x").after(OnceAfter::Start);
@@ -203,19 +201,19 @@ async fn what_counts_from_its_start_is_never_started_twice() {
             Done::Err("cut short".into())
         })
         .await;
-    assert_eq!(word(&failed.unwrap()), "failed");
-    assert_eq!(word(&once.run(async |_| Done::Ok(1)).await.unwrap()), "done");
+    assert_eq!(label(&failed.unwrap()), "failed");
+    assert_eq!(label(&once.run(async |_| Done::Ok(1)).await.unwrap()), "done");
 }
 
 #[tokio::test]
-async fn a_period_is_told_by_the_wall_clock_in_its_zone() {
+async fn period_follows_the_wall_clock_and_zone() {
     let (store, clock) = (MemoryStore::new(), Clock::frozen());
     let client = Leasehold::builder().clock(clock.clone()).store(Arc::new(store));
     // The frozen clock starts at midnight, UTC, on 2026-01-01.
     let (utc, berlin) = (client.once_per("daily", "x"), client.once_per("daily", "x").tz("Europe/Berlin"));
     let all = async |expected: [&str; 2]| {
         for (once, expected) in [&utc, &berlin].into_iter().zip(expected) {
-            assert_eq!(word(&once.run(async |_| Done::Ok(1)).await.unwrap()), expected);
+            assert_eq!(label(&once.run(async |_| Done::Ok(1)).await.unwrap()), expected);
         }
     };
     all(["ran", "done"]).await;
@@ -223,18 +221,18 @@ async fn a_period_is_told_by_the_wall_clock_in_its_zone() {
     all(["done", "done"]).await;
     clock.step_wall(3_600_000_000);
     // In Berlin it is the second of January.
-    assert_eq!(word(&berlin.run(async |_| Done::Ok(1)).await.unwrap()), "ran");
+    assert_eq!(label(&berlin.run(async |_| Done::Ok(1)).await.unwrap()), "ran");
     clock.step_wall(3_600_000_000);
     assert!(utc.forget().await.unwrap(), "the same slot, two hours later: forgotten");
     all(["ran", "done"]).await;
     // By default a marker lasts for two periods, measured by the store's clock.
     let short = client.once_per("daily", "short").remember(ms(50));
-    assert_eq!(word(&short.run(async |_| Done::Ok(1)).await.unwrap()), "ran");
-    until("it is forgotten", async || word(&short.run(async |_| Done::Ok(1)).await.unwrap()) == "ran").await;
+    assert_eq!(label(&short.run(async |_| Done::Ok(1)).await.unwrap()), "ran");
+    until("it is forgotten", async || label(&short.run(async |_| Done::Ok(1)).await.unwrap()) == "ran").await;
 }
 
 #[tokio::test]
-async fn what_cannot_be_asked_is_told_before_anything_is_done() {
+async fn invalid_options_fail_before_running() {
     let client = Leasehold::memory();
     let never = async |_: &OnceRun| -> Done { panic!("it must not run") };
     for wrong in [
@@ -252,7 +250,7 @@ async fn what_cannot_be_asked_is_told_before_anything_is_done() {
 }
 
 #[tokio::test]
-async fn a_dropped_future_leaves_nothing_behind_however_often_it_was_polled() {
+async fn cancellation_leaves_nothing() {
     let store = MemoryStore::new();
     let (client, other) = (
         Leasehold::builder().store(Arc::new(store.clone())),
@@ -263,25 +261,25 @@ async fn a_dropped_future_leaves_nothing_behind_however_often_it_was_polled() {
             let name = format!("x:{polls}:{held}");
             let blocker = if held { Some(other.lock(&name).acquire().await.unwrap()) } else { None };
             let once = client.once(&name);
-            polled(polls, once.run_within(TTL, async |_| std::future::pending::<Done>().await)).await;
-            polled(polls, once.run(async |_| std::future::pending::<Done>().await)).await;
+            poll_and_drop(polls, once.run_within(TTL, async |_| std::future::pending::<Done>().await)).await;
+            poll_and_drop(polls, once.run(async |_| std::future::pending::<Done>().await)).await;
             if let Some(blocker) = blocker {
                 blocker.release().await.unwrap();
             }
-            deserted(&other, &name).await;
+            wait_until_free(&other, &name).await;
             assert_eq!(marks(&store, &name).await, 0);
             // If the work completes, it is either marked as done or run again.
-            polled(polls, once.run(async |_| Done::Ok(1))).await;
-            deserted(&other, &name).await;
+            poll_and_drop(polls, once.run(async |_| Done::Ok(1))).await;
+            wait_until_free(&other, &name).await;
             let again = other.once(&name).run(async |_| Done::Ok(1)).await.unwrap();
-            assert!(matches!(word(&again), "ran" | "done"));
+            assert!(matches!(label(&again), "ran" | "done"));
             assert_eq!(marks(&store, &name).await, 1);
         }
     }
 }
 
 #[test]
-fn futures_may_cross_threads() {
+fn futures_are_send() {
     fn send<T: Send>(_: &T) {}
     let client = Leasehold::memory();
     let once = client.once("x");

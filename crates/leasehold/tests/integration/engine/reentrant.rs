@@ -3,22 +3,17 @@
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use crate::engine::common::{Log, Mood, Moody, TTL, ms, until};
+use crate::engine::common::{Log, Fault, FaultyStore, TTL, is_free, ms, until};
 use leasehold::{Clock, Code, Error, Event, Leasehold, LostReason, MemoryStore, Op, Scope};
 
-fn client() -> (Arc<Moody>, Arc<Log>, Leasehold) {
-    let (store, log) = (Arc::new(Moody::new()), Arc::new(Log::default()));
+fn client() -> (Arc<FaultyStore>, Arc<Log>, Leasehold) {
+    let (store, log) = (Arc::new(FaultyStore::new()), Arc::new(Log::default()));
     let client = Leasehold::builder().timeout(TTL).observer(log.clone()).store(store.clone());
     (store, log, client)
 }
 
-async fn is_free(client: &Leasehold, name: &str) -> bool {
-    let snapshot = client.inspect(name).await.unwrap();
-    snapshot.holders.is_empty() && snapshot.waiters.is_empty()
-}
-
 #[tokio::test]
-async fn what_a_scope_holds_it_takes_again_under_one_token_without_asking_the_store() {
+async fn reentry_shares_the_lease_until_the_last_release() {
     let (store, _, client) = client();
     let me = client.scope("request-8c1f");
     let first = me.lock("x").acquire().await.unwrap();
@@ -43,7 +38,7 @@ async fn what_a_scope_holds_it_takes_again_under_one_token_without_asking_the_st
 }
 
 #[tokio::test]
-async fn two_scopes_exclude_each_other_whatever_their_labels_and_plain_locks_exclude_both() {
+async fn scopes_exclude_each_other() {
     let client = Leasehold::memory();
     let (one, other) = (client.scope("same"), client.scope("same"));
     let lease = one.lock("x").acquire().await.unwrap();
@@ -56,7 +51,7 @@ async fn two_scopes_exclude_each_other_whatever_their_labels_and_plain_locks_exc
 }
 
 #[tokio::test]
-async fn tasks_of_one_scope_that_race_for_the_first_acquire_get_it_together() {
+async fn racing_tasks_share_one_lease() {
     for round in 0..20 {
         let (store, _, client) = client();
         let me = client.scope("fan-out");
@@ -84,7 +79,7 @@ async fn tasks_of_one_scope_that_race_for_the_first_acquire_get_it_together() {
 }
 
 #[tokio::test]
-async fn when_the_first_of_a_scope_gives_up_the_next_goes_on_waiting() {
+async fn second_waiter_continues_after_the_first_times_out() {
     let client = Leasehold::memory();
     let me = client.scope("me");
     let blocker = client.lock("x").acquire().await.unwrap();
@@ -100,7 +95,7 @@ async fn when_the_first_of_a_scope_gives_up_the_next_goes_on_waiting() {
 }
 
 #[tokio::test]
-async fn a_loss_is_a_loss_for_all_and_what_was_lost_is_not_entered_again() {
+async fn loss_affects_every_entry() {
     let (store, clock) = (Arc::new(MemoryStore::new()), Clock::system());
     let client = Leasehold::builder().clock(clock.clone()).store(store);
     let me = client.scope("me");
@@ -118,7 +113,7 @@ async fn a_loss_is_a_loss_for_all_and_what_was_lost_is_not_entered_again() {
 }
 
 #[tokio::test]
-async fn old_leases_of_a_lost_hold_do_not_count_for_the_new_one() {
+async fn lost_leases_do_not_count_towards_a_new_hold() {
     let client = Leasehold::memory();
     let me = client.scope("me");
     let old = [me.lock("x").acquire().await.unwrap(), me.lock("x").acquire().await.unwrap()];
@@ -136,7 +131,7 @@ async fn old_leases_of_a_lost_hold_do_not_count_for_the_new_one() {
 }
 
 #[tokio::test]
-async fn a_dropped_acquire_of_a_scope_leaves_nothing_behind_however_often_it_was_polled() {
+async fn cancellation_leaves_nothing() {
     let store = Arc::new(MemoryStore::new());
     let client = Leasehold::builder().store(store.clone());
     let other = Leasehold::builder().store(store);
@@ -173,27 +168,27 @@ async fn a_dropped_acquire_of_a_scope_leaves_nothing_behind_however_often_it_was
 }
 
 #[tokio::test]
-async fn a_scope_survives_lost_answers_of_the_store() {
+async fn lost_replies_are_retried() {
     let (store, _, client) = client();
     let me = client.scope("me");
     let lock = me.lock("x");
-    store.be(Op::Claim, Mood::Lose, 2);
+    store.inject(Op::Claim, Fault::LoseReply, 2);
     let (first, second) = tokio::join!(lock.acquire(), lock.acquire());
     let (first, second) = (first.unwrap(), second.unwrap());
     assert_eq!(first.token(), second.token());
-    store.be(Op::Release, Mood::Lose, 2);
+    store.inject(Op::Release, Fault::LoseReply, 2);
     first.release().await.unwrap();
     second.release().await.unwrap();
     assert!(is_free(&client, "x").await);
     // The scope can retry after a failed acquire.
-    store.be(Op::Claim, Mood::Refuse, u32::MAX);
+    store.inject(Op::Claim, Fault::Refuse, u32::MAX);
     assert!(matches!(me.lock("x").acquire().await, Err(Error::Store(_))));
-    store.be(Op::Claim, Mood::Fine, 0);
+    store.inject(Op::Claim, Fault::None, 0);
     me.lock("x").acquire().await.unwrap().release().await.unwrap();
 }
 
 #[tokio::test]
-async fn the_last_of_several_gives_back_as_any_of_them_asked() {
+async fn last_release_applies_earlier_release_options() {
     let client = Leasehold::memory();
     let me = client.scope("me");
     let (first, second) = (me.lock("x").acquire().await.unwrap(), me.lock("x").acquire().await.unwrap());
@@ -209,7 +204,7 @@ async fn the_last_of_several_gives_back_as_any_of_them_asked() {
 }
 
 #[tokio::test]
-async fn a_run_in_a_scope_enters_the_run_around_it() {
+async fn nested_run_reenters() {
     let client = Leasehold::memory();
     let me = client.scope("me");
     let (outer, inner) = me
@@ -222,7 +217,7 @@ async fn a_run_in_a_scope_enters_the_run_around_it() {
 }
 
 #[test]
-fn a_scope_travels_over_threads_and_needs_no_runtime() {
+fn scope_is_send_and_needs_no_runtime() {
     fn check<T: Send + Sync + Clone + 'static>(_: &T) {}
     fn send<T: Send>(_: &T) {}
     let client = Leasehold::memory();
@@ -239,7 +234,7 @@ fn a_scope_travels_over_threads_and_needs_no_runtime() {
 }
 
 #[tokio::test]
-async fn the_number_is_known_under_which_a_scope_that_cannot_grow_is_told_so() {
+async fn reentry_emits_no_events() {
     assert_eq!(Code::GROW.to_string(), "LH0043");
     let (_, log, client) = client();
     let me = client.scope("me");

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::engine::common::{TTL, is_deserted, ms, until};
+use crate::engine::common::{TTL, is_free, ms, until};
 use leasehold::{Code, Error, Leasehold, Lock, MemoryStore};
 use leasehold_conformance::drop_after;
 
 #[tokio::test]
-async fn so_many_get_in_and_no_more_each_with_a_token_of_its_own() {
+async fn limits_permits_and_gives_distinct_tokens() {
     let client = Leasehold::memory();
     let lock = client.semaphore("smtp", 3);
     let (one, two) = (lock.acquire().await.unwrap(), lock.clone().permits(2).acquire().await.unwrap());
@@ -25,7 +25,7 @@ async fn so_many_get_in_and_no_more_each_with_a_token_of_its_own() {
 }
 
 #[tokio::test]
-async fn numbers_that_cannot_be_are_told_when_it_is_asked_for() {
+async fn invalid_permit_counts_are_rejected() {
     let client = Leasehold::memory();
     let wrong = async |lock: Lock| match lock.try_acquire().await {
         Err(Error::Config(error)) => error,
@@ -48,7 +48,7 @@ async fn numbers_that_cannot_be_are_told_when_it_is_asked_for() {
 }
 
 #[tokio::test]
-async fn a_holder_that_is_gone_returns_its_permits_after_their_ttl() {
+async fn dead_holders_permits_return_after_the_ttl() {
     let store = Arc::new(MemoryStore::new());
     let (dies, lives) =
         (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store.clone()));
@@ -58,11 +58,11 @@ async fn a_holder_that_is_gone_returns_its_permits_after_their_ttl() {
     assert!(smtp(&lives, 2).try_acquire().await.unwrap().is_none());
     let all = smtp(&lives, 3).acquire_within(TTL * 5).await.expect("they came back");
     all.release().await.unwrap();
-    assert!(is_deserted(&lives, "smtp").await);
+    assert!(is_free(&lives, "smtp").await);
 }
 
 #[tokio::test]
-async fn who_asks_for_many_is_not_passed_for_ever_by_those_who_ask_for_few() {
+async fn large_request_is_not_starved() {
     let client = Leasehold::memory();
     let stop = Arc::new(AtomicBool::new(false));
     let few: Vec<_> = (0..4)
@@ -86,7 +86,7 @@ async fn who_asks_for_many_is_not_passed_for_ever_by_those_who_ask_for_few() {
 }
 
 #[tokio::test]
-async fn a_dropped_future_leaves_no_permit_and_no_place_behind() {
+async fn cancellation_leaves_nothing() {
     let store = Arc::new(MemoryStore::new());
     let (client, other) = (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store));
     for full in [false, true] {
@@ -100,7 +100,7 @@ async fn a_dropped_future_leaves_no_permit_and_no_place_behind() {
             if let Some(full) = full {
                 full.release().await.unwrap();
             }
-            until("nothing is left", async || is_deserted(&other, "x").await).await;
+            until("nothing is left", async || is_free(&other, "x").await).await;
         }
     }
 }

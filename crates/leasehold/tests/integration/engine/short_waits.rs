@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::common::{deserted, ms};
+use crate::engine::common::{wait_until_free, ms};
 use leasehold::sim::{Mishap, Sim, Wire};
 use leasehold::{Error, Leasehold, MemoryStore, OnceOutcome, Op};
 
@@ -65,7 +65,7 @@ async fn a_zero_wait_on_a_held_lock_leaves_no_queue_entry() {
         assert!(matches!(error, Error::TimedOut { waited: ZERO, .. }), "{error}");
     }
     lease.release().await.unwrap();
-    deserted(&other, "x").await;
+    wait_until_free(&other, "x").await;
 }
 
 #[tokio::test]

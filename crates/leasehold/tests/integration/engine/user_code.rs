@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use crate::engine::common::{Log, Mood, Moody, TTL, ms, until};
+use crate::engine::common::{Log, Fault, FaultyStore, TTL, ms, until};
 use futures_util::FutureExt;
 use leasehold::{Clock, Error, Event, Leasehold, Ledger, MemoryStore, Observer, Op};
 
@@ -98,10 +98,10 @@ async fn a_waker_that_panics_stops_no_renewals() {
 
 #[tokio::test]
 async fn a_store_call_that_panics_is_retried() {
-    let store = Arc::new(Moody::new());
+    let store = Arc::new(FaultyStore::new());
     let client = Leasehold::builder().store(store.clone());
     for op in [Op::Claim, Op::Renew, Op::Release] {
-        store.be(op, Mood::Panic, 1);
+        store.inject(op, Fault::Panic, 1);
     }
     assert_renews_and_reports(&client).await;
 }

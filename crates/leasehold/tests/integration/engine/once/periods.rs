@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use leasehold::{Clock, Leasehold, Ledger as _, LockName, Marker, MarkerKind, MemoryStore};
 use serde_json::json;
 
-use super::{Done, word};
+use super::{Done, label};
 
 /// A period, a zone, the key that older versions use at [`FIRST`], and a time in the next slot.
 const CHANGED: [(&str, &str, &str, &str); 6] = [
@@ -42,7 +42,7 @@ impl Fleet {
     }
 
     async fn run(&self, period: &str, zone: &str) -> &'static str {
-        word(&self.client.once_per(period, "job").tz(zone).run(async |_| Done::Ok(1)).await.unwrap())
+        label(&self.client.once_per(period, "job").tz(zone).run(async |_| Done::Ok(1)).await.unwrap())
     }
 
     /// Writes the marker that an older version leaves.
