@@ -43,7 +43,9 @@ impl Case {
 
     /// Returns whether the case is likely to spend most of its time waiting for something to expire.
     pub(crate) fn waits(&self) -> bool {
-        self.requires.iter().any(|requirement| matches!(requirement, Requirement::Expiry | Requirement::PerClaim | Requirement::Cooldown))
+        self.requires.iter().any(|requirement| {
+            matches!(requirement, Requirement::Expiry | Requirement::PerClaim | Requirement::Cooldown)
+        })
     }
 }
 
@@ -109,7 +111,10 @@ mod tests {
     #[test]
     fn every_clause_has_a_case() {
         for clause in clauses() {
-            assert!(all().any(|case| case.clause() == Some(clause)), "line {clause} of the contract has no case");
+            assert!(
+                all().any(|case| case.clause() == Some(clause)),
+                "clause {clause} of the contract has no case"
+            );
         }
     }
 
@@ -117,7 +122,7 @@ mod tests {
     fn case_names_are_unique_and_name_a_clause() {
         let mut names = HashSet::new();
         for case in all() {
-            assert!(names.insert(case.name), "{} is there twice", case.name);
+            assert!(names.insert(case.name), "{} is listed twice", case.name);
             let unnumbered = ["close_", "ledger_", "random_", "workload_"];
             let known = case.clause().is_some_and(|clause| clauses().contains(&clause));
             assert!(known || unnumbered.iter().any(|start| case.name.starts_with(start)), "{}", case.name);

@@ -109,7 +109,7 @@ impl Chaos {
 
     /// Returns the inner store's ledger. Called only if it has one.
     fn inner_ledger(&self) -> Result<&dyn Ledger> {
-        self.inner.ledger().ok_or_else(|| Unsupported::new("marks and records").into())
+        self.inner.ledger().ok_or_else(|| Unsupported::new("markers and records").into())
     }
 
     fn lost_request(&self, op: Op) -> leasehold_core::Error {
@@ -136,7 +136,7 @@ impl Chaos {
                 Err(self.error(op, "the reply was lost").unknown().into())
             }
             Some(InjectedFault::LosesRequest) => Err(self.lost_request(op)),
-            Some(InjectedFault::Refused) => Err(self.error(op, "refused for once").into()),
+            Some(InjectedFault::Refused) => Err(self.error(op, "the request was refused").into()),
         }
     }
 }
@@ -263,7 +263,7 @@ impl Ledger for Chaos {
 
 impl fmt::Display for Chaos {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} with mishaps", self.inner)
+        write!(f, "{} with injected faults", self.inner)
     }
 }
 
@@ -302,7 +302,8 @@ mod tests {
 
     #[test]
     fn faults_occur_at_the_configured_rates() {
-        let rates = FaultRates { loses_reply: 10, loses_request: 5, refused: 0, late: (20, Duration::from_secs(1)) };
+        let rates =
+            FaultRates { loses_reply: 10, loses_request: 5, refused: 0, late: (20, Duration::from_secs(1)) };
         let mut rng = fastrand::Rng::with_seed(1);
         let rolled: Vec<_> = (0..10_000).filter_map(|_| rates.roll(&mut rng)).collect();
         let lost = rolled.iter().filter(|fault| **fault == InjectedFault::LosesReply).count();

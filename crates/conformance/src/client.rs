@@ -57,13 +57,13 @@ impl Client {
         let statuses = match self.claim_all(claims).await? {
             BatchResult::All(statuses) => statuses,
             BatchResult::None { index, standing: status } => {
-                return Err(Failure::new(format!("all should be granted, but number {index}: {status:?}")));
+                return Err(Failure::new(format!("all should be granted, but claim {index}: {status:?}")));
             }
         };
-        ensure!(statuses.len() == claims.len(), "an answer for each of {}: {statuses:?}", claims.len());
+        ensure!(statuses.len() == claims.len(), "expected {} responses: {statuses:?}", claims.len());
         let grant = |status: ClaimStatus| match status.state {
             State::Granted(grant) => Ok(grant),
-            other => Err(Failure::new(format!("all hold, but this one: {other:?}"))),
+            other => Err(Failure::new(format!("all claims should be granted, but one is: {other:?}"))),
         };
         statuses.into_iter().map(grant).collect()
     }
@@ -72,9 +72,7 @@ impl Client {
     pub(crate) async fn none(&self, claims: &[Claim]) -> Check<(usize, ClaimStatus)> {
         match self.claim_all(claims).await? {
             BatchResult::None { index, standing: status } => Ok((index, status)),
-            BatchResult::All(statuses) => {
-                Err(Failure::new(format!("none should be granted: {statuses:?}")))
-            }
+            BatchResult::All(statuses) => Err(Failure::new(format!("none should be granted: {statuses:?}"))),
         }
     }
 
@@ -83,9 +81,9 @@ impl Client {
         let Err(error) = self.claim(claim).await else {
             return Err(Failure::new(format!("{} should be refused as {}", label(claim), claim.share)));
         };
-        ensure!(!error.outcome_unknown(), "a refusal is a known outcome: {error}");
-        ensure!(!error.is_retryable(), "asking again does not help: {error}");
-        ensure!(error.help().is_some(), "it says what to do: {error}");
+        ensure!(!error.outcome_unknown(), "a rejection must have a known outcome: {error}");
+        ensure!(!error.is_retryable(), "a rejection must not be retryable: {error}");
+        ensure!(error.help().is_some(), "the error must have help text: {error}");
         Ok(error)
     }
 
@@ -98,7 +96,9 @@ impl Client {
     pub(crate) async fn in_cooldown(&self, claim: &Claim) -> Check<Cooldown> {
         match self.claim(claim).await?.state {
             State::Closed(cooldown) => Ok(cooldown),
-            other => Err(Failure::new(format!("{} should find the name shut: {other:?}", label(claim)))),
+            other => {
+                Err(Failure::new(format!("{} should find the lock in cooldown: {other:?}", label(claim))))
+            }
         }
     }
 
@@ -131,10 +131,10 @@ impl Client {
 
     pub(crate) async fn renew_one(&self, claim: &Claim, token: Token) -> Check<Renewal> {
         let mut responses = self.renew(&[Renew::first(claim, token)]).await;
-        ensure!(responses.len() == 1, "one renewal should have one answer: {responses:?}");
+        ensure!(responses.len() == 1, "one renewal should have one result: {responses:?}");
         match responses.pop() {
             Some(response) => Ok(response?),
-            None => Err(Failure::new("a renewal without an answer")),
+            None => Err(Failure::new("a renewal returned no result")),
         }
     }
 
@@ -152,7 +152,10 @@ impl Client {
     pub(crate) async fn is_free(&self, name: &LockName) -> Check<Snapshot> {
         let snapshot = self.inspect(name).await?;
         let (holders, waiters) = (&snapshot.holders, &snapshot.waiters);
-        ensure!(holders.is_empty() && waiters.is_empty(), "{name} should be deserted: {snapshot:?}");
+        ensure!(
+            holders.is_empty() && waiters.is_empty(),
+            "{name} should have no holders or waiters: {snapshot:?}"
+        );
         Ok(snapshot)
     }
 }

@@ -43,7 +43,11 @@ impl Factory {
             let subject = Arc::clone(&subject);
             Box::pin(async move { subject.fresh().await })
         };
-        Self { fresh: Arc::new(fresh), override_capabilities: Arc::new(|reported| reported), round_divisor: 1 }
+        Self {
+            fresh: Arc::new(fresh),
+            override_capabilities: Arc::new(|reported| reported),
+            round_divisor: 1,
+        }
     }
 }
 
@@ -192,7 +196,12 @@ impl Context {
     }
 
     /// Like `advance`, while refreshing the queue entries of `waiting`.
-    pub(crate) async fn advance_refreshing(&self, by: Duration, client: &Client, waiting: &[&Claim]) -> Check {
+    pub(crate) async fn advance_refreshing(
+        &self,
+        by: Duration,
+        client: &Client,
+        waiting: &[&Claim],
+    ) -> Check {
         let end = self.clock.now().after(by);
         loop {
             for claim in waiting {
@@ -237,7 +246,9 @@ impl Context {
                 return Ok(found);
             }
             if last {
-                return Err(Failure::new(format!("{what} did not happen in time, which is {expected:?}")));
+                return Err(Failure::new(format!(
+                    "{what} did not happen in time: expected within {expected:?}"
+                )));
             }
             self.step(expected).await;
         }
@@ -245,7 +256,7 @@ impl Context {
 
     /// Awaits, with a real-time timeout, something that must happen without the clock advancing.
     pub(crate) async fn soon<T>(&self, what: &str, happens: impl Future<Output = T>) -> Check<T> {
-        let hung = |_| Failure::new(format!("{what} did not happen, though it should at once"));
+        let hung = |_| Failure::new(format!("{what} did not happen, but should be immediate"));
         tokio::time::timeout(self.hang_timeout(), happens).await.map_err(hung)
     }
 
@@ -262,6 +273,9 @@ pub(crate) fn name(text: &str) -> Check<LockName> {
 
 impl fmt::Debug for Context {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bench").field("store", &self.one).field("clock", &self.clock).finish_non_exhaustive()
+        f.debug_struct("Context")
+            .field("store", &self.one)
+            .field("clock", &self.clock)
+            .finish_non_exhaustive()
     }
 }

@@ -120,11 +120,8 @@ fn mutate(seeds: &[Vec<u8>], rng: &mut Rng) -> Vec<u8> {
         };
         // Half of the time, replace a whole run of digits.
         let digits = |byte: &u8| byte.is_ascii_digit();
-        let to = if rng.bool() {
-            from + input[from..].iter().take_while(|byte| digits(byte)).count()
-        } else {
-            to
-        };
+        let to =
+            if rng.bool() { from + input[from..].iter().take_while(|byte| digits(byte)).count() } else { to };
         input.splice(from..to, piece);
         input.truncate(MAX_BYTES);
     }
@@ -133,7 +130,7 @@ fn mutate(seeds: &[Vec<u8>], rng: &mut Rng) -> Vec<u8> {
 
 // Released names. They are not deprecated, because users build with `-D warnings`.
 #[doc(hidden)]
-pub use self::{check as hold};
+pub use self::check as hold;
 
 #[cfg(test)]
 mod tests {
@@ -151,7 +148,7 @@ mod tests {
         assert_eq!(all(1), all(1));
         let different: std::collections::HashSet<_> = all(1).into_iter().collect();
         assert!(different.len() > 3000, "{}", different.len());
-        assert!(different.iter().any(|input| input.starts_with(b"a -1")), "a whole number becomes another");
+        assert!(different.iter().any(|input| input.starts_with(b"a -1")), "whole numbers must be replaced");
     }
 
     #[test]

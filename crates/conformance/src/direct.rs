@@ -93,7 +93,7 @@ pub async fn end(store: &dyn Store, claim: &Claim) -> Release {
 ///
 /// Panics if it does not finish within [`TIMEOUT`].
 pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, future).await.unwrap_or_else(|_| panic!("in vain: {what}"))
+    tokio::time::timeout(TIMEOUT, future).await.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
 }
 
 /// Counts of claim requests.

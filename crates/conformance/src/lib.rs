@@ -44,11 +44,11 @@ mod seed;
 use std::process::ExitCode;
 
 pub use cancel::drop_after;
-pub use chaos::{Chaos, InjectedFault, FaultRates};
+pub use chaos::{Chaos, FaultRates, InjectedFault};
 pub use fixture::{Fixture, Subject};
 pub use leasehold_history::{
-    Check, ClaimKey, Failure, FaultKind, FileError, EventKind, HistoryWriter, MinActivity, Record, RecordError,
-    Report, Violation, check_history, ensure, read_history,
+    Check, ClaimKey, EventKind, Failure, FaultKind, FileError, HistoryWriter, MinActivity, Record,
+    RecordError, Report, Violation, check_history, ensure, read_history,
 };
 pub use runner::Suite;
 
@@ -63,4 +63,7 @@ pub fn main(name: &str, subject: impl Subject) -> ExitCode {
 
 // Released names. They are not deprecated, because users build with `-D warnings`.
 #[doc(hidden)]
-pub use self::{CLAUSES as LINES, EventKind as Happened, FaultRates as Odds, InjectedFault as Mishap, MinActivity as Least, direct as by_hand};
+pub use self::{
+    CLAUSES as LINES, EventKind as Happened, FaultRates as Odds, InjectedFault as Mishap,
+    MinActivity as Least, direct as by_hand,
+};

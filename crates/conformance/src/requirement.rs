@@ -72,30 +72,30 @@ impl Requirement {
             ttl: _,
         } = &features.capabilities;
         let (met, why) = match self {
-            Self::Queue => (*queueing != Queueing::Never, "it keeps no line of waiters"),
-            Self::LockModes => (*shares == LockModeSupport::Any, "it knows exclusive claims only"),
-            Self::Cooldown => (*closing, "it cannot keep a name shut"),
-            Self::Batch => (*together, "it cannot claim several names in one step"),
-            Self::Conversion => (*reshaping, "its leases cannot change their share"),
-            Self::Transfer => (*succession, "its leases cannot go to another owner"),
-            Self::LockDelay => (*aftermath, "it cannot keep a name shut after an unclean end"),
-            Self::Counter => (*minting == TokenSource::Counter, "its tokens are revisions of its own"),
+            Self::Queue => (*queueing != Queueing::Never, "the store has no wait queue"),
+            Self::LockModes => (*shares == LockModeSupport::Any, "the store supports only exclusive locks"),
+            Self::Cooldown => (*closing, "the store has no cooldowns"),
+            Self::Batch => (*together, "the store has no atomic batches"),
+            Self::Conversion => (*reshaping, "the store has no upgrades or downgrades"),
+            Self::Transfer => (*succession, "the store cannot transfer leases"),
+            Self::LockDelay => (*aftermath, "the store has no lock delay"),
+            Self::Counter => (*minting == TokenSource::Counter, "the store uses its revisions as tokens"),
             Self::Expiry => (
                 *expiry == Expiry::PerClaim || features.client_expiry,
-                "its leases end with a session, not one by one",
+                "the store's leases expire only with their session",
             ),
-            Self::PerClaim => (*expiry == Expiry::PerClaim, "it keeps a deadline per session, not per claim"),
-            Self::Push => (*wake == Wake::Push, "its waiters ask, they are not told"),
-            Self::Ledger => (features.ledger, "it keeps no marks and records"),
-            Self::Second => (features.second, "its subject gives no second client"),
-            Self::Movable => (features.clock.is_some(), "its clock cannot be moved"),
+            Self::PerClaim => (*expiry == Expiry::PerClaim, "the store has no expiry per claim"),
+            Self::Push => (*wake == Wake::Push, "the store's waiters poll"),
+            Self::Ledger => (features.ledger, "the store has no ledger"),
+            Self::Second => (features.second, "the fixture has no second client"),
+            Self::Movable => (features.clock.is_some(), "the store's clock cannot be advanced"),
             Self::Frozen => {
                 let frozen = features.clock.as_ref().is_some_and(|clock| !clock.runs());
-                (frozen, "its clock cannot be made to stand still")
+                (frozen, "the store's clock cannot be frozen")
             }
             Self::Stepping => {
                 let steps = features.clock.is_some() && !features.one_clock;
-                (steps, "it has no clock that could step alone")
+                (steps, "the store's wall clock cannot be stepped separately")
             }
         };
         if met { None } else { Some(why) }

@@ -12,7 +12,7 @@ use crate::cases::{self, Case};
 use crate::context::{Context, Factory};
 use crate::in_flight::InFlightCalls;
 use crate::requirement::Features;
-use crate::{Check, Failure, CLAUSES, Subject};
+use crate::{CLAUSES, Check, Failure, Subject};
 
 /// A case counts as hung after this long, or after `DEADLINE_PER_ROUND` per round if that is longer. It only
 /// bounds the time lost to a broken store.
@@ -84,7 +84,10 @@ impl Suite {
     /// Overrides the store's reported capabilities, for a server with known bugs. The result selects the
     /// cases and the features that they use.
     #[must_use]
-    pub fn really(mut self, override_capabilities: impl Fn(Capabilities) -> Capabilities + Send + Sync + 'static) -> Self {
+    pub fn really(
+        mut self,
+        override_capabilities: impl Fn(Capabilities) -> Capabilities + Send + Sync + 'static,
+    ) -> Self {
         self.factory.override_capabilities = Arc::new(override_capabilities);
         self
     }
@@ -275,8 +278,9 @@ fn skipped(name: &str, why: String) -> Trial {
 /// Finds out what the store supports, using a throwaway instance.
 fn probe(factory: &Factory) -> Check<Features> {
     let factory = factory.clone();
-    let probing =
-        move |calls: InFlightCalls| block_on(async move { Ok(Context::set_up(&factory, &calls).await?.features) });
+    let probing = move |calls: InFlightCalls| {
+        block_on(async move { Ok(Context::set_up(&factory, &calls).await?.features) })
+    };
     on_own_thread("probe", deadline(), probing)
 }
 
@@ -322,7 +326,7 @@ fn on_own_thread<T: Send + 'static>(
         }
         Err(RecvTimeoutError::Disconnected) => match worker.join() {
             Err(panic) => std::panic::resume_unwind(panic),
-            Ok(()) => Err(Failure::new("ended without an answer")),
+            Ok(()) => Err(Failure::new("the case ended without a result")),
         },
     }
 }
@@ -340,7 +344,7 @@ fn table(name: &str, skips: &[(&'static Case, Option<&'static str>)]) -> String 
     for clause in 1..=CLAUSES {
         let mut cases = skips.iter().filter(|(case, _)| case.clause() == Some(clause));
         if cases.all(|(_, why)| why.is_some()) {
-            push_line(format!("  line {clause} of the contract is not looked at"));
+            push_line(format!("  clause {clause} of the contract is not tested"));
         }
     }
     table
@@ -370,7 +374,7 @@ mod tests {
             std::thread::park();
         };
         let failure = on_own_thread::<()>("blocks", Duration::from_millis(200), blocks).unwrap_err();
-        assert_eq!(failure.to_string(), "hung for 200ms, in no call to the store");
+        assert_eq!(failure.to_string(), "hung for 200ms, outside any store call");
     }
 
     #[test]
@@ -386,7 +390,9 @@ mod tests {
         let case = "c15_looking_leaves_no_trace";
         assert!(suite("tls").has_selected_case(&Arguments::default()));
         assert!(selected("", case, true) && !selected("tls", case, true) && selected("tls", case, false));
-        assert!(selected("tls", &format!("tls::{case}"), true) && !selected("", &format!("tls::{case}"), true));
+        assert!(
+            selected("tls", &format!("tls::{case}"), true) && !selected("", &format!("tls::{case}"), true)
+        );
         assert!(!selected("tls", "tlsx::", false) && selected("tls", "tls::", false));
         let whole = suite("tls").as_one().whole();
         assert!(selected("tls", whole.name(), true) && !selected("", whole.name(), true), "{}", whole.name());
@@ -411,13 +417,13 @@ mod tests {
         let features = probe(&suite.factory).unwrap();
         let table = table(&suite.name, &suite.skips(&features));
         for reported in [
-            "  c13_a_shut_name_lets_nobody_in: it cannot keep a name shut",
+            "  c13_a_shut_name_lets_nobody_in: the store has no cooldowns",
             "  c15_looking_leaves_no_trace: it writes when it is read",
-            "  close_gives_nothing_back: its subject gives no second client",
-            "  line 13 of the contract is not looked at",
+            "  close_gives_nothing_back: the fixture has no second client",
+            "  clause 13 of the contract is not tested",
         ] {
             assert!(table.lines().any(|line| line == reported), "{reported:?} is not in\n{table}");
         }
-        assert!(!table.contains("line 14"), "{table}");
+        assert!(!table.contains("clause 14"), "{table}");
     }
 }

@@ -58,7 +58,10 @@ mod tests {
 
     fn queues(of: usize) -> Vec<Vec<LockMode>> {
         (0..of).fold(vec![Vec::new()], |queues, _| {
-            queues.iter().flat_map(|queue| shares().into_iter().map(|s| [&queue[..], &[s]].concat())).collect()
+            queues
+                .iter()
+                .flat_map(|queue| shares().into_iter().map(|s| [&queue[..], &[s]].concat()))
+                .collect()
         })
     }
 

@@ -36,7 +36,8 @@ impl Cohort {
         let half = crate::valid_until(now, granted).since(now) / 2;
         let fresh = valid_until.since(now) > half;
         let held_for = now.since(self.since);
-        let within_limits = held_for < MIN_HANDOFF_TIME || self.tenures < MAX_TENURES && held_for < MAX_HANDOFF_TIME;
+        let within_limits =
+            held_for < MIN_HANDOFF_TIME || self.tenures < MAX_TENURES && held_for < MAX_HANDOFF_TIME;
         if !fresh || self.tenures >= self.run || !(within_limits || crate::fault!("hand_on_for_ever")) {
             return None;
         }

@@ -15,7 +15,7 @@ use crate::{
     Expiry, Fencing, Ledger, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Moment, Queue,
     QueueEntry, Queueing, Reach, Readiness, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result,
     ServerTime, Snapshot, State, Store, TokenSource, Tombstones, Wake, Watch,
-    queue::{first_duplicate, duplicate_name_error},
+    queue::{duplicate_name_error, first_duplicate},
 };
 
 /// All queues are swept after this many operations, so that unused names do not accumulate.
@@ -115,7 +115,11 @@ impl MemoryStore {
     }
 
     /// Sweeps a lock's queue, runs one operation on it, and wakes its waiters if anything changed.
-    fn with_queue<T>(&self, name: &LockName, operation: impl FnOnce(Moment, &mut Queue, &mut Counters) -> T) -> T {
+    fn with_queue<T>(
+        &self,
+        name: &LockName,
+        operation: impl FnOnce(Moment, &mut Queue, &mut Counters) -> T,
+    ) -> T {
         let at = self.moment();
         let mut inner = self.lock();
         let inner = &mut *inner;
@@ -208,7 +212,8 @@ impl Store for MemoryStore {
         inner.count_operation(at);
         let mut pairs: Vec<(Queue, &Claim)> = Vec::with_capacity(claims.len());
         for claim in claims {
-            let slot = inner.queues.entry(claim.name.clone()).or_insert_with(|| Slot::new(inner.removed_version));
+            let slot =
+                inner.queues.entry(claim.name.clone()).or_insert_with(|| Slot::new(inner.removed_version));
             // The placeholder keeps the old version, for detecting a change below.
             let left = Queue { version: slot.queue.version, ..Queue::default() };
             let mut queue = std::mem::replace(&mut slot.queue, left);
@@ -339,7 +344,8 @@ impl Ledger for MemoryStore {
             .marks
             .values()
             .filter(|(mark, _, until)| mark.kind == kind && mark.name == *name && *until > now);
-        let mut marks: Vec<_> = existing.map(|(mark, created, until)| as_of(mark, *created, *until, now)).collect();
+        let mut marks: Vec<_> =
+            existing.map(|(mark, created, until)| as_of(mark, *created, *until, now)).collect();
         marks.sort_by(|a, b| (a.age, &a.key).cmp(&(b.age, &b.key)));
         Ok(marks)
     }

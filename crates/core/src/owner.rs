@@ -19,7 +19,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Returns the owner's public id, `host/pid/tag`. It authorises nothing: only a [`ClaimId`] does.
+    /// Returns the owner's public id, `host/pid/tag`. It authorises nothing: only a [`ClaimId`](crate::ClaimId) does.
     #[must_use]
     pub fn id(&self) -> String {
         format!("{}/{}/{}", self.host, self.pid, self.tag)

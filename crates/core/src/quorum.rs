@@ -261,6 +261,9 @@ mod tests {
         assert_eq!(renewal_outcome(3, &[kept(5), kept(4)]), RenewalOutcome::Kept(ms(4)));
         assert_eq!(renewal_outcome(3, &[kept(5), RenewalVote::Lost]), RenewalOutcome::Open);
         assert_eq!(renewal_outcome(3, &[RenewalVote::Lost, RenewalVote::Lost]), RenewalOutcome::Lost);
-        assert_eq!(renewal_outcome(3, &[kept(5), RenewalVote::Lost, RenewalVote::Silent]), RenewalOutcome::Unknown);
+        assert_eq!(
+            renewal_outcome(3, &[kept(5), RenewalVote::Lost, RenewalVote::Silent]),
+            RenewalOutcome::Unknown
+        );
     }
 }

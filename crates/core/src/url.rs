@@ -133,7 +133,7 @@ impl std::str::FromStr for StoreUrl {
         let Some((name, rest)) = text.split_once(':') else {
             return invalid("invalid store URL: it has no scheme", known());
         };
-        let Some(scheme) = Scheme::named(name) else {
+        let Some(scheme) = Scheme::from_name(name) else {
             let shown: String = name.chars().filter(|c| !c.is_control()).take(40).collect();
             return invalid(format!("unknown store type {shown:?}"), known());
         };
@@ -179,7 +179,10 @@ impl StoreUrl {
         // This usually means that the URL was split at a `/` in the password, so the host and path are both
         // wrong.
         if path.contains('@') {
-            return invalid(format!("there is an @ in the path of the {} URL", scheme.as_str()), PASSWORD_ESCAPING_HELP);
+            return invalid(
+                format!("there is an @ in the path of the {} URL", scheme.as_str()),
+                PASSWORD_ESCAPING_HELP,
+            );
         }
         self.path = decode(scheme, path)?;
         for text in hosts.split(',') {
@@ -369,7 +372,10 @@ mod tests {
         ] {
             let error = parse(bad).unwrap_err();
             let printed = format!("{error} {error:?} {}", error.help());
-            assert!(!printed.contains("hun") && !printed.contains("er2") && printed.contains("%2F"), "{bad}: {printed}");
+            assert!(
+                !printed.contains("hun") && !printed.contains("er2") && printed.contains("%2F"),
+                "{bad}: {printed}"
+            );
         }
         assert_eq!(parse("redis://me:hun%2Fter2@h").unwrap().password.unwrap().expose(), "hun/ter2");
     }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use leasehold_core::{BootTime, LockName, QueuePolicy, Token};
 
-use crate::timeline::{Timelines, Timeline};
+use crate::timeline::{Timeline, Timelines};
 use crate::{Check, ClaimKey, Failure, Record, Violation, ensure};
 
 /// The result of a check: coverage counts and violations.
@@ -56,8 +56,8 @@ impl fmt::Display for Report {
         write!(
             f,
             "{records} records of {processes} processes: {claims} claims of {names} names, {grants} grants, \
-             {renewals} renewals, {faults} faults; looked at {contended} contended grants, {together} held \
-             together, {tokens_compared} tokens, {turns_compared} turns: {} violations",
+             {renewals} renewals, {faults} faults; checked {contended} contended grants, {together} held \
+             together, {tokens_compared} tokens, {turns_compared} queue positions: {} violations",
             violations.len()
         )
     }
@@ -74,7 +74,13 @@ impl Report {
         ensure!(first.is_empty(), "{self}, such as {}", first.join(", "));
         let MinActivity { grants, contended, faults } = *min;
         let enough = self.grants >= grants && self.contended >= contended && self.faults >= faults;
-        if enough { Ok(()) } else { Err(Failure::new(format!("too little happened ({min:?}): {self}"))) }
+        if enough {
+            Ok(())
+        } else {
+            Err(Failure::new(format!(
+                "too little activity (needs {grants} grants, {contended} contended, {faults} faults): {self}"
+            )))
+        }
     }
 }
 
@@ -92,7 +98,8 @@ pub fn check(records: &[Record]) -> Report {
     }
     report.names = names.len() as u64;
     for timelines in names.values() {
-        let granted: Vec<&Timeline> = timelines.iter().copied().filter(|timeline| timeline.granted.is_some()).collect();
+        let granted: Vec<&Timeline> =
+            timelines.iter().copied().filter(|timeline| timeline.granted.is_some()).collect();
         report.grants += granted.len() as u64;
         check_exclusion(&granted, &mut report);
         check_unique_tokens(&granted, &mut report);
@@ -167,8 +174,10 @@ fn check_unique_tokens(granted: &[&Timeline], report: &mut Report) {
 type Highest = Option<(Token, ClaimKey)>;
 
 fn check_token_order(granted: &[&Timeline], report: &mut Report) {
-    let mut returned: Vec<(BootTime, Token, ClaimKey)> =
-        granted.iter().filter_map(|timeline| timeline.granted.map(|(at, token)| (at, token, timeline.key))).collect();
+    let mut returned: Vec<(BootTime, Token, ClaimKey)> = granted
+        .iter()
+        .filter_map(|timeline| timeline.granted.map(|(at, token)| (at, token, timeline.key)))
+        .collect();
     returned.sort_unstable();
     let mut asked: Vec<&Timeline> = granted.to_vec();
     asked.sort_unstable_by_key(|timeline| timeline.since);

@@ -67,8 +67,8 @@ pub enum FileError {
 impl std::fmt::Display for FileError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Io(error) => write!(f, "the history cannot be read: {error}"),
-            Self::Header(found) => write!(f, "not a history of this version: it begins with {found:?}"),
+            Self::Io(error) => write!(f, "cannot read the history: {error}"),
+            Self::Header(found) => write!(f, "unsupported history format: the file begins with {found:?}"),
             Self::Line { number, error } => write!(f, "line {number}: {error}"),
         }
     }

@@ -22,7 +22,7 @@ mod violation;
 pub use checker::{MinActivity, Report, check as check_history};
 pub use failure::{Check, Failure};
 pub use file::{FileError, HistoryWriter, read_history};
-pub use record::{FaultKind, EventKind, Record, RecordError};
+pub use record::{EventKind, FaultKind, Record, RecordError};
 pub use recorder::Recorder;
 pub use violation::{ClaimKey, Violation};
 

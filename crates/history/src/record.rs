@@ -85,7 +85,7 @@ pub struct RecordError(String);
 
 impl fmt::Display for RecordError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "not a record of a history: {}", self.0)
+        write!(f, "invalid history record: {}", self.0)
     }
 }
 
@@ -129,18 +129,18 @@ struct Fields<'a>(std::str::Split<'a, char>);
 
 impl<'a> Fields<'a> {
     fn field(&mut self, what: &str) -> Result<&'a str, RecordError> {
-        self.0.next().filter(|word| !word.is_empty()).ok_or_else(|| RecordError(format!("no {what}")))
+        self.0.next().filter(|word| !word.is_empty()).ok_or_else(|| RecordError(format!("missing {what}")))
     }
 
     fn number<T: FromStr>(&mut self, what: &str) -> Result<T, RecordError> {
         let word = self.field(what)?;
-        word.parse().map_err(|_| RecordError(format!("{word:?} is no {what}")))
+        word.parse().map_err(|_| RecordError(format!("{word:?} is not a valid {what}")))
     }
 
     fn text(&mut self, what: &str) -> Result<String, RecordError> {
         let word = self.field(what)?;
         let text = percent_decode_str(word).decode_utf8();
-        Ok(text.map_err(|_| RecordError(format!("{word:?} is no {what}")))?.into_owned())
+        Ok(text.map_err(|_| RecordError(format!("{word:?} is not a valid {what}")))?.into_owned())
     }
 
     fn time(&mut self, what: &str) -> Result<BootTime, RecordError> {
@@ -151,11 +151,11 @@ impl<'a> Fields<'a> {
         let name = self.text("name")?;
         let name = LockName::parse(&name).map_err(|error| RecordError(error.to_string()))?;
         let attempt = self.number("attempt")?;
-        let turn = match self.field("turn")? {
+        let turn = match self.field("queue policy")? {
             "now" => QueuePolicy::Now,
             "any" => QueuePolicy::Any,
             "fifo" => QueuePolicy::Fifo,
-            other => return Err(RecordError(format!("{other:?} is no turn"))),
+            other => return Err(RecordError(format!("{other:?} is not a queue policy"))),
         };
         let share = LockMode::from_parts(self.number("share")?, self.number("size")?);
         let share = share.map_err(|error| RecordError(error.to_string()))?;
@@ -164,7 +164,8 @@ impl<'a> Fields<'a> {
 
     fn granted(&mut self) -> Result<EventKind, RecordError> {
         let number = self.number("token")?;
-        let token = Token::new(number).ok_or_else(|| RecordError(format!("{number} is no token")))?;
+        let token =
+            Token::new(number).ok_or_else(|| RecordError(format!("{number} is not a valid token")))?;
         Ok(EventKind::Granted { token, valid_until: self.time("time")? })
     }
 
@@ -196,10 +197,10 @@ impl FromStr for Record {
             "lost" => EventKind::Lost,
             "gave_up" => EventKind::GaveUp,
             "fault" => fields.fault()?,
-            other => return Err(RecordError(format!("{other:?} is no kind"))),
+            other => return Err(RecordError(format!("{other:?} is not a record kind"))),
         };
         match fields.0.next() {
-            Some(more) => Err(RecordError(format!("{more:?} is too much"))),
+            Some(more) => Err(RecordError(format!("unexpected field {more:?}"))),
             None => Ok(Self { at, process, claim, what }),
         }
     }

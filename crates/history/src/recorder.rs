@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use leasehold_core::{BootTime, Claim, Clock};
 
-use crate::{FaultKind, EventKind, Record};
+use crate::{EventKind, FaultKind, Record};
 
 /// Collects records with strictly increasing timestamps. Otherwise, on a frozen clock, all events would be
 /// simultaneous and their order could not be checked.

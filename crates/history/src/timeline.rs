@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token, WAITER_TTL};
 
-use crate::{ClaimKey, FaultKind, EventKind, Record, Violation};
+use crate::{ClaimKey, EventKind, FaultKind, Record, Violation};
 
 /// A queue entry was certainly refreshed in time if its responses are closer together than this. The margin
 /// allows for a store clock that runs slightly fast.
@@ -87,7 +87,7 @@ impl Timeline {
     fn begin(record: &Record) -> Result<Self, Violation> {
         let key = (record.process, record.claim);
         let EventKind::Asked { name, attempt: _, turn, share } = &record.what else {
-            return Err(Violation::Impossible { key, why: "it was never asked for" });
+            return Err(Violation::Impossible { key, why: "no request was recorded" });
         };
         let asked = record.at;
         Ok(Self {
@@ -115,10 +115,10 @@ impl Timeline {
             EventKind::Asked { name, attempt: _, turn, share } => {
                 self.last_request = at;
                 if (name, turn, share) != (&self.name, &self.turn, &self.share) {
-                    return impossible("it was asked for again as something else");
+                    return impossible("a repeated request differs from the first");
                 }
             }
-            EventKind::Queued if self.granted.is_some() => return impossible("it waits after it was granted"),
+            EventKind::Queued if self.granted.is_some() => return impossible("queued after it was granted"),
             EventKind::Queued => {
                 self.note_response(at);
                 self.since = self.last_request;
@@ -145,7 +145,7 @@ impl Timeline {
                 self.releasing = true;
                 self.ended.get_or_insert(at);
             }
-            EventKind::Released if !self.releasing => return impossible("released without a call"),
+            EventKind::Released if !self.releasing => return impossible("released without a release call"),
             EventKind::Lost if self.granted.is_none() => return impossible("lost, never granted"),
             EventKind::Lost => {
                 self.ended.get_or_insert(at);

@@ -1,5 +1,5 @@
 //! The recorded metrics, and the low cardinality of their labels.
-#![expect(clippy::unwrap_used, reason = "a test that fails says where")]
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -38,7 +38,7 @@ impl CounterFn for Cell {
     }
 
     fn absolute(&self, _: u64) {
-        unreachable!("nothing is set");
+        unreachable!("absolute counters are not used");
     }
 }
 
@@ -65,7 +65,7 @@ impl Recorder for Recording {
     }
 
     fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {
-        unreachable!("there is none")
+        unreachable!("gauges are not used")
     }
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {

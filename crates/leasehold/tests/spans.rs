@@ -1,5 +1,5 @@
 //! The `tracing` spans around acquires, leases and work, created in the calling task.
-#![expect(clippy::unwrap_used, reason = "a test that fails says where")]
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -112,7 +112,7 @@ async fn spans_record_the_outcome() {
 
     let leases = spans.named("leasehold.lease");
     assert_eq!((leases.len(), leases[0].fields["ended"].as_str(), leases[0].open), (2, "released", 0));
-    assert_eq!((leases[1].fields.contains_key("ended"), leases[1].open), (false, 1), "it is held");
+    assert_eq!((leases[1].fields.contains_key("ended"), leases[1].open), (false, 1), "the lock is held");
     drop(held);
     assert_eq!(spans.named("leasehold.lease")[1].fields["ended"], "dropped");
 }

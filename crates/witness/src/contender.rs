@@ -187,7 +187,13 @@ impl ContenderArgs {
     }
 
     /// Acquires the lock once, holds it and releases it.
-    async fn hold_once(&self, lock: &Lock, recorder: &FileRecorder, clock: &Clock, until: BootTime) -> Result<(), Error> {
+    async fn hold_once(
+        &self,
+        lock: &Lock,
+        recorder: &FileRecorder,
+        clock: &Clock,
+        until: BootTime,
+    ) -> Result<(), Error> {
         recorder.claim.fetch_add(1, Ordering::SeqCst);
         let (name, share) = (LockName::parse(&self.name)?, LockMode::EXCLUSIVE);
         let turn = if self.fair { QueuePolicy::Fifo } else { QueuePolicy::Any };
@@ -246,8 +252,13 @@ mod tests {
     async fn renewals_are_recorded_only_before_the_release() {
         let path = std::env::temp_dir().join(format!("leasehold-diary-{}", fastrand::u64(..)));
         let writer = Mutex::new(HistoryWriter::open(&path).unwrap());
-        let recorder =
-            FileRecorder { writer, clock: Clock::system(), process: 1, claim: 1.into(), held: Mutex::default() };
+        let recorder = FileRecorder {
+            writer,
+            clock: Clock::system(),
+            process: 1,
+            claim: 1.into(),
+            held: Mutex::default(),
+        };
         let lease = Leasehold::memory().lock("x").acquire().await.unwrap();
         let (name, token, left) = (lease.name().clone(), lease.token(), lease.remaining());
         let renewed = Event::Renewed { name, token, left, remaining: left };

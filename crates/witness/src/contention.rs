@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use leasehold::{BootTime, Clock, Leasehold, Snapshot};
-use leasehold_history::{FaultKind, EventKind, HistoryWriter, MinActivity, Record, Report, read_history};
+use leasehold_history::{EventKind, FaultKind, HistoryWriter, MinActivity, Record, Report, read_history};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
@@ -128,7 +128,7 @@ struct Supervisor<'a> {
     clock: Clock,
     contenders: HashMap<u32, Contender>,
     next: u32,
-    recorder: HistoryWriter,
+    fault_log: HistoryWriter,
     rng: fastrand::Rng,
     frozen: Option<(u32, BootTime)>,
     /// Whether a takeover from a killed holder has been observed with no other fault in between.
@@ -296,7 +296,8 @@ impl Supervisor<'_> {
         }
         // The killed process may not have seen its grant yet, or may have been releasing. Then the history
         // shows no holder death, and another is needed. A starting process's file may be unreadable.
-        self.takeover_seen &= read_histories(self.folder).is_ok_and(|history| !takeovers(&history).is_empty());
+        self.takeover_seen &=
+            read_histories(self.folder).is_ok_and(|history| !takeovers(&history).is_empty());
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_core::BootTime;
-use leasehold_history::{FaultKind, EventKind, Record};
+use leasehold_history::{EventKind, FaultKind, Record};
 
 /// Returns the sorted times from just before a release to just after the next process is granted the lease.
 /// Consecutive leases in one process are skipped, because they do not measure a cross-process wake-up.
@@ -65,7 +65,7 @@ pub fn quantile(sorted: &[Duration], fraction: f64) -> Duration {
 
 // Released names. They are not deprecated, because users build with `-D warnings`.
 #[doc(hidden)]
-pub use self::{takeovers as after_deaths};
+pub use self::takeovers as after_deaths;
 
 #[cfg(test)]
 mod tests {

@@ -11,7 +11,7 @@ pub mod latency;
 mod recorder;
 mod worker;
 
-pub use fence::{WriteTotals, Fence, Read};
+pub use fence::{Fence, Read, WriteTotals};
 pub use recorder::MemoryRecorder;
 pub use worker::{Worker, Workload};
 
@@ -20,4 +20,7 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 // Released names. They are not deprecated, because users build with `-D warnings`.
 #[doc(hidden)]
-pub use self::{MemoryRecorder as Pen, Worker as Fighter, Workload as Ground, WriteTotals as Books, BoxError as Trouble, contention as fight, latency as handover};
+pub use self::{
+    BoxError as Trouble, MemoryRecorder as Pen, Worker as Fighter, Workload as Ground, WriteTotals as Books,
+    contention as fight, latency as handover,
+};

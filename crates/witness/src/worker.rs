@@ -97,7 +97,7 @@ impl Worker {
         }
         match lease.release().await {
             Ok(()) => self.pen.given_back(),
-            // The lease ended during the release, or the janitor will retry the release.
+            // The lease ended during the release, or the engine will retry it in the background.
             Err(Error::Lost(_) | Error::Store(_)) => {}
             Err(error) => return Err(error.into()),
         }

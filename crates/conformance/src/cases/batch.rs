@@ -58,27 +58,27 @@ async fn c16_all_are_granted_in_one_step(ctx: &Context) -> Check {
         let shown: Vec<_> = holders.iter().map(|entry| (entry.id, entry.token)).collect();
         ensure!(
             shown == [(claim.id, Some(grant.token))],
-            "{} is held as was answered: {shown:?}",
+            "{} must be held as reported: {shown:?}",
             claim.name
         );
-        ensure!(grant.ttl == claim.ttl, "for the full ttl: {grant:?} after {before:?}");
+        ensure!(grant.ttl == claim.ttl, "expected the full TTL: {grant:?} after {before:?}");
         ctx.two.waits(&ctx.attempt(&claim.name)).await?;
         ctx.one.renewed(claim, grant.token).await?;
     }
     release_all(ctx, &claims).await?;
     let again = ctx.two.all(&batch(ctx, &["a", "b", "c"])?).await?;
-    ensure!(again[1].token > grants[2].token, "tokens rise here too: {again:?} after {grants:?}");
+    ensure!(again[1].token > grants[2].token, "tokens must rise across batches: {again:?} after {grants:?}");
     Ok(())
 }
 
 /// Checks that the batch is blocked by the claim at index `at` and leaves no entry behind.
 async fn expect_blocked_at(ctx: &Context, claims: &[Claim], at: usize) -> Check<ClaimStatus> {
     let (index, status) = ctx.one.none(claims).await?;
-    ensure!(index == at, "number {index} is told to be in the way, not {at}: {status:?}");
+    ensure!(index == at, "claim {index} is reported as blocked, not {at}: {status:?}");
     for (other, claim) in claims.iter().enumerate() {
         let seen = ctx.two.inspect(&claim.name).await?;
         let ids: Vec<_> = seen.holders.iter().chain(&seen.waiters).map(|entry| entry.id).collect();
-        ensure!(!ids.contains(&claim.id), "number {other} was left behind: {seen:?}");
+        ensure!(!ids.contains(&claim.id), "claim {other} was left behind: {seen:?}");
     }
     Ok(status)
 }
@@ -90,7 +90,7 @@ async fn c16_one_that_is_taken_leaves_nothing_of_the_others(ctx: &Context) -> Ch
         let holder = ctx.attempt(&claims[taken].name);
         ctx.two.granted(&holder).await?;
         let status = expect_blocked_at(ctx, &claims, taken).await?;
-        ensure!(matches!(status.state, State::Waiting { .. }), "it is taken: {status:?}");
+        ensure!(matches!(status.state, State::Waiting { .. }), "the lock must be busy: {status:?}");
         ctx.two.release_held(&holder).await?;
         expect_all_free(ctx, &claims).await?;
         // Reuse the ids. None was granted, so none is spent.
@@ -107,7 +107,7 @@ async fn c16_whoever_waits_keeps_no_place_in_the_other_lines(ctx: &Context) -> C
     let holder = ctx.attempt(&names[1]);
     ctx.two.granted(&holder).await?;
     expect_blocked_at(ctx, &claims, 1).await?;
-    ensure!(ctx.two.inspect(&names[1]).await?.waiters.is_empty(), "nor in the line of what was taken");
+    ensure!(ctx.two.inspect(&names[1]).await?.waiters.is_empty(), "a failed batch must leave no queue entry");
     Ok(())
 }
 
@@ -117,10 +117,13 @@ async fn c16_a_place_that_stood_before_is_left_alone(ctx: &Context) -> Check {
     ctx.two.granted(&holder).await?;
     ctx.one.waits(&claims[1]).await?;
     let (index, _) = ctx.one.none(&claims).await?;
-    ensure!(index == 1, "the taken one is in the way, not {index}");
+    ensure!(index == 1, "the held lock must block the batch, not {index}");
     ctx.two.is_free(&claims[0].name).await?;
     let waiters = ctx.two.inspect(&claims[1].name).await?.waiters;
-    ensure!(waiters.len() == 1 && waiters[0].id == claims[1].id, "it waits as before: {waiters:?}");
+    ensure!(
+        waiters.len() == 1 && waiters[0].id == claims[1].id,
+        "the existing queue entry must remain: {waiters:?}"
+    );
     ctx.two.release_held(&holder).await?;
     ctx.one.all(&claims).await.map(drop)
 }
@@ -143,7 +146,7 @@ async fn c16_a_shut_name_is_in_the_way(ctx: &Context) -> Check {
     ctx.two.granted(&closes).await?;
     ctx.two.release_with_cooldown(&closes, ctx.long(), "shut").await?;
     let status = expect_blocked_at(ctx, &claims, 1).await?;
-    ensure!(matches!(status.state, State::Closed(_)), "it is shut: {status:?}");
+    ensure!(matches!(status.state, State::Closed(_)), "the lock must be in cooldown: {status:?}");
     Ok(())
 }
 
@@ -151,13 +154,16 @@ async fn c16_a_spent_id_is_in_the_way(ctx: &Context) -> Check {
     let claims = batch(ctx, &["a", "b"])?;
     ctx.two.end(&claims[1]).await?;
     let status = expect_blocked_at(ctx, &claims, 1).await?;
-    ensure!(status.state == State::Spent, "it ended before: {status:?}");
+    ensure!(status.state == State::Spent, "the id must be spent: {status:?}");
     // Repeating a batch does not restore a claim of it that was released.
     let claims = batch(ctx, &["c", "d"])?;
     ctx.one.all(&claims).await?;
     ctx.one.release_held(&claims[0]).await?;
     let (index, status) = ctx.one.none(&claims).await?;
-    ensure!((index, &status.state) == (0, &State::Spent), "it was given back: {index}, {status:?}");
+    ensure!(
+        (index, &status.state) == (0, &State::Spent),
+        "the released id must be spent: {index}, {status:?}"
+    );
     ctx.one.release_held(&claims[1]).await
 }
 
@@ -169,7 +175,7 @@ async fn c16_asked_again_it_repeats_the_grants(ctx: &Context) -> Check {
         let again = client.all(&claims).await?;
         for (again, first) in again.iter().zip(&first) {
             ensure!(again.token == first.token, "another token: {again:?} after {first:?}");
-            ensure!(again.ttl < first.ttl, "a repeat prolongs nothing: {again:?} after {first:?}");
+            ensure!(again.ttl < first.ttl, "a repeat must not extend the lease: {again:?} after {first:?}");
         }
     }
     release_all(ctx, &claims).await
@@ -184,10 +190,16 @@ async fn c16_two_claims_of_one_name_are_refused(ctx: &Context) -> Check {
             claims.iter_mut().for_each(|claim| claim.share = LockMode::SHARED);
         }
         let Err(error) = ctx.one.claim_all(&claims).await else {
-            return Err(Failure::new("a name was claimed twice in one step"));
+            return Err(Failure::new("a batch with a duplicate name was accepted"));
         };
-        ensure!(!error.outcome_unknown() && !error.is_retryable(), "it is wrong for good: {error}");
-        ensure!(error.to_string().contains("a:") && error.help().is_some(), "it says which: {error}");
+        ensure!(
+            !error.outcome_unknown() && !error.is_retryable(),
+            "the error must be definite and not retryable: {error}"
+        );
+        ensure!(
+            error.to_string().contains("a:") && error.help().is_some(),
+            "the error must name the lock: {error}"
+        );
         expect_all_free(ctx, &claims).await?;
         names.reverse();
         names.push("c");
@@ -204,9 +216,9 @@ async fn c16_a_late_one_ends_the_step(ctx: &Context) -> Check {
     }
     ctx.advance(std::time::Duration::from_millis(50)).await;
     let Err(error) = ctx.one.claim_all(&claims).await else {
-        return Err(Failure::new("a claim was executed after its time"));
+        return Err(Failure::new("a claim was executed after its deadline"));
     };
-    ensure!(!error.outcome_unknown(), "it is known not to have been executed: {error}");
+    ensure!(!error.outcome_unknown(), "the error must say that nothing was executed: {error}");
     expect_all_free(ctx, &claims).await
 }
 
@@ -216,7 +228,7 @@ async fn c16_another_number_of_permits_ends_the_step(ctx: &Context) -> Check {
     let three = Claim { share: LockMode::permits(1, 3)?, ..ctx.attempt(&claims[1].name) };
     ctx.two.granted(&three).await?;
     let Err(error) = ctx.one.claim_all(&claims).await else {
-        return Err(Failure::new("permits of 3 and of 5 on one name went together"));
+        return Err(Failure::new("permits of 3 and of 5 were accepted on one lock"));
     };
     ensure!(error.code() == Code::DISAGREES, "{error}");
     ctx.two.is_free(&claims[0].name).await.map(drop)
@@ -237,7 +249,7 @@ async fn c16_the_wait_for_what_was_in_the_way_ends(ctx: &Context) -> Check {
         ctx.two.release_held(claim).await?;
     }
     let wait = ctx.one.changed(&more[index].name, &status.cursor);
-    ctx.soon("a wait on what had changed before", wait).await??;
+    ctx.soon("a wait on a stale cursor", wait).await??;
     ctx.one.all(&more).await.map(drop)
 }
 
@@ -296,11 +308,14 @@ async fn c16_sixty_four_names_are_one_step(ctx: &Context) -> Check {
     let holder = ctx.attempt(&claims[63].name);
     ctx.two.granted(&holder).await?;
     expect_blocked_at(ctx, &claims, 63).await?;
-    ensure!(ctx.two.list("n:", None).await? == [holder.name.clone()], "nothing of it is listed");
+    ensure!(
+        ctx.two.list("n:", None).await? == [holder.name.clone()],
+        "no lock of the failed batch must be listed"
+    );
     ctx.two.release_held(&holder).await?;
     ctx.one.all(&claims).await?;
     let names: Vec<LockName> = claims.iter().map(|claim| claim.name.clone()).collect();
-    ensure!(ctx.two.list("n:", None).await? == names, "all of them are listed");
+    ensure!(ctx.two.list("n:", None).await? == names, "all locks of the batch must be listed");
     release_all(ctx, &claims).await
 }
 
@@ -335,7 +350,7 @@ async fn c16_a_lost_reply_is_cured_by_asking_again(ctx: &Context) -> Check {
         client.all(&claims).await?;
         for claim in &claims {
             let holders = ctx.two.inspect(&claim.name).await?.holders;
-            ensure!(holders.len() == 1, "one claim: {holders:?}");
+            ensure!(holders.len() == 1, "expected one holder: {holders:?}");
         }
         release_all(ctx, &claims).await?;
     }

@@ -46,7 +46,7 @@ pub(super) async fn at_every_poll(mut round: impl AsyncFnMut(usize) -> Check<boo
 async fn abandon(ctx: &Context, claim: &Claim) -> Check {
     let ended = ctx.one.end(claim).await?;
     let state = ctx.one.claim(claim).await?.state;
-    ensure!(state == State::Spent, "what was given up ({ended:?}) must not be granted: {state:?}");
+    ensure!(state == State::Spent, "an abandoned claim ({ended:?}) must not be granted: {state:?}");
     Ok(())
 }
 
@@ -74,7 +74,7 @@ async fn c11_a_waiter_dropped_at_any_poll_leaves_nothing(ctx: &Context) -> Check
         let finished = drop_after(polls, ctx.one.claim(&waiter)).await.transpose()?.is_some();
         abandon(ctx, &waiter).await?;
         let waiters = ctx.two.inspect(&name).await?.waiters;
-        ensure!(waiters.is_empty(), "a place was left: {waiters:?}");
+        ensure!(waiters.is_empty(), "a queue entry was left behind: {waiters:?}");
         Ok(finished)
     })
     .await?;
@@ -95,7 +95,7 @@ async fn c11_a_wait_dropped_at_any_poll_leaves_the_place_alone(ctx: &Context) ->
     }
     abandon(ctx, &waiter).await?;
     let waiters = ctx.two.inspect(&name).await?.waiters;
-    ensure!(waiters.is_empty(), "a place was left: {waiters:?}");
+    ensure!(waiters.is_empty(), "a queue entry was left behind: {waiters:?}");
     Ok(())
 }
 
@@ -153,7 +153,7 @@ pub(super) fn chaos(ctx: &Context) -> (std::sync::Arc<Chaos>, Client) {
 pub(super) fn unknown<T: std::fmt::Debug>(response: Result<T, Error>) -> Check {
     match response {
         Err(error) if error.outcome_unknown() => Ok(()),
-        other => Err(Failure::new(format!("the reply was to be lost: {other:?}"))),
+        other => Err(Failure::new(format!("expected an unknown outcome: {other:?}"))),
     }
 }
 
@@ -166,9 +166,12 @@ async fn c11_a_lost_reply_to_a_claim_is_cured_by_asking_again(ctx: &Context) -> 
             unknown(client.claim(&claim).await)?;
         }
         let grant = client.granted(&claim).await?;
-        ensure!(grant.ttl > claim.ttl / 2, "asking again cures it: {grant:?}");
+        ensure!(grant.ttl > claim.ttl / 2, "a retry must be granted: {grant:?}");
         let holders = ctx.two.inspect(&claim.name).await?.holders;
-        ensure!(holders.len() == 1 && holders[0].token == Some(grant.token), "one claim: {holders:?}");
+        ensure!(
+            holders.len() == 1 && holders[0].token == Some(grant.token),
+            "expected one holder: {holders:?}"
+        );
         client.release_held(&claim).await?;
     }
     Ok(())
@@ -181,12 +184,15 @@ async fn c11_a_lost_reply_to_a_renewal_is_cured_by_asking_again(ctx: &Context) -
     for fault in [InjectedFault::LosesReply, InjectedFault::LosesRequest] {
         chaos.order(Op::Renew, fault);
         let responses = client.renew(&[Renew::first(&claim, token)]).await;
-        ensure!(responses.len() == 1, "one answer each, also when it is unknown: {responses:?}");
+        ensure!(responses.len() == 1, "expected one result per claim, even if it is unknown: {responses:?}");
         for response in responses {
             unknown(response)?;
         }
         let renewed = client.renew_one(&claim, token).await?;
-        ensure!(matches!(renewed, Renewal::Kept { .. }), "unknown is not lost: {renewed:?}");
+        ensure!(
+            matches!(renewed, Renewal::Kept { .. }),
+            "an unknown outcome must not lose the lease: {renewed:?}"
+        );
     }
     client.release_held(&claim).await
 }
@@ -194,14 +200,15 @@ async fn c11_a_lost_reply_to_a_renewal_is_cured_by_asking_again(ctx: &Context) -
 async fn c11_a_lost_reply_to_a_release_is_cured_by_asking_again(ctx: &Context) -> Check {
     let (chaos, client) = chaos(ctx);
     let name = name("lost")?;
-    for (fault, then) in [(InjectedFault::LosesReply, Release::NotHeld), (InjectedFault::LosesRequest, Release::Released)]
+    for (fault, then) in
+        [(InjectedFault::LosesReply, Release::NotHeld), (InjectedFault::LosesRequest, Release::Released)]
     {
         let claim = ctx.claim(&name);
         client.granted(&claim).await?;
         chaos.order(Op::Release, fault);
         unknown(client.release(&name, claim.id, ReleaseMode::Open).await)?;
         let ended = client.end(&claim).await?;
-        ensure!(ended == then, "after {fault:?} the second release says {ended:?}");
+        ensure!(ended == then, "after {fault:?} the second release returned {ended:?}");
         ctx.two.is_free(&name).await?;
     }
     Ok(())
@@ -212,7 +219,7 @@ async fn c11_a_claim_overtaken_by_its_own_release_is_never_granted(ctx: &Context
     let claims = [ctx.attempt(&name), ctx.claim(&name)];
     for claim in claims {
         let ended = ctx.one.end(&claim).await?;
-        ensure!(ended == Release::NotHeld, "it was never stated: {ended:?}");
+        ensure!(ended == Release::NotHeld, "the claim was never sent: {ended:?}");
         // The claim arrives later by another route, as it would over a slow connection.
         ctx.two.spent(&claim).await?;
         ctx.advance(Duration::from_millis(10)).await;
@@ -237,10 +244,10 @@ async fn c11_a_late_claim_is_not_executed(ctx: &Context) -> Check {
     ctx.advance(Duration::from_millis(50)).await;
     let late = Claim { not_after, ..ctx.claim(&name) };
     let Err(error) = ctx.one.claim(&late).await else {
-        return Err(Failure::new("a claim was executed after its time"));
+        return Err(Failure::new("a claim was executed after its deadline"));
     };
     let effect = if let Error::Store(error) = &error { error.effect } else { Effect::None };
-    ensure!(effect == Effect::None, "it is known not to have been executed: {error}");
+    ensure!(effect == Effect::None, "the error must say that nothing was executed: {error}");
     ctx.two.is_free(&name).await?;
     Ok(())
 }

@@ -43,7 +43,7 @@ async fn c10_two_clients_see_the_same_time_left(ctx: &Context) -> Check {
         let (one, two) = (ctx.one.inspect(&claim.name).await?, ctx.two.inspect(&claim.name).await?);
         let took = ctx.since(asked);
         let (Some(one), Some(two)) = (one.holders.first(), two.holders.first()) else {
-            return Err(crate::Failure::new("a lease is not shown to both"));
+            return Err(crate::Failure::new("both clients must see the lease"));
         };
         // Allow for millisecond rounding and the time between the two reads.
         let apart = one.left.abs_diff(two.left);
@@ -51,9 +51,9 @@ async fn c10_two_clients_see_the_same_time_left(ctx: &Context) -> Check {
         let same = apart <= most || ctx.features.quorum;
         ensure!(same, "one sees {:?} left, the other {:?}", one.left, two.left);
         for seen in [one, two] {
-            ensure!(seen.left <= claim.ttl, "more is left than was asked for: {seen:?}");
+            ensure!(seen.left <= claim.ttl, "the remaining time exceeds the TTL: {seen:?}");
             let least = claim.ttl.saturating_sub(ctx.since(begun) + std::time::Duration::from_millis(2));
-            ensure!(seen.left >= least, "less is left than {least:?}: {seen:?}");
+            ensure!(seen.left >= least, "the remaining time is below {least:?}: {seen:?}");
         }
         ctx.advance(std::time::Duration::from_millis(100)).await;
     }

@@ -50,8 +50,8 @@ async fn c17_less_is_granted_at_once_under_the_same_token(ctx: &Context) -> Chec
     {
         let less = Claim { reshape: 1 + u32::from(less == LockMode::SHARED), share: less, ..writer.clone() };
         let again = ctx.one.granted(&less).await?;
-        ensure!(again.token == grant.token, "less needs no new token: {again:?} after {grant:?}");
-        ensure!(again.ttl <= grant.ttl, "it prolongs nothing: {again:?} after {grant:?}");
+        ensure!(again.token == grant.token, "a downgrade must keep the token: {again:?} after {grant:?}");
+        ensure!(again.ttl <= grant.ttl, "a conversion must not extend the lease: {again:?} after {grant:?}");
         ctx.one.renewed(&less, again.token).await?;
         ctx.two.granted(&Claim { share: beside, ..ctx.attempt(&writer.name) }).await?;
         ctx.two.waits(&ctx.attempt(&writer.name)).await?;
@@ -76,7 +76,7 @@ async fn c17_a_step_down_lets_readers_in_and_no_writer(ctx: &Context) -> Check {
     let waiter = Claim { share: LockMode::SHARED, ..ctx.fifo(&again.name) };
     let cursor = ctx.two.waits(&waiter).await?;
     ctx.one.granted(&converted(&again, LockMode::SHARED)).await?;
-    ctx.soon("a wait on what had changed before", ctx.two.changed(&again.name, &cursor)).await??;
+    ctx.soon("a wait on a stale cursor", ctx.two.changed(&again.name, &cursor)).await??;
     ctx.two.granted(&waiter).await.map(drop)
 }
 
@@ -110,11 +110,11 @@ async fn c17_a_plain_reader_cannot_grow(ctx: &Context) -> Check {
     // Rejected even for a sole reader, or code that was tested without contention would rely on it.
     for more in [LockMode::EXCLUSIVE, LockMode::UPGRADEABLE] {
         let error = ctx.one.refused(&converted(&plain, more)).await?;
-        ensure!(error.to_string().contains("shared"), "it says what it is: {error}");
+        ensure!(error.to_string().contains("shared"), "the error must name the held mode: {error}");
     }
     let holders = ctx.two.inspect(&plain.name).await?.holders;
     let as_before = holders.len() == 1 && holders[0].share == LockMode::SHARED && holders[0].wanted.is_none();
-    ensure!(as_before, "what is refused changes nothing: {holders:?}");
+    ensure!(as_before, "a rejected claim must change nothing: {holders:?}");
     ctx.two.granted(&reader(ctx, "rw")?).await?;
     ctx.one.release_held(&plain).await
 }
@@ -163,7 +163,7 @@ async fn c17_who_waits_keeps_its_share(ctx: &Context) -> Check {
 async fn outdated(client: &Client, claim: &Claim) -> Check {
     match client.claim(claim).await {
         Err(error) if !error.outcome_unknown() => Ok(()),
-        other => Err(Failure::new(format!("a later statement was executed before: {other:?}"))),
+        other => Err(Failure::new(format!("a stale request must be rejected: {other:?}"))),
     }
 }
 
@@ -178,7 +178,7 @@ async fn c17_an_old_statement_makes_no_writer_a_reader(ctx: &Context) -> Check {
     ctx.one.granted(&less).await?;
     outdated(&ctx.two, &writer).await?;
     ctx.two.granted(&reader(ctx, "rw")?).await?;
-    ensure!(ctx.one.granted(&less).await?.token == token, "less needs no new token");
+    ensure!(ctx.one.granted(&less).await?.token == token, "a downgrade must keep the token");
     ctx.one.release_held(&less).await
 }
 
@@ -231,10 +231,13 @@ async fn c17_a_change_dropped_at_any_poll_can_be_taken_back(ctx: &Context) -> Ch
             let finished = drop_after(polls, ctx.one.claim(&more)).await.transpose()?.is_some();
             claim = converted(&more, LockMode::UPGRADEABLE);
             let State::Granted(grant) = ctx.one.claim(&claim).await?.state else {
-                return Err(Failure::new("less is granted at once"));
+                return Err(Failure::new("a downgrade must be granted immediately"));
             };
             let renewed = ctx.one.renew_one(&claim, grant.token).await?;
-            ensure!(matches!(renewed, Renewal::Kept { .. }), "it held all the time: {renewed:?}");
+            ensure!(
+                matches!(renewed, Renewal::Kept { .. }),
+                "the lease must have been held throughout: {renewed:?}"
+            );
             let newcomer = reader(ctx, &text)?;
             ctx.two.granted(&newcomer).await?;
             ctx.two.release_held(&newcomer).await?;

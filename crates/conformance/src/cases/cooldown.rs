@@ -44,9 +44,12 @@ async fn c13_a_shut_name_lets_nobody_in(ctx: &Context) -> Check {
     for claim in &claims {
         for client in [&ctx.one, &ctx.two] {
             let cooldown = client.in_cooldown(claim).await?;
-            ensure!(cooldown.left <= ctx.long(), "shut for longer than was asked for: {cooldown:?}");
-            ensure!(cooldown.note.text() == Some("cooling down"), "the note is kept: {cooldown:?}");
-            ensure!(cooldown.by == *released.owner, "it says who shut it: {cooldown:?}");
+            ensure!(cooldown.left <= ctx.long(), "the cooldown is longer than requested: {cooldown:?}");
+            ensure!(
+                cooldown.note.text() == Some("cooling down"),
+                "the cooldown must keep its note: {cooldown:?}"
+            );
+            ensure!(cooldown.by == *released.owner, "the cooldown must name its owner: {cooldown:?}");
         }
     }
     Ok(())
@@ -54,7 +57,7 @@ async fn c13_a_shut_name_lets_nobody_in(ctx: &Context) -> Check {
 
 async fn await_cooldown_end(ctx: &Context, claim: &Claim) -> Check {
     let retrying = RetryingClaim::new(ctx, &ctx.two, claim.clone());
-    ctx.eventually("the opening of a name", ctx.cooldown(), || retrying.granted()).await.map(drop)
+    ctx.eventually("the end of the cooldown", ctx.cooldown(), || retrying.granted()).await.map(drop)
 }
 
 async fn c13_a_shut_name_opens_by_itself(ctx: &Context) -> Check {
@@ -62,7 +65,11 @@ async fn c13_a_shut_name_opens_by_itself(ctx: &Context) -> Check {
     let released = start_cooldown(ctx, "shut", ctx.cooldown()).await?;
     await_cooldown_end(ctx, &ctx.attempt(&released.name)).await?;
     let after = ctx.since(closed);
-    ensure!(after >= ctx.cooldown(), "shut for {:?}, it opened after {after:?}", ctx.cooldown());
+    ensure!(
+        after >= ctx.cooldown(),
+        "in cooldown for {:?}, the cooldown ended after {after:?}",
+        ctx.cooldown()
+    );
     Ok(())
 }
 
@@ -70,9 +77,9 @@ async fn c13_who_waits_hears_that_it_opens(ctx: &Context) -> Check {
     let released = start_cooldown(ctx, "shut", ctx.cooldown()).await?;
     let waiter = ctx.fifo(&released.name);
     let status = ctx.two.claim(&waiter).await?;
-    ensure!(matches!(status.state, State::Closed(_)), "it is shut: {status:?}");
+    ensure!(matches!(status.state, State::Closed(_)), "the lock must be in cooldown: {status:?}");
     let waits = ctx.two.changed(&released.name, &status.cursor);
-    super::waits::ends_within(ctx, "the end of a wait on a shut name", ctx.cooldown(), waits).await?;
+    super::waits::ends_within(ctx, "the end of a wait during a cooldown", ctx.cooldown(), waits).await?;
     await_cooldown_end(ctx, &waiter).await
 }
 
@@ -84,11 +91,11 @@ async fn c13_who_came_first_goes_first_when_it_opens(ctx: &Context) -> Check {
     let await_cooldown_end = || async {
         // The second waiter always asks first.
         let second = ctx.peer().claim(&second).await?.state;
-        ensure!(!matches!(second, State::Granted(_)), "who came second goes first: {second:?}");
+        ensure!(!matches!(second, State::Granted(_)), "the second waiter overtook the first: {second:?}");
         let first = ctx.peer().claim(&first).await?.state;
         Ok(matches!(first, State::Granted(_)).then_some(()))
     };
-    ctx.eventually("the opening of a name", ctx.cooldown(), await_cooldown_end).await
+    ctx.eventually("the end of the cooldown", ctx.cooldown(), await_cooldown_end).await
 }
 
 async fn c13_a_try_on_a_shut_name_leaves_nothing(ctx: &Context) -> Check {
@@ -101,17 +108,17 @@ async fn c13_a_try_on_a_shut_name_leaves_nothing(ctx: &Context) -> Check {
 async fn c13_a_closure_is_shown(ctx: &Context) -> Check {
     let released = start_cooldown(ctx, "shut", ctx.cooldown()).await?;
     let Some(cooldown) = ctx.two.is_free(&released.name).await?.closed else {
-        return Err(Failure::new("a closure is not shown"));
+        return Err(Failure::new("the snapshot omits the cooldown"));
     };
     ensure!(cooldown.by == *released.owner && cooldown.left <= ctx.cooldown(), "{cooldown:?}");
-    ensure!(ctx.two.list("sh", None).await? == [released.name.clone()], "a shut name is listed");
+    ensure!(ctx.two.list("sh", None).await? == [released.name.clone()], "a lock in cooldown must be listed");
     let gone = || async { Ok(ctx.two.inspect(&released.name).await?.closed.is_none().then_some(())) };
-    ctx.eventually("the opening of a name", ctx.cooldown(), gone).await?;
+    ctx.eventually("the end of the cooldown", ctx.cooldown(), gone).await?;
     if ctx.features.quorum {
         let unlisted = || async { Ok(ctx.two.list("sh", None).await?.is_empty().then_some(())) };
-        ctx.eventually("the opening of a name in each", ctx.cooldown(), unlisted).await?;
+        ctx.eventually("the end of the cooldown on every node", ctx.cooldown(), unlisted).await?;
     }
-    ensure!(ctx.two.list("sh", None).await?.is_empty(), "a name that has opened is not listed");
+    ensure!(ctx.two.list("sh", None).await?.is_empty(), "a lock must not be listed after its cooldown");
     Ok(())
 }
 
@@ -120,12 +127,12 @@ async fn c13_only_a_holder_shuts(ctx: &Context) -> Check {
     let mode = || ReleaseMode::Closed { lasting: ctx.long(), note: Note::NONE };
     let never = ctx.claim(&name);
     let ended = ctx.one.release(&name, never.id, mode()).await?;
-    ensure!(ended == Release::NotHeld, "it never held: {ended:?}");
+    ensure!(ended == Release::NotHeld, "the claim never held the lock: {ended:?}");
     ctx.one.granted(&ctx.claim(&name)).await?;
     let other_claim = ctx.two.release(&name, ctx.claim(&name).id, mode()).await?;
-    ensure!(other_claim == Release::NotHeld, "a stranger holds nothing: {other_claim:?}");
+    ensure!(other_claim == Release::NotHeld, "another id holds nothing: {other_claim:?}");
     let closed = ctx.one.inspect(&name).await?.closed;
-    ensure!(closed.is_none(), "somebody who holds nothing has shut it: {closed:?}");
+    ensure!(closed.is_none(), "a non-holder started a cooldown: {closed:?}");
     Ok(())
 }
 
@@ -145,7 +152,7 @@ async fn c13_a_shorter_closure_opens_nothing_early(ctx: &Context) -> Check {
     ctx.one.release_with_cooldown(&short, ctx.cooldown() / 10, "short").await?;
     ctx.advance(ctx.cooldown() / 5).await;
     let cooldown = ctx.two.in_cooldown(&ctx.attempt(&name)).await?;
-    ensure!(cooldown.note.text() == Some("long"), "the longer closure holds: {cooldown:?}");
+    ensure!(cooldown.note.text() == Some("long"), "the longer cooldown must win: {cooldown:?}");
     Ok(())
 }
 
@@ -156,10 +163,10 @@ fn permits(ctx: &Context, text: &str, take: u32, of: u32) -> Check<Claim> {
 async fn refused(ctx: &Context, claim: &Claim) -> Check {
     for client in [&ctx.one, &ctx.two] {
         let Err(error) = client.claim(claim).await else {
-            return Err(Failure::new("permits of 3 and of 5 on one name went together"));
+            return Err(Failure::new("permits of 3 and of 5 were accepted on one lock"));
         };
-        ensure!(!error.outcome_unknown(), "a refusal is a known outcome: {error}");
-        ensure!(!error.is_retryable(), "asking again does not help: {error}");
+        ensure!(!error.outcome_unknown(), "a rejection must have a known outcome: {error}");
+        ensure!(!error.is_retryable(), "a rejection must not be retryable: {error}");
     }
     Ok(())
 }
@@ -169,7 +176,7 @@ async fn c14_another_number_of_permits_is_refused(ctx: &Context) -> Check {
     ctx.one.granted(&three).await?;
     refused(ctx, &five).await?;
     let snapshot = ctx.one.inspect(&three.name).await?;
-    ensure!(snapshot.waiters.is_empty(), "what is refused leaves no place: {snapshot:?}");
+    ensure!(snapshot.waiters.is_empty(), "a rejected claim must leave no queue entry: {snapshot:?}");
     ctx.one.granted(&permits(ctx, "size", 2, 3)?).await?;
     Ok(())
 }

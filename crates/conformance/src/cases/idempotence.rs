@@ -24,7 +24,7 @@ async fn c01_a_claim_asked_again_repeats_its_grant(ctx: &Context) -> Check {
     for _ in 0..3 {
         let again = ctx.one.granted(&claim).await?;
         ensure!(again.token == first.token, "a repeat got another token: {again:?} after {first:?}");
-        ensure!(again.ttl <= first.ttl, "a repeat must say what is left: {again:?} after {first:?}");
+        ensure!(again.ttl <= first.ttl, "a repeat must report the remaining time: {again:?} after {first:?}");
     }
     ctx.one.release_held(&claim).await?;
     ctx.one.is_free(&claim.name).await?;
@@ -63,12 +63,12 @@ async fn c01_a_repeat_prolongs_nothing(ctx: &Context) -> Check {
         let latest = first.ttl + round_trip + if ctx.features.quorum { ttl / 5 } else { ttl / 10 };
         ensure!(
             end <= latest,
-            "a repeat prolonged the lease: it ends after {end:?} instead of {:?}",
+            "a repeat extended the lease: it ends after {end:?} instead of {:?}",
             first.ttl
         );
         Ok(None)
     };
-    ctx.eventually("the end of a lease that is asked for again and again", ttl, spent).await?;
+    ctx.eventually("the expiry of a repeatedly claimed lease", ttl, spent).await?;
     Ok(())
 }
 
@@ -78,7 +78,7 @@ async fn c01_a_repeated_run_is_the_same_run(ctx: &Context) -> Check {
     let again = ctx.one.granted(&claim).await?;
     ensure!(
         (again.token, again.tokens) == (first.token, first.tokens),
-        "a repeat is the same run of tokens: {again:?} after {first:?}"
+        "a repeat must return the same token range: {again:?} after {first:?}"
     );
     Ok(())
 }
@@ -94,7 +94,7 @@ async fn c01_a_waiter_asked_again_keeps_its_place(ctx: &Context) -> Check {
     }
     let waiters = ctx.one.inspect(&name).await?.waiters;
     let order: Vec<_> = waiters.iter().map(|entry| entry.id).collect();
-    ensure!(order == [early.id, late.id], "asking again must keep the place: {waiters:?}");
+    ensure!(order == [early.id, late.id], "a repeat must keep the queue position: {waiters:?}");
     ctx.one.release_held(&holder).await?;
     ctx.two.waits(&late).await?;
     ctx.one.granted(&early).await?;
@@ -117,7 +117,7 @@ async fn c01_a_waiter_whose_place_is_gone_takes_a_new_one_at_the_end(ctx: &Conte
     ctx.one.waits(&early).await?;
     let waiters = ctx.one.inspect(&name).await?.waiters;
     let order: Vec<_> = waiters.iter().map(|entry| entry.id).collect();
-    ensure!(order == [late.id, early.id], "a place that lapsed is taken anew at the end: {waiters:?}");
+    ensure!(order == [late.id, early.id], "an expired waiter must rejoin at the back: {waiters:?}");
     ctx.one.release_held(&holder).await?;
     ctx.one.waits(&early).await?;
     ctx.one.granted(&late).await?;
@@ -131,7 +131,7 @@ async fn c01_a_released_id_is_spent(ctx: &Context) -> Check {
     ctx.one.spent(&claim).await?;
     ctx.peer().spent(&claim).await?;
     let ended = ctx.one.end(&claim).await?;
-    ensure!(ended == Release::NotHeld, "releasing twice is releasing once: {ended:?}");
+    ensure!(ended == Release::NotHeld, "a second release must find nothing: {ended:?}");
     ctx.one.is_free(&claim.name).await?;
     Ok(())
 }
@@ -142,7 +142,7 @@ async fn c01_a_withdrawn_id_is_spent(ctx: &Context) -> Check {
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&waiter).await?;
     let ended = ctx.one.end(&waiter).await?;
-    ensure!(ended == Release::Withdrawn, "a place is withdrawn, not released: {ended:?}");
+    ensure!(ended == Release::Withdrawn, "a waiter must be reported as withdrawn: {ended:?}");
     ctx.peer().spent(&waiter).await?;
     ctx.one.release_held(&holder).await?;
     ctx.one.spent(&waiter).await
@@ -153,7 +153,7 @@ async fn c01_an_expired_id_is_spent(ctx: &Context) -> Check {
     let claim = Claim { ttl, ..ctx.claim(&name("spent")?) };
     ctx.one.granted(&claim).await?;
     let gone = || async { Ok(ctx.one.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
-    ctx.eventually("the end of a lease that nobody renews", ttl, gone).await?;
+    ctx.eventually("the expiry of an unrenewed lease", ttl, gone).await?;
     ctx.one.spent(&claim).await?;
     // The id stays spent after another claim has held the lock.
     let other = ctx.claim(&claim.name);
@@ -171,6 +171,6 @@ async fn c01_an_id_whose_short_grant_ran_out_is_spent(ctx: &Context) -> Check {
     ctx.one.release_held(&holder).await?;
     ctx.one.granted(&waiter).await?;
     let gone = || async { Ok(ctx.two.inspect(&name).await?.holders.is_empty().then_some(())) };
-    ctx.eventually("the end of a grant that its waiter did not renew", SHORT_GRANT, gone).await?;
+    ctx.eventually("the expiry of an unrenewed short grant", SHORT_GRANT, gone).await?;
     ctx.two.spent(&waiter).await
 }

@@ -22,7 +22,7 @@ async fn c15_looking_leaves_no_trace(ctx: &Context) -> Check {
     for client in [&ctx.one, &ctx.two] {
         client.is_free(&name).await?;
         let listed = client.list("", None).await?;
-        ensure!(listed.is_empty(), "looking made a name: {listed:?}");
+        ensure!(listed.is_empty(), "inspect created a lock: {listed:?}");
     }
     let claim = ctx.claim(&name);
     ctx.one.granted(&claim).await?;
@@ -33,7 +33,7 @@ async fn c15_looking_leaves_no_trace(ctx: &Context) -> Check {
         ensure!(again.holders.len() == 1 && again.holders[0].id == claim.id, "{again:?}");
         // In a quorum store, different servers may respond each time.
         let same = ctx.features.quorum || again.cursor == before.cursor;
-        ensure!(same, "looking moved the line: {again:?} after {before:?}");
+        ensure!(same, "inspect changed the queue: {again:?} after {before:?}");
     }
     ctx.one.release_held(&claim).await
 }
@@ -44,7 +44,7 @@ async fn c15_looking_refreshes_no_place(ctx: &Context) -> Check {
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&waiter).await?;
     let gone = || async { Ok(ctx.two.inspect(&name).await?.waiters.is_empty().then_some(())) };
-    ctx.eventually("the lapse of a place that is only looked at", WAITER_TTL, gone).await
+    ctx.eventually("the expiry of a queue entry that is only inspected", WAITER_TTL, gone).await
 }
 
 async fn c15_holders_and_waiters_are_shown_as_they_are(ctx: &Context) -> Check {
@@ -62,10 +62,10 @@ async fn c15_holders_and_waiters_are_shown_as_they_are(ctx: &Context) -> Check {
         ensure!(entry.id == claim.id && entry.owner == *claim.owner, "{entry:?} of {claim:?}");
         ensure!(entry.share == claim.share && entry.ttl == claim.ttl, "{entry:?} of {claim:?}");
         ensure!(entry.note == claim.note, "{entry:?} of {claim:?}");
-        ensure!(entry.renewals == 0, "nobody renewed: {entry:?}");
+        ensure!(entry.renewals == 0, "expected no renewals: {entry:?}");
     }
     ensure!(shown.token == Some(token) && waits.token.is_none(), "{snapshot:?}");
-    ensure!((shown.tenure, waits.tenure) == (1, 0), "the first tenure, and none: {snapshot:?}");
+    ensure!((shown.tenure, waits.tenure) == (1, 0), "expected tenures 1 and 0: {snapshot:?}");
     // A queue entry that is tied to a session lasts as long as the session.
     let place = if ctx.features.capabilities.expiry == Expiry::Session { waiter.ttl } else { WAITER_TTL };
     ensure!(shown.left <= holder.ttl && waits.left <= place, "{snapshot:?}");
@@ -77,29 +77,29 @@ async fn c15_a_renewal_may_change_tenure_and_note(ctx: &Context) -> Check {
     let grant = ctx.one.granted(&claim).await?;
     // The second tenure uses the second token of the range, if a range was granted.
     let Some(token) = grant.token.after(grant.tokens.min(2) - 1) else {
-        return Err(Failure::new("a run beyond the scale of tokens"));
+        return Err(Failure::new("the token range overflows"));
     };
     let tenure = Tenure { count: 2, token, note: Note::parse("second")? };
     let renew = Renew { tenure, ..Renew::first(&claim, token) };
     for response in ctx.one.renew(&[renew]).await {
-        ensure!(matches!(response?, Renewal::Kept { .. }), "it is held");
+        ensure!(matches!(response?, Renewal::Kept { .. }), "the lease must be held");
     }
     let holders = ctx.two.inspect(&claim.name).await?.holders;
     let shown: Vec<_> = holders.iter().map(|entry| (entry.tenure, entry.note.text())).collect();
-    ensure!(shown == [(2, Some("second"))], "the tenure that runs is shown: {holders:?}");
+    ensure!(shown == [(2, Some("second"))], "the snapshot must show the current tenure: {holders:?}");
     let again = ctx.one.granted(&claim).await?;
-    ensure!(again.token == grant.token, "a repeat is the grant as it was: {again:?} after {grant:?}");
+    ensure!(again.token == grant.token, "a repeat must return the original grant: {again:?} after {grant:?}");
     Ok(())
 }
 
 async fn c15_what_has_run_out_is_not_shown(ctx: &Context) -> Check {
     let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("expired")?) };
     ctx.one.granted(&claim).await?;
-    ensure!(ctx.two.list("", None).await? == [claim.name.clone()], "a held name is listed");
+    ensure!(ctx.two.list("", None).await? == [claim.name.clone()], "a held lock must be listed");
     let gone = || async { Ok(ctx.two.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
     ctx.eventually("the end of a lease", claim.ttl, gone).await?;
     let listed = ctx.two.list("", None).await?;
-    ensure!(listed.is_empty(), "what has run out is listed: {listed:?}");
+    ensure!(listed.is_empty(), "an expired lock is listed: {listed:?}");
     Ok(())
 }
 
@@ -117,10 +117,10 @@ async fn c15_names_are_listed_in_order_by_prefix_and_by_page(ctx: &Context) -> C
         let wanted: Vec<LockName> =
             held.iter().filter(|name| name.as_str().starts_with(prefix)).cloned().collect();
         let listed = ctx.two.list(prefix, None).await?;
-        ensure!(listed == wanted, "those that start with {prefix:?}: {listed:?} instead of {wanted:?}");
+        ensure!(listed == wanted, "names that start with {prefix:?}: {listed:?} instead of {wanted:?}");
         for (at, after) in wanted.iter().enumerate() {
             let rest = ctx.two.list(prefix, Some(after)).await?;
-            ensure!(rest == wanted[at + 1..], "those after {after:?}: {rest:?}");
+            ensure!(rest == wanted[at + 1..], "names after {after:?}: {rest:?}");
         }
     }
     Ok(())

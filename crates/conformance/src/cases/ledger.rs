@@ -45,14 +45,17 @@ fn mark(ctx: &Context, name: &LockName, key: &str) -> Marker {
 async fn ledger_a_mark_is_made_once(ctx: &Context) -> Check {
     let (one, two) = ledger(ctx)?;
     let first = mark(ctx, &name("report")?, "2025-06-03");
-    ensure!(one.mark(&first).await? == MarkerOutcome::Made, "nothing stands yet");
+    ensure!(one.mark(&first).await? == MarkerOutcome::Made, "the first marker must be created");
     let second = Marker { by: "bench/2/c2".to_owned(), text: String::new(), ..first.clone() };
     for ledger in [one, two] {
         let MarkerOutcome::Already(existing) = ledger.mark(&second).await? else {
-            return Err(Failure::new("a mark was made although one stands"));
+            return Err(Failure::new("a duplicate marker was created"));
         };
-        ensure!(existing.by == first.by && existing.text == first.text, "the first one stands: {existing:?}");
-        ensure!(existing.lasting <= first.lasting, "it says for how much longer: {existing:?}");
+        ensure!(
+            existing.by == first.by && existing.text == first.text,
+            "the first marker must be kept: {existing:?}"
+        );
+        ensure!(existing.lasting <= first.lasting, "the marker must report its remaining time: {existing:?}");
     }
     Ok(())
 }
@@ -69,10 +72,10 @@ async fn ledger_marks_differ_by_kind_name_and_key(ctx: &Context) -> Check {
     ];
     one.mark(&first).await?;
     for other in &others {
-        ensure!(two.mark(other).await? == MarkerOutcome::Made, "{other:?} is another mark than {first:?}");
+        ensure!(two.mark(other).await? == MarkerOutcome::Made, "{other:?} must be distinct from {first:?}");
     }
-    ensure!(two.marks(MarkerKind::Pause, &first.name).await?.len() == 1, "one of that kind");
-    ensure!(two.marks(MarkerKind::Once, &first.name).await?.len() == 3, "three keys of that kind");
+    ensure!(two.marks(MarkerKind::Pause, &first.name).await?.len() == 1, "expected one pause marker");
+    ensure!(two.marks(MarkerKind::Once, &first.name).await?.len() == 3, "expected three once markers");
     Ok(())
 }
 
@@ -81,17 +84,17 @@ async fn ledger_a_mark_ends_by_itself(ctx: &Context) -> Check {
     let short = Marker { lasting: Duration::from_secs(1), ..mark(ctx, &name("report")?, "k") };
     one.mark(&short).await?;
     let again = || async { Ok((two.mark(&short).await? == MarkerOutcome::Made).then_some(())) };
-    ctx.eventually("the end of a mark", short.lasting, again).await
+    ctx.eventually("the expiry of a marker", short.lasting, again).await
 }
 
 async fn ledger_a_mark_can_be_taken_away(ctx: &Context) -> Check {
     let (one, two) = ledger(ctx)?;
     let mark = mark(ctx, &name("report")?, "k");
     one.mark(&mark).await?;
-    ensure!(two.unmark(mark.kind, &mark.name, &mark.key).await?, "one stood");
-    ensure!(!one.unmark(mark.kind, &mark.name, &mark.key).await?, "none stands any more");
-    ensure!(one.marks(mark.kind, &mark.name).await?.is_empty(), "none stands any more");
-    ensure!(two.mark(&mark).await? == MarkerOutcome::Made, "it may be made anew");
+    ensure!(two.unmark(mark.kind, &mark.name, &mark.key).await?, "the marker must have existed");
+    ensure!(!one.unmark(mark.kind, &mark.name, &mark.key).await?, "the marker must be gone");
+    ensure!(one.marks(mark.kind, &mark.name).await?.is_empty(), "the marker must be gone");
+    ensure!(two.mark(&mark).await? == MarkerOutcome::Made, "a removed marker can be created again");
     Ok(())
 }
 
@@ -117,7 +120,7 @@ async fn ledger_no_mark_is_taken_away_unheard(ctx: &Context) -> Check {
     let (made, taken) = tokio::join!(makes, takes);
     let (made, taken) =
         (made?, taken? + u32::from(one.unmark(wanted.kind, &wanted.name, &wanted.key).await?));
-    ensure!(made == taken, "{made} were made, and {taken} taken away");
+    ensure!(made == taken, "{made} markers were created and {taken} removed");
     Ok(())
 }
 
@@ -131,7 +134,7 @@ async fn ledger_marks_are_read_newest_first(ctx: &Context) -> Check {
     let marks = two.marks(MarkerKind::Once, &name).await?;
     let keys: Vec<_> = marks.iter().map(|mark| mark.key.as_str()).collect();
     ensure!(keys == ["c", "a", "b"], "newest first: {marks:?}");
-    ensure!(marks[0].age < marks[2].age, "ages are told: {marks:?}");
+    ensure!(marks[0].age < marks[2].age, "markers must report their ages: {marks:?}");
     Ok(())
 }
 
@@ -139,7 +142,7 @@ async fn ledger_marks_are_no_locks(ctx: &Context) -> Check {
     let (one, _) = ledger(ctx)?;
     let name = name("report")?;
     one.mark(&mark(ctx, &name, "k")).await?;
-    ensure!(ctx.two.list("", None).await?.is_empty(), "a mark is not listed as a lock");
+    ensure!(ctx.two.list("", None).await?.is_empty(), "a marker must not be listed as a lock");
     ctx.two.is_free(&name).await?;
     ctx.two.granted(&ctx.attempt(&name)).await?;
     Ok(())
@@ -158,12 +161,19 @@ async fn ledger_records_are_read_in_their_order(ctx: &Context) -> Check {
         let (name, writer) = if number % 2 == 0 { (&a, one) } else { (&b, two) };
         ids.push(writer.record(&record(name, format!("{{\"n\": {number}}}"))).await?);
     }
-    ensure!(ids.is_sorted() && ids[0] > RecordId::default(), "numbers rise from above zero: {ids:?}");
+    ensure!(
+        ids.is_sorted() && ids[0] > RecordId::default(),
+        "record ids must be positive and increasing: {ids:?}"
+    );
     let all = two.records(None, RecordId::default(), 100).await?;
     ensure!(all.iter().map(|(id, _)| *id).eq(ids.iter().copied()), "oldest first: {all:?}");
-    ensure!(all[3].1.text == r#"{"n": 3}"# && all[3].1.name == b, "as it was written: {:?}", all[3]);
+    ensure!(
+        all[3].1.text == r#"{"n": 3}"# && all[3].1.name == b,
+        "the record must be unchanged: {:?}",
+        all[3]
+    );
     let of_a = one.records(Some(&a), ids[0], 100).await?;
-    ensure!(of_a.iter().map(|(id, _)| *id).eq([ids[2], ids[4]]), "of a, after the first: {of_a:?}");
+    ensure!(of_a.iter().map(|(id, _)| *id).eq([ids[2], ids[4]]), "expected the later records of a: {of_a:?}");
     let none = one.records(None, ids[5], 100).await?;
     ensure!(none.is_empty(), "nothing after the last: {none:?}");
     Ok(())
@@ -190,8 +200,8 @@ async fn ledger_the_last_thousand_records_are_kept(ctx: &Context) -> Check {
     }
     let kept = two.records(Some(&busy), RecordId::default(), 5000).await?;
     ensure!(kept.len() >= 1000, "the last thousand are kept: {} are", kept.len());
-    ensure!(kept.last().is_some_and(|(_, record)| record.text == "1009"), "the newest is there");
+    ensure!(kept.last().is_some_and(|(_, record)| record.text == "1009"), "the newest record must be kept");
     let quiet = two.records(Some(&quiet), RecordId::default(), 5000).await?;
-    ensure!(quiet.len() == 1, "a busy name pushes out its own records only: {quiet:?}");
+    ensure!(quiet.len() == 1, "a busy lock must evict only its own records: {quiet:?}");
     Ok(())
 }

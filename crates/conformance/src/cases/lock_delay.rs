@@ -46,7 +46,7 @@ async fn abandoned_lease(ctx: &Context, text: &str, aftermath: LockDelay) -> Che
 /// Waits until the lease has expired.
 async fn await_expiry(ctx: &Context, claim: &Claim) -> Check {
     let gone = || async { Ok(ctx.two.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
-    ctx.eventually("the end of a lease that nobody renews", claim.ttl, gone).await
+    ctx.eventually("the expiry of an unrenewed lease", claim.ttl, gone).await
 }
 
 /// Waits until the lease has expired and its cooldown has begun.
@@ -57,13 +57,18 @@ async fn await_cooldown(ctx: &Context, claim: &Claim) -> Check {
     }
     // In a quorum store, the lease expires on each server at a slightly different time.
     let in_cooldown = || async { Ok(ctx.two.inspect(&claim.name).await?.closed.map(drop)) };
-    ctx.eventually("the closure after a lease that nobody renews", ctx.cooldown(), in_cooldown).await
+    ctx.eventually("the cooldown after an expired lease", ctx.cooldown(), in_cooldown).await
 }
 
 /// Waits for the cooldown to end, and returns how long after `since` a try was granted.
-async fn await_cooldown_end(ctx: &Context, claim: &Claim, since: BootTime, expected: Duration) -> Check<Duration> {
+async fn await_cooldown_end(
+    ctx: &Context,
+    claim: &Claim,
+    since: BootTime,
+    expected: Duration,
+) -> Check<Duration> {
     let retrying = RetryingClaim::new(ctx, &ctx.two, ctx.attempt(&claim.name));
-    ctx.eventually("the opening of a name", expected, || retrying.granted()).await?;
+    ctx.eventually("the end of the cooldown", expected, || retrying.granted()).await?;
     Ok(ctx.since(since))
 }
 
@@ -74,11 +79,11 @@ async fn expect_cooldown(ctx: &Context, claim: &Claim) -> Check<Cooldown> {
             State::Closed(cooldown) => Ok(Some(cooldown)),
             // If one server of a quorum is slow, the other responses may not reveal the cooldown.
             State::Waiting { .. } if ctx.features.quorum => Ok(None),
-            other => Err(Failure::new(format!("a claim should find the name shut: {other:?}"))),
+            other => Err(Failure::new(format!("a claim should find the lock in cooldown: {other:?}"))),
         }
     };
-    let cooldown = ctx.eventually("hearing that the name is shut", ctx.cooldown(), observed).await?;
-    ensure!(cooldown.by == *claim.owner, "it says whose lease it was: {cooldown:?}");
+    let cooldown = ctx.eventually("the report of the cooldown", ctx.cooldown(), observed).await?;
+    ensure!(cooldown.by == *claim.owner, "the cooldown must name the lease's owner: {cooldown:?}");
     Ok(cooldown)
 }
 
@@ -86,7 +91,7 @@ async fn c19_a_lease_that_ran_out_leaves_the_name_shut(ctx: &Context) -> Check {
     let (claim, asked) = abandoned_lease(ctx, "shut", delayed(ctx.cooldown())).await?;
     await_cooldown(ctx, &claim).await?;
     let cooldown = expect_cooldown(ctx, &claim).await?;
-    ensure!(cooldown.left <= ctx.cooldown(), "for longer than was asked for: {cooldown:?}");
+    ensure!(cooldown.left <= ctx.cooldown(), "the cooldown is longer than requested: {cooldown:?}");
     let waits = ctx.claim(&claim.name);
     ctx.two.in_cooldown(&waits).await?;
     ctx.two.end(&waits).await?;
@@ -106,7 +111,7 @@ async fn c19_a_lease_that_was_given_back_leaves_it_open(ctx: &Context) -> Check 
 async fn c19_a_lease_that_somebody_else_ended_leaves_it_open(ctx: &Context) -> Check {
     let (claim, _) = abandoned_lease(ctx, "broken", delayed(ctx.long())).await?;
     let ended = ctx.two.end(&claim).await?;
-    ensure!(ended == Release::Released, "by its id anybody may: {ended:?}");
+    ensure!(ended == Release::Released, "any client may release by id: {ended:?}");
     ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
 
@@ -119,17 +124,23 @@ async fn c19_the_least_counts_from_the_grant(ctx: &Context) -> Check {
     let cooldown = expect_cooldown(ctx, &claim).await?;
     ensure!(
         cooldown.left <= ctx.cooldown() + round_trip,
-        "what is left of {at_least:?} after {:?}: {cooldown:?}",
+        "too much remains of {at_least:?} after {:?}: {cooldown:?}",
         claim.ttl
     );
     let after = await_cooldown_end(ctx, &claim, asked, ctx.cooldown()).await?;
-    ensure!(after >= at_least, "shut for {at_least:?} from the grant, it opened after {after:?}");
+    ensure!(
+        after >= at_least,
+        "in cooldown for {at_least:?} from the grant, the cooldown ended after {after:?}"
+    );
     // Just above the TTL, where a session that carries the lease may outlive both.
     let at_least = claim.ttl * 4 / 3;
     let (claim, asked) =
         abandoned_lease(ctx, "a little longer", LockDelay { delay: Duration::ZERO, at_least }).await?;
     let after = await_cooldown_end(ctx, &claim, asked, at_least).await?;
-    ensure!(after >= at_least, "shut for {at_least:?} from the grant, it opened after {after:?}");
+    ensure!(
+        after >= at_least,
+        "in cooldown for {at_least:?} from the grant, the cooldown ended after {after:?}"
+    );
     // A lease that outlasted `at_least` leaves no cooldown.
     let aftermath = LockDelay { delay: Duration::ZERO, at_least: claim.ttl / 2 };
     let (claim, _) = abandoned_lease(ctx, "long enough", aftermath).await?;
@@ -146,7 +157,7 @@ async fn c19_the_delay_counts_from_the_end(ctx: &Context) -> Check {
     await_cooldown(ctx, &claim).await?;
     expect_cooldown(ctx, &claim).await?;
     let after = await_cooldown_end(ctx, &claim, renewed, ctx.cooldown()).await?;
-    ensure!(after >= ttl + ctx.cooldown(), "a renewed lease ends later: it opened after {after:?}");
+    ensure!(after >= ttl + ctx.cooldown(), "a renewed lease ends later: the cooldown ended after {after:?}");
     Ok(())
 }
 
@@ -159,7 +170,10 @@ async fn c19_the_longer_of_both_counts(ctx: &Context) -> Check {
         let (claim, asked) = abandoned_lease(ctx, text, aftermath).await?;
         await_expiry(ctx, &claim).await?;
         let after = await_cooldown_end(ctx, &claim, asked, 2 * ctx.cooldown()).await?;
-        ensure!(after >= long, "{text}: shut until {long:?} after the grant, it opened after {after:?}");
+        ensure!(
+            after >= long,
+            "{text}: in cooldown until {long:?} after the grant, the cooldown ended after {after:?}"
+        );
     }
     Ok(())
 }
@@ -168,7 +182,7 @@ async fn c19_without_one_the_name_is_free_at_once(ctx: &Context) -> Check {
     let (claim, _) = abandoned_lease(ctx, "free", LockDelay::NONE).await?;
     await_expiry(ctx, &claim).await?;
     let seen = ctx.two.is_free(&claim.name).await?;
-    ensure!(seen.closed.is_none(), "it leaves nothing: {seen:?}");
+    ensure!(seen.closed.is_none(), "no cooldown must remain: {seen:?}");
     ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
 
@@ -180,18 +194,18 @@ async fn c19_it_is_shown_before_anybody_has_asked_for_the_name(ctx: &Context) ->
     let longest = ctx.cooldown() + if sessions { 3 * claim.ttl } else { Duration::ZERO };
     for client in [&ctx.one, &ctx.two] {
         let Some(closed) = client.is_free(&claim.name).await?.closed else {
-            return Err(Failure::new("a name that is shut is shown as open"));
+            return Err(Failure::new("the snapshot omits the cooldown"));
         };
         ensure!(closed.by == *claim.owner && closed.left <= longest, "{closed:?}");
-        ensure!(client.list("sho", None).await? == [claim.name.clone()], "a shut name is listed");
+        ensure!(client.list("sho", None).await? == [claim.name.clone()], "a lock in cooldown must be listed");
     }
     let gone = || async { Ok(ctx.two.inspect(&claim.name).await?.closed.is_none().then_some(())) };
-    ctx.eventually("the opening of a name that nobody asks for", longest, gone).await?;
+    ctx.eventually("the end of a cooldown on an idle lock", longest, gone).await?;
     if ctx.features.quorum {
         let unlisted = || async { Ok(ctx.two.list("sho", None).await?.is_empty().then_some(())) };
-        ctx.eventually("the opening of a name in each", ctx.cooldown(), unlisted).await?;
+        ctx.eventually("the end of the cooldown on every node", ctx.cooldown(), unlisted).await?;
     }
-    ensure!(ctx.two.list("sho", None).await?.is_empty(), "a name that has opened is not listed");
+    ensure!(ctx.two.list("sho", None).await?.is_empty(), "a lock must not be listed after its cooldown");
     ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
 
@@ -213,19 +227,19 @@ async fn c19_who_waits_goes_when_it_opens(ctx: &Context) -> Check {
     let status = ctx.two.claim(&first).await?;
     if matches!(status.state, State::Closed(_)) {
         let wait = ctx.two.changed(&claim.name, &status.cursor);
-        ends_within(ctx, "the end of a wait on a shut name", last, wait).await?;
+        ends_within(ctx, "the end of a wait during a cooldown", last, wait).await?;
     } else {
-        ensure!(!ctx.movable(), "its turn has come, and it is shut: {status:?}");
+        ensure!(!ctx.movable(), "the lock must still be in cooldown: {status:?}");
     }
     let goes = || async {
         // The second waiter always asks first.
         let state = ctx.two.claim(&second).await?.state;
-        ensure!(!matches!(state, State::Granted(_)), "who came second goes first: {state:?}");
+        ensure!(!matches!(state, State::Granted(_)), "the second waiter overtook the first: {state:?}");
         let state = ctx.two.claim(&first).await?.state;
         Ok(matches!(state, State::Granted(_)).then_some(()))
     };
-    ctx.eventually("the turn of who waited", ctx.cooldown(), goes).await?;
-    ensure!(ctx.since(asked) >= all, "it opened after {:?}", ctx.since(asked));
+    ctx.eventually("the grant to the first waiter", ctx.cooldown(), goes).await?;
+    ensure!(ctx.since(asked) >= all, "the cooldown ended after {:?}", ctx.since(asked));
     Ok(())
 }
 
@@ -240,18 +254,18 @@ async fn c19_who_looks_hears_that_it_opens(ctx: &Context) -> Check {
     ends_within(ctx, "the end of a watcher's wait", claim.ttl, wait).await?;
     await_cooldown(ctx, &claim).await?;
     let in_cooldown = ctx.two.inspect(&claim.name).await?;
-    ensure!(in_cooldown.closed.is_some(), "it is shut now: {in_cooldown:?}");
+    ensure!(in_cooldown.closed.is_some(), "the lock must be in cooldown: {in_cooldown:?}");
     let wait = ctx.two.changed(&claim.name, &in_cooldown.cursor);
-    ends_within(ctx, "the end of a wait for the opening", delay, wait).await?;
+    ends_within(ctx, "the end of a wait for the cooldown to end", delay, wait).await?;
     let open = || async { Ok(ctx.two.inspect(&claim.name).await?.closed.is_none().then_some(())) };
-    ctx.eventually("the opening of a name", delay, open).await?;
+    ctx.eventually("the end of the cooldown", delay, open).await?;
     // Old cursors stay stale, whatever happens to the queue later.
     for _ in 0..3 {
         let other = ctx.attempt(&claim.name);
         ctx.one.granted(&other).await?;
-        ctx.soon("a wait on an old look", ctx.two.changed(&claim.name, &in_cooldown.cursor)).await??;
+        ctx.soon("a wait on a stale cursor", ctx.two.changed(&claim.name, &in_cooldown.cursor)).await??;
         ctx.one.release_held(&other).await?;
-        ctx.soon("a wait on an old look", ctx.two.changed(&claim.name, &held)).await??;
+        ctx.soon("a wait on a stale cursor", ctx.two.changed(&claim.name, &held)).await??;
     }
     Ok(())
 }
@@ -270,7 +284,7 @@ async fn c19_a_waiter_that_died_with_its_grant_leaves_it_shut(ctx: &Context) -> 
     ctx.eventually("the end of a short grant", SHORT_GRANT, gone).await?;
     expect_cooldown(ctx, &waiter).await?;
     let after = await_cooldown_end(ctx, &waiter, granted, ctx.cooldown()).await?;
-    ensure!(after >= SHORT_GRANT + ctx.cooldown(), "it opened after {after:?}");
+    ensure!(after >= SHORT_GRANT + ctx.cooldown(), "the cooldown ended after {after:?}");
     Ok(())
 }
 
@@ -280,7 +294,7 @@ async fn c19_a_place_that_lapses_leaves_nothing(ctx: &Context) -> Check {
     ctx.one.granted(&holder).await?;
     ctx.two.waits(&Claim { aftermath: delayed(ctx.long()), ..ctx.fifo(&name) }).await?;
     let gone = || async { Ok(ctx.two.inspect(&name).await?.waiters.is_empty().then_some(())) };
-    ctx.eventually("the lapse of a place", WAITER_TTL, gone).await?;
+    ctx.eventually("the expiry of a queue entry", WAITER_TTL, gone).await?;
     ctx.one.end(&holder).await?;
     ctx.two.granted(&ctx.attempt(&name)).await.map(drop)
 }
@@ -288,19 +302,15 @@ async fn c19_a_place_that_lapses_leaves_nothing(ctx: &Context) -> Check {
 async fn c19_readers_who_live_go_on(ctx: &Context) -> Check {
     let name = name("readers")?;
     let lives = Claim { share: LockMode::SHARED, ttl: 2 * ctx.short(), ..ctx.claim(&name) };
-    let abandoned_lease = Claim {
-        ttl: ctx.short(),
-        aftermath: delayed(ctx.long()),
-        id: ctx.claim(&name).id,
-        ..lives.clone()
-    };
+    let abandoned_lease =
+        Claim { ttl: ctx.short(), aftermath: delayed(ctx.long()), id: ctx.claim(&name).id, ..lives.clone() };
     let token = ctx.one.granted(&lives).await?.token;
     ctx.one.granted(&abandoned_lease).await?;
     let gone = || async {
         ctx.one.renewed(&lives, token).await?;
         Ok((ctx.two.inspect(&name).await?.holders.len() == 1).then_some(()))
     };
-    ctx.eventually("the end of a lease that nobody renews", abandoned_lease.ttl, gone).await?;
+    ctx.eventually("the expiry of an unrenewed lease", abandoned_lease.ttl, gone).await?;
     ctx.one.renewed(&lives, token).await?;
     ctx.two.in_cooldown(&Claim { share: LockMode::SHARED, ..ctx.attempt(&name) }).await?;
     ctx.one.release_held(&lives).await
@@ -317,7 +327,7 @@ async fn c19_a_shorter_one_opens_nothing_early(ctx: &Context) -> Check {
     ctx.one.release_with_cooldown(&closes, 5 * ctx.short(), "long").await?;
     ctx.advance(abandoned_lease.ttl + ctx.cooldown() / 2).await;
     let cooldown = ctx.two.in_cooldown(&ctx.attempt(&name)).await?;
-    ensure!(cooldown.note.text() == Some("long"), "the longer closure holds: {cooldown:?}");
+    ensure!(cooldown.note.text() == Some("long"), "the longer cooldown must win: {cooldown:?}");
     Ok(())
 }
 
@@ -335,7 +345,7 @@ async fn c19_a_lease_that_went_to_another_owner_leaves_nothing(ctx: &Context) ->
     await_expiry(ctx, &successor).await?;
     expect_cooldown(ctx, &successor).await?;
     let after = await_cooldown_end(ctx, &successor, asked, ctx.cooldown()).await?;
-    ensure!(after >= successor.ttl + ctx.cooldown(), "it opened after {after:?}");
+    ensure!(after >= successor.ttl + ctx.cooldown(), "the cooldown ended after {after:?}");
     Ok(())
 }
 
@@ -366,11 +376,11 @@ async fn c19_more_waits_for_it(ctx: &Context) -> Check {
         let state = ctx.two.claim(&writer).await?.state;
         Ok(matches!(state, State::Granted(_)).then_some(()))
     };
-    ctx.eventually("the grant of more", abandoned_lease.ttl + ctx.cooldown(), granted).await?;
+    ctx.eventually("the grant of the upgrade", abandoned_lease.ttl + ctx.cooldown(), granted).await?;
     let after = ctx.since(asked);
     ensure!(
         after >= abandoned_lease.ttl + ctx.cooldown(),
-        "a reader died, and somebody writes {after:?} after it was granted"
+        "an upgrade was granted only {after:?} after a dead reader's grant"
     );
     Ok(())
 }

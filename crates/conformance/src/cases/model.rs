@@ -33,7 +33,9 @@ async fn random_operations_agree_with_the_model(ctx: &Context) -> Check {
     for seed in first..first + rounds {
         let steps = generate(seed, STEPS, &ctx.features.capabilities);
         match run(ctx, &steps).await? {
-            Ok(seen) => seen.into_iter().for_each(|(what, times)| *coverage.entry(what).or_insert(0) += times),
+            Ok(seen) => {
+                seen.into_iter().for_each(|(what, times)| *coverage.entry(what).or_insert(0) += times)
+            }
             Err(disagreement) => return Err(shrink(ctx, seed, steps, disagreement).await?),
         }
     }
@@ -46,7 +48,10 @@ async fn random_operations_agree_with_the_model(ctx: &Context) -> Check {
     wanted.extend(capabilities.succession.then_some("succeeded"));
     wanted.extend(ctx.features.direct_handoff.then_some("passed on"));
     for what in wanted {
-        ensure!(rounds < ROUNDS || coverage.contains_key(what), "no answer was ever {what:?}: {coverage:?}");
+        ensure!(
+            rounds < ROUNDS || coverage.contains_key(what),
+            "no response was ever {what:?}: {coverage:?}"
+        );
     }
     Ok(())
 }
@@ -117,7 +122,15 @@ impl<'a> Pair<'a> {
     fn new(ctx: &'a Context) -> Self {
         let model = MemoryStore::with_clock(ctx.clock().clone());
         let (slots, queued) = (HashMap::new(), HashMap::new());
-        Self { ctx, model, slots, queued, last_tokens: TokenTracker::default(), coverage: Coverage::new(), calls: 0 }
+        Self {
+            ctx,
+            model,
+            slots,
+            queued,
+            last_tokens: TokenTracker::default(),
+            coverage: Coverage::new(),
+            calls: 0,
+        }
     }
 
     /// Returns the store, alternating between its two clients.
@@ -219,7 +232,7 @@ impl<'a> Pair<'a> {
         let responses = (self.store().claim_all(&claims).await, self.model.claim_all(&claims).await);
         match responses {
             (Ok(BatchResult::All(one)), Ok(BatchResult::All(model))) => {
-                ensure!(one.len() == model.len(), "{one:?}, by the model {model:?}");
+                ensure!(one.len() == model.len(), "{one:?}, but the model has {model:?}");
                 for (slot, (one, model)) in slots.iter().zip(one.into_iter().zip(model)) {
                     self.compare_status(*slot, one, model)?;
                 }
@@ -229,15 +242,18 @@ impl<'a> Pair<'a> {
                 Ok(BatchResult::None { index, standing: one }),
                 Ok(BatchResult::None { index: other, standing: model }),
             ) => {
-                ensure!(index == other, "number {index} is in the way, by the model {other}");
+                ensure!(index == other, "claim {index} is blocked, but the model has {other}");
                 self.compare_status(slots[index], one, model)?;
                 self.count("none");
             }
             (Err(one), Err(model)) => {
-                ensure!(one.code() == model.code(), "refused for {one}, by the model for {model}");
+                ensure!(
+                    one.code() == model.code(),
+                    "rejected with {one}, but the model rejects it with {model}"
+                );
                 self.count("refused");
             }
-            (one, model) => return Err(Failure::new(format!("{one:?}, by the model {model:?}"))),
+            (one, model) => return Err(Failure::new(format!("{one:?}, but the model has {model:?}"))),
         }
         for claim in &claims {
             self.compare_snapshots(&claim.name).await?;
@@ -256,11 +272,14 @@ impl<'a> Pair<'a> {
         let (one, model): (ClaimStatus, ClaimStatus) = match responses {
             (Ok(one), Ok(model)) => (one, model),
             (Err(one), Err(model)) => {
-                ensure!(one.code() == model.code(), "refused for {one}, by the model for {model}");
+                ensure!(
+                    one.code() == model.code(),
+                    "rejected with {one}, but the model rejects it with {model}"
+                );
                 self.count("refused");
                 return Ok(());
             }
-            (one, model) => return Err(Failure::new(format!("{one:?}, by the model {model:?}"))),
+            (one, model) => return Err(Failure::new(format!("{one:?}, but the model has {model:?}"))),
         };
         if matches!(one.state, State::Waiting { .. } | State::Closed(_)) {
             let listens = claim.turn != QueuePolicy::Now;
@@ -285,7 +304,7 @@ impl<'a> Pair<'a> {
             && claim.succeeds.is_none()
         {
             let status = self.model.claim(claim).await?;
-            ensure!(matches!(status.state, State::Granted(_)), "{status:?} by the model");
+            ensure!(matches!(status.state, State::Granted(_)), "{status:?} in the model");
             self.count("passed on");
         }
         Ok(())
@@ -346,7 +365,7 @@ impl<'a> Pair<'a> {
         };
         let one = self.store().release(&name, id, mode()).await?;
         let model = self.model.release(&name, id, mode()).await?;
-        ensure!(one == model, "{one:?}, by the model {model:?}");
+        ensure!(one == model, "{one:?}, but the model has {model:?}");
         self.count("released");
         if self.ctx.features.direct_handoff && one == Release::Released {
             self.mirror_handoff(&name).await?;
@@ -366,7 +385,7 @@ impl<'a> Pair<'a> {
             return Ok(());
         }
         self.ctx
-            .soon("the end of a wait that is over in the model", store.changed(&name, &cursors.0))
+            .soon("the end of a wait that has ended in the model", store.changed(&name, &cursors.0))
             .await??;
         self.count("ready");
         Ok(())
@@ -375,7 +394,7 @@ impl<'a> Pair<'a> {
     async fn list(&mut self, prefix: &str) -> Check {
         let one = self.store().list(prefix, None).await?;
         let model = self.model.list(prefix, None).await?;
-        ensure!(one == model, "listed are {one:?}, by the model {model:?}");
+        ensure!(one == model, "the list is {one:?}, but the model has {model:?}");
         Ok(())
     }
 
@@ -394,7 +413,7 @@ impl<'a> Pair<'a> {
         self.ctx.clock().advance(Duration::from_secs(3600));
         self.list("").await?;
         let left = self.store().list("", None).await?;
-        ensure!(left.is_empty(), "everything has run out, but {left:?}");
+        ensure!(left.is_empty(), "everything has expired, but the store lists {left:?}");
         Ok(())
     }
 }

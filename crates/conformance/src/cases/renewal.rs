@@ -36,7 +36,7 @@ async fn holds(
     let attempt = RetryingClaim::new(ctx, &ctx.two, ctx.attempt(&holder.name));
     let taken = || async { Ok(attempt.granted().await?.map(|_| ctx.since(asked))) };
     let after = ctx.eventually("the end of a lease", ttl, taken).await?;
-    ensure!(after >= ttl, "a lease that was to hold for {ttl:?} was given away after {after:?}");
+    ensure!(after >= ttl, "a lease of {ttl:?} was granted to another claim after {after:?}");
     ctx.two.release_held(&attempt.claim()).await
 }
 
@@ -44,7 +44,7 @@ async fn c07_a_grant_holds_from_when_it_was_asked_for(ctx: &Context) -> Check {
     let claim = Claim { ttl: ctx.short(), ..ctx.claim(&name("ttl")?) };
     let asked = ctx.clock().now();
     let grant = ctx.one.granted(&claim).await?;
-    ensure!(!grant.ttl.is_zero(), "a grant for no time at all: {grant:?}");
+    ensure!(!grant.ttl.is_zero(), "the grant has a zero TTL: {grant:?}");
     holds(ctx, &claim, asked, grant.ttl).await
 }
 
@@ -82,14 +82,17 @@ async fn c08_a_renewal_keeps_a_lease(ctx: &Context) -> Check {
     let counted = [0, renewals].contains(&entry.renewals);
     ensure!(counted, "{renewals} renewals are shown as {}", entry.renewals);
     ensure!(entry.renewed.is_zero() || !ctx.movable(), "it was renewed just now: {entry:?}");
-    ensure!(entry.token == Some(token), "renewals change no token: {entry:?}");
+    ensure!(entry.token == Some(token), "a renewal must not change the token: {entry:?}");
     ctx.one.release_held(&claim).await
 }
 
 async fn is_lost(ctx: &Context, claim: &Claim, token: Token) -> Check {
     for client in [&ctx.one, &ctx.two] {
         let renewed = client.renew_one(claim, token).await?;
-        ensure!(renewed == Renewal::Lost, "nothing is held, so nothing is kept: {renewed:?}");
+        ensure!(
+            renewed == Renewal::Lost,
+            "renewing a claim that is not held must report a loss: {renewed:?}"
+        );
     }
     Ok(())
 }
@@ -105,7 +108,7 @@ async fn c08_a_renewal_of_what_was_released_is_lost(ctx: &Context) -> Check {
 
 async fn expires(ctx: &Context, claim: &Claim) -> Check {
     let gone = || async { Ok(ctx.two.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
-    ctx.eventually("the end of a lease that nobody renews", claim.ttl, gone).await
+    ctx.eventually("the expiry of an unrenewed lease", claim.ttl, gone).await
 }
 
 async fn c08_a_renewal_of_what_expired_is_lost(ctx: &Context) -> Check {
@@ -127,7 +130,7 @@ async fn c08_a_renewal_of_what_somebody_else_has_now_is_lost(ctx: &Context) -> C
     is_lost(ctx, &claim, token).await?;
     let holders = ctx.one.inspect(&claim.name).await?.holders;
     let held: Vec<_> = holders.iter().map(|entry| (entry.id, entry.token)).collect();
-    ensure!(held == [(next.id, Some(theirs))], "the next lease is as it was: {holders:?}");
+    ensure!(held == [(next.id, Some(theirs))], "the next lease must be unchanged: {holders:?}");
     Ok(())
 }
 
@@ -137,7 +140,7 @@ async fn c08_a_renewal_of_a_waiter_is_lost_and_keeps_its_place(ctx: &Context) ->
     let token = ctx.one.granted(&holder).await?.token;
     ctx.one.waits(&waiter).await?;
     let renewed = ctx.one.renew_one(&waiter, token).await?;
-    ensure!(renewed == Renewal::Lost, "who waits holds nothing: {renewed:?}");
+    ensure!(renewed == Renewal::Lost, "a waiter must not be renewed: {renewed:?}");
     ctx.one.release_held(&holder).await?;
     ctx.one.granted(&waiter).await?;
     Ok(())
@@ -149,7 +152,7 @@ async fn c08_a_renewal_never_creates(ctx: &Context) -> Check {
     is_lost(ctx, &claim, token).await?;
     ctx.one.is_free(&claim.name).await?;
     let listed = ctx.one.list("", None).await?;
-    ensure!(listed.is_empty(), "a renewal of nothing made something: {listed:?}");
+    ensure!(listed.is_empty(), "a renewal created a lock: {listed:?}");
     ctx.two.granted(&ctx.attempt(&claim.name)).await?;
     Ok(())
 }
@@ -167,7 +170,7 @@ async fn c08_a_renewal_of_one_claim_prolongs_no_other(ctx: &Context) -> Check {
     };
     ctx.eventually("the end of the lease that is not renewed", ttl, gone).await?;
     let response = ctx.one.renew_one(&left, lost).await?;
-    ensure!(response == Renewal::Lost, "a claim that nobody renewed was kept by the renewal of another");
+    ensure!(response == Renewal::Lost, "renewing one claim extended another");
     ctx.two.granted(&ctx.attempt(&left.name)).await?;
     ctx.one.release_held(&renewed).await
 }
@@ -191,13 +194,13 @@ async fn c08_a_batch_is_answered_in_its_order(ctx: &Context) -> Check {
     for response in ctx.two.renew(&batch).await {
         kept.push(matches!(response?, Renewal::Kept { .. }));
     }
-    ensure!(kept == [false, true, false, true, true], "one answer each, in their order: {kept:?}");
+    ensure!(kept == [false, true, false, true, true], "expected one result per claim, in order: {kept:?}");
     Ok(())
 }
 
 async fn c08_an_empty_batch_has_no_answers(ctx: &Context) -> Check {
     let responses = ctx.one.renew(&[]).await;
-    ensure!(responses.is_empty(), "nothing was asked: {responses:?}");
+    ensure!(responses.is_empty(), "an empty batch must have no results: {responses:?}");
     Ok(())
 }
 
@@ -208,7 +211,7 @@ async fn c12_nobody_else_releases_a_lease(ctx: &Context) -> Check {
     let other_claim = Claim { owner: holder.owner.clone(), ..ctx.claim(&holder.name) };
     for client in [&ctx.one, &ctx.two] {
         let ended = client.release(&holder.name, other_claim.id, ReleaseMode::Open).await?;
-        ensure!(ended == Release::NotHeld, "a stranger's release should find nothing: {ended:?}");
+        ensure!(ended == Release::NotHeld, "a release with another id should find nothing: {ended:?}");
     }
     ctx.two.waits(&ctx.attempt(&holder.name)).await?;
     ctx.one.renewed(&holder, token).await?;
@@ -220,9 +223,9 @@ async fn c12_nobody_else_renews_a_lease(ctx: &Context) -> Check {
     let token = ctx.one.granted(&holder).await?.token;
     let other_claim = Claim { owner: holder.owner.clone(), ..ctx.claim(&holder.name) };
     let renewed = ctx.one.renew_one(&other_claim, token).await?;
-    ensure!(renewed == Renewal::Lost, "a stranger's renewal should find nothing: {renewed:?}");
+    ensure!(renewed == Renewal::Lost, "a renewal with another id should find nothing: {renewed:?}");
     let holders = ctx.one.inspect(&holder.name).await?.holders;
-    ensure!(holders.len() == 1 && holders[0].renewals == 0, "it was renewed by a stranger: {holders:?}");
+    ensure!(holders.len() == 1 && holders[0].renewals == 0, "another id renewed the lease: {holders:?}");
     Ok(())
 }
 
@@ -233,7 +236,7 @@ async fn c12_a_release_of_what_ran_out_does_not_end_the_next_lease(ctx: &Context
     let next = ctx.claim(&first.name);
     let token = ctx.two.granted(&next).await?.token;
     let ended = ctx.one.end(&first).await?;
-    ensure!(ended == Release::NotHeld, "what ran out is not held: {ended:?}");
+    ensure!(ended == Release::NotHeld, "an expired claim must not be held: {ended:?}");
     ctx.two.renewed(&next, token).await?;
     ctx.one.waits(&ctx.attempt(&first.name)).await?;
     Ok(())

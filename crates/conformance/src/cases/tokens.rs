@@ -114,7 +114,7 @@ async fn c04_a_client_gone_mad_does_not_use_up_the_scale(ctx: &Context) -> Check
     let bogus = Token::new((1 << 53) - 2);
     let claim = Claim { seen: bogus, ..ctx.attempt(&name) };
     let first = ctx.one.granted(&claim).await?.token;
-    ensure!(Some(first) < bogus, "{first:?} believes what a mad client has seen");
+    ensure!(Some(first) < bogus, "{first:?} follows a bogus seen token");
     ctx.one.release_held(&claim).await?;
     rises(first, ctx.one.granted(&ctx.attempt(&name)).await?.token)?;
     Ok(())
@@ -152,7 +152,7 @@ async fn near(ctx: &Context, name: &leasehold_core::LockName) -> Check<Token> {
 }
 
 fn after(token: Token, steps: u32) -> Check<Option<Token>> {
-    token.after(steps).map(Some).ok_or_else(|| Failure::new("the scale of tokens is used up"))
+    token.after(steps).map(Some).ok_or_else(|| Failure::new("the token range is exhausted"))
 }
 
 async fn c04_a_proposal_is_granted_only_above_the_counter(ctx: &Context) -> Check {

@@ -3,7 +3,7 @@
 use leasehold_core::{Claim, LockMode, Op, Owner, QueuePolicy, Release, Renewal, State};
 
 use super::cancellation::{at_every_poll, chaos, unknown};
-use super::conversion::{converted, acquire, reader};
+use super::conversion::{acquire, converted, reader};
 use super::waits::wakes;
 use crate::chaos::InjectedFault;
 use crate::context::{Context, name};
@@ -39,10 +39,13 @@ async fn c18_the_heir_holds_with_a_new_token_and_the_full_ttl(ctx: &Context) -> 
     let new = successor(ctx, &old);
     let grant = ctx.two.granted(&new).await?;
     let run = before.token.get() + u64::from(before.tokens);
-    ensure!(grant.token.get() >= run, "a new owner has a new token: {grant:?} after {before:?}");
-    ensure!(grant.ttl == new.ttl, "for the full ttl: {grant:?}");
+    ensure!(grant.token.get() >= run, "a successor must get a new token: {grant:?} after {before:?}");
+    ensure!(grant.ttl == new.ttl, "expected the full TTL: {grant:?}");
     let holders = ctx.one.inspect(&new.name).await?.holders;
-    ensure!(holders.len() == 1 && holders[0].owner == *new.owner, "the new owner is shown: {holders:?}");
+    ensure!(
+        holders.len() == 1 && holders[0].owner == *new.owner,
+        "the snapshot must show the new owner: {holders:?}"
+    );
     ensure!(holders[0].id == new.id && holders[0].token == Some(grant.token), "{holders:?}");
     ctx.two.renewed(&new, grant.token).await?;
     ctx.two.release_held(&new).await?;
@@ -69,10 +72,10 @@ async fn c18_the_old_owner_holds_no_longer(ctx: &Context) -> Check {
     let new = successor(ctx, &old);
     ctx.two.granted(&new).await?;
     let renewed = ctx.one.renew_one(&old, token).await?;
-    ensure!(renewed == Renewal::Lost, "the old one holds nothing: {renewed:?}");
+    ensure!(renewed == Renewal::Lost, "the old owner must not hold the lease: {renewed:?}");
     ctx.one.spent(&old).await?;
     let ended = ctx.one.end(&old).await?;
-    ensure!(ended == Release::NotHeld, "nor has it anything to give back: {ended:?}");
+    ensure!(ended == Release::NotHeld, "the old owner must have nothing to release: {ended:?}");
     ctx.one.waits(&ctx.attempt(&old.name)).await?;
     ctx.two.release_held(&new).await
 }
@@ -113,7 +116,10 @@ async fn c18_of_what_holds_nothing_there_is_nothing_to_take_over(ctx: &Context) 
         ctx.two.spent(&Claim { turn, ..successor(ctx, &old) }).await?;
     }
     let seen = ctx.two.inspect(&old.name).await?;
-    ensure!(seen.waiters.is_empty() && seen.holders.len() == 1, "it leaves nothing behind: {seen:?}");
+    ensure!(
+        seen.waiters.is_empty() && seen.holders.len() == 1,
+        "a failed transfer must leave nothing: {seen:?}"
+    );
     ctx.one.release_held(&other).await
 }
 
@@ -142,7 +148,7 @@ async fn c18_an_heir_that_waited_leaves_its_place(ctx: &Context) -> Check {
     let seen = ctx.one.inspect(&name).await?;
     let ids = |entries: &[leasehold_core::Entry]| entries.iter().map(|entry| entry.id).collect::<Vec<_>>();
     ensure!(ids(&seen.holders) == [new.id] && ids(&seen.waiters) == [last.id], "{seen:?}");
-    ensure!(grant.ttl == new.ttl, "for the full ttl: {grant:?}");
+    ensure!(grant.ttl == new.ttl, "expected the full TTL: {grant:?}");
     ctx.two.release_held(&new).await?;
     ctx.one.granted(&last).await.map(drop)
 }
@@ -171,7 +177,7 @@ async fn c18_a_late_heir_takes_nothing_over(ctx: &Context) -> Check {
     }
     ctx.advance(std::time::Duration::from_millis(50)).await;
     let late = Claim { not_after, ..successor(ctx, &old) };
-    ensure!(ctx.two.claim(&late).await.is_err(), "a claim was executed after its time");
+    ensure!(ctx.two.claim(&late).await.is_err(), "a claim was executed after its deadline");
     ctx.one.release_held(&old).await
 }
 
@@ -221,7 +227,7 @@ async fn c18_a_lost_reply_is_cured_by_asking_again(ctx: &Context) -> Check {
         }
         client.granted(&new).await?;
         let holders = ctx.two.inspect(&old.name).await?.holders;
-        ensure!(holders.len() == 1 && holders[0].id == new.id, "one holder: {holders:?}");
+        ensure!(holders.len() == 1 && holders[0].id == new.id, "expected one holder: {holders:?}");
         client.release_held(&new).await?;
     }
     Ok(())
@@ -237,11 +243,11 @@ async fn c18_dropped_at_any_poll_one_of_the_two_holds(ctx: &Context) -> Check {
         ctx.two.waits(&ctx.attempt(&name)).await?;
         let ended = [ctx.one.end(&new).await?, ctx.one.end(&old).await?];
         let held = ended.iter().filter(|ended| **ended == Release::Released).count();
-        ensure!(held == 1, "exactly one of the two held: {ended:?}");
+        ensure!(held == 1, "exactly one of the two must have held the lock: {ended:?}");
         // An abandoned claim must not be granted if it arrives late.
         match ctx.one.claim(&new).await?.state {
             State::Spent => {}
-            other => return Err(Failure::new(format!("what was given up: {other:?}"))),
+            other => return Err(Failure::new(format!("an abandoned claim must be spent: {other:?}"))),
         }
         ctx.two.is_free(&name).await?;
         Ok(finished)

@@ -16,7 +16,7 @@ super::cases! {
 async fn c02_a_try_takes_a_free_name(ctx: &Context) -> Check {
     let attempt = ctx.attempt(&name("free")?);
     let grant = ctx.one.granted(&attempt).await?;
-    ensure!(grant.ttl > attempt.ttl / 2, "who did not wait gets the whole ttl: {grant:?}");
+    ensure!(grant.ttl > attempt.ttl / 2, "a grant without waiting must have the full TTL: {grant:?}");
     ctx.one.release_held(&attempt).await
 }
 
@@ -28,11 +28,11 @@ async fn c02_a_failed_try_leaves_no_place(ctx: &Context) -> Check {
         ctx.two.waits(&ctx.attempt(&name)).await?;
     }
     let snapshot = ctx.one.inspect(&name).await?;
-    ensure!(snapshot.waiters.is_empty(), "a try left a place behind: {snapshot:?}");
+    ensure!(snapshot.waiters.is_empty(), "a try left a queue entry behind: {snapshot:?}");
     ctx.one.release_held(&holder).await?;
     ctx.one.is_free(&name).await?;
     let listed = ctx.one.list("", None).await?;
-    ensure!(listed.is_empty(), "a try left a name behind: {listed:?}");
+    ensure!(listed.is_empty(), "a try left a lock behind: {listed:?}");
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 
 use leasehold_core::{Claim, LockMode, QueuePolicy, State, WAITER_TTL};
 
-use super::conversion::{converted, acquire, reader};
+use super::conversion::{acquire, converted, reader};
 use super::waits::{ends_within, wakes};
 use crate::context::{Context, name};
 use crate::{Check, Failure, ensure};
@@ -50,9 +50,9 @@ async fn c17_more_gets_a_new_token_and_no_more_time(ctx: &Context) -> Check {
     let run = before.token.get() + u64::from(before.tokens);
     ensure!(
         grant.token.get() >= run,
-        "writes begin above all that was handed out: {grant:?} after {before:?}"
+        "an upgrade's token must exceed the reserved range: {grant:?} after {before:?}"
     );
-    ensure!(grant.ttl < before.ttl, "it prolongs nothing: {grant:?} after {before:?}");
+    ensure!(grant.ttl < before.ttl, "a conversion must not extend the lease: {grant:?} after {before:?}");
     ctx.two.waits(&reader(ctx, "rw")?).await?;
     ctx.one.renewed(&writer, grant.token).await?;
     ctx.one.release_held(&writer).await?;
@@ -70,8 +70,8 @@ async fn c17_a_renewal_under_way_knows_the_old_token_only(ctx: &Context) -> Chec
     let holders = ctx.two.inspect(&writer.name).await?.holders;
     let shown =
         holders.len() == 1 && holders[0].token == Some(token) && holders[0].share == LockMode::EXCLUSIVE;
-    ensure!(shown, "a renewal gives neither token nor share back: {holders:?}");
-    ensure!(ctx.one.granted(&writer).await?.token == token, "it has the token that it got");
+    ensure!(shown, "a stale renewal must not undo the upgrade: {holders:?}");
+    ensure!(ctx.one.granted(&writer).await?.token == token, "the upgrade must keep its token");
     Ok(())
 }
 
@@ -94,7 +94,7 @@ async fn c17_more_waits_for_the_other_holders(ctx: &Context) -> Check {
         for client in [&ctx.one, &ctx.two] {
             let (_, ahead) = client.waits_behind(&writer).await?;
             let counted = ahead.is_none_or(|ahead| ahead == 1 + u32::from(left.id == plain.id));
-            ensure!(counted, "{ahead:?} are told to be in the way");
+            ensure!(counted, "{ahead:?} claims are reported as ahead");
         }
         ctx.one.release_held(left).await?;
     }
@@ -108,7 +108,7 @@ async fn c17_who_waits_for_more_holds_meanwhile(ctx: &Context) -> Check {
     ctx.two.renewed(&upgradeable, token).await?;
     ctx.one.waits(&ctx.attempt(&plain.name)).await?;
     let holders = ctx.one.inspect(&plain.name).await?.holders;
-    ensure!(holders.iter().any(|entry| entry.id == writer.id), "it still holds: {holders:?}");
+    ensure!(holders.iter().any(|entry| entry.id == writer.id), "the lease must still be held: {holders:?}");
     ctx.two.waits(&writer).await?;
     ctx.one.release_held(&plain).await?;
     ctx.one.waits(&ctx.attempt(&plain.name)).await?;
@@ -123,7 +123,7 @@ async fn c17_the_wait_for_more_ends_with_a_release(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "before").await?;
     let cursor = ctx.two.waits(&writer).await?;
     ctx.one.release_held(&plain).await?;
-    ctx.soon("a wait on what had changed before", ctx.two.changed(&writer.name, &cursor)).await??;
+    ctx.soon("a wait on a stale cursor", ctx.two.changed(&writer.name, &cursor)).await??;
     ctx.two.granted(&writer).await.map(drop)
 }
 
@@ -146,12 +146,12 @@ async fn c17_the_wait_for_more_ends_when_the_lease_in_the_way_runs_out(ctx: &Con
     let writer = converted(&upgradeable, LockMode::EXCLUSIVE);
     let cursor = ctx.two.waits(&writer).await?;
     let wait = ctx.two.changed(&name, &cursor);
-    ends_within(ctx, "the end of a wait for more behind a dead reader", ttl, wait).await?;
+    ends_within(ctx, "the end of an upgrade's wait behind a dead reader", ttl, wait).await?;
     let granted = || async {
         let state = ctx.two.claim(&writer).await?.state;
         Ok(matches!(state, State::Granted(_)).then_some(()))
     };
-    ctx.eventually("the grant of more", ttl, granted).await
+    ctx.eventually("the grant of the upgrade", ttl, granted).await
 }
 
 async fn c17_a_newcomer_stands_back_for_a_wish(ctx: &Context) -> Check {
@@ -167,8 +167,7 @@ async fn c17_a_newcomer_stands_back_for_a_wish(ctx: &Context) -> Check {
 /// Queued waiters may be waiting for this very lease, so the upgrade must not wait for them.
 async fn c17_a_wish_goes_before_the_line(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "rw").await?;
-    let (first, second) =
-        (ctx.fifo(&plain.name), Claim { share: LockMode::SHARED, ..ctx.fifo(&plain.name) });
+    let (first, second) = (ctx.fifo(&plain.name), Claim { share: LockMode::SHARED, ..ctx.fifo(&plain.name) });
     ctx.one.waits(&first).await?;
     ctx.one.waits(&second).await?;
     ctx.two.waits(&writer).await?;
@@ -186,18 +185,12 @@ async fn c17_a_wish_given_up_lets_the_others_go(ctx: &Context) -> Check {
     ctx.one.waits(&writer).await?;
     let waiter = Claim { share: LockMode::SHARED, ..ctx.fifo(&plain.name) };
     let cursor = ctx.two.waits(&waiter).await?;
-    let token = ctx
-        .one
-        .inspect(&plain.name)
-        .await?
-        .holders
-        .iter()
-        .find(|e| e.id == writer.id)
-        .and_then(|e| e.token);
+    let token =
+        ctx.one.inspect(&plain.name).await?.holders.iter().find(|e| e.id == writer.id).and_then(|e| e.token);
     let cancelled = converted(&writer, LockMode::UPGRADEABLE);
     let cancels = async {
         let grant = ctx.one.granted(&cancelled).await?;
-        ensure!(Some(grant.token) == token, "it holds what it held: {grant:?}");
+        ensure!(Some(grant.token) == token, "cancelling an upgrade must keep the token: {grant:?}");
         Ok(())
     };
     wakes(ctx, &waiter, &cursor, cancels).await?;
@@ -224,14 +217,17 @@ async fn c17_a_wish_is_shown(ctx: &Context) -> Check {
     wakes(ctx, &plain, &cursor, upgrades).await?;
     let shown = async || -> Check<Vec<(LockMode, Option<LockMode>)>> {
         let snapshot = ctx.one.inspect(&plain.name).await?;
-        ensure!(snapshot.waiters.is_empty(), "it holds, and waits in no line: {snapshot:?}");
+        ensure!(
+            snapshot.waiters.is_empty(),
+            "a pending upgrade must not be listed as a waiter: {snapshot:?}"
+        );
         Ok(snapshot.holders.iter().map(|entry| (entry.share, entry.wanted)).collect())
     };
     let wants = [(LockMode::SHARED, None), (LockMode::UPGRADEABLE, Some(LockMode::EXCLUSIVE))];
-    ensure!(shown().await? == wants, "what it wants is shown: {:?}", shown().await?);
+    ensure!(shown().await? == wants, "the snapshot must show the pending upgrade: {:?}", shown().await?);
     ctx.two.granted(&converted(&writer, LockMode::UPGRADEABLE)).await?;
     let rests = [(LockMode::SHARED, None), (upgradeable.share, None)];
-    ensure!(shown().await? == rests, "and gone when it is given up: {:?}", shown().await?);
+    ensure!(shown().await? == rests, "the snapshot must not show a cancelled upgrade: {:?}", shown().await?);
     Ok(())
 }
 
@@ -243,11 +239,11 @@ async fn c17_a_try_for_more_leaves_no_wish(ctx: &Context) -> Check {
     ctx.one.granted(&other).await?;
     ctx.one.release_held(&other).await?;
     // The cursor of a failed try can still be waited on.
-    ctx.soon("a wait on what had changed before", ctx.two.changed(&plain.name, &cursor)).await??;
+    ctx.soon("a wait on a stale cursor", ctx.two.changed(&plain.name, &cursor)).await??;
     // The latest request wins, so a try cancels a pending upgrade.
     let upgrade = converted(&writer, LockMode::EXCLUSIVE);
     ctx.two.waits(&upgrade).await?;
-    let last = Claim { turn: QueuePolicy::Now, ..changed(&upgrade, LockMode::EXCLUSIVE) };
+    let last = Claim { turn: QueuePolicy::Now, ..converted(&upgrade, LockMode::EXCLUSIVE) };
     ctx.two.waits(&last).await?;
     ctx.one.granted(&reader(ctx, "rw")?).await?;
     Ok(())
@@ -255,15 +251,15 @@ async fn c17_a_try_for_more_leaves_no_wish(ctx: &Context) -> Check {
 
 /// A reader that left a cooldown, or died, may still be working. An upgrade starts new work, so it must wait.
 async fn c17_more_waits_until_a_shut_name_opens(ctx: &Context) -> Check {
-    const SHUT: std::time::Duration = std::time::Duration::from_secs(1);
+    const COOLDOWN: std::time::Duration = std::time::Duration::from_secs(1);
     let BlockedUpgrade { plain, upgradeable, writer } = blocked_upgrade(ctx, "rw").await?;
-    ctx.one.release_with_cooldown(&plain, SHUT, "cooling down").await?;
+    ctx.one.release_with_cooldown(&plain, COOLDOWN, "cooling down").await?;
     let token = ctx.two.granted(&upgradeable).await?.token;
     let status = ctx.two.claim(&writer).await?;
-    ensure!(matches!(status.state, State::Closed(_)), "it is shut: {status:?}");
+    ensure!(matches!(status.state, State::Closed(_)), "the lock must be in cooldown: {status:?}");
     ctx.two.renewed(&upgradeable, token).await?;
     let wait = ctx.two.changed(&plain.name, &status.cursor);
-    ends_within(ctx, "the end of a wait for more on a shut name", SHUT, wait).await?;
+    ends_within(ctx, "the end of an upgrade's wait during a cooldown", COOLDOWN, wait).await?;
     let granted = || async {
         match ctx.two.claim(&writer).await?.state {
             State::Granted(_) => Ok(Some(())),
@@ -271,5 +267,5 @@ async fn c17_more_waits_until_a_shut_name_opens(ctx: &Context) -> Check {
             other => Err(Failure::new(format!("{other:?}"))),
         }
     };
-    ctx.eventually("the opening of a name", SHUT, granted).await
+    ctx.eventually("the end of the cooldown", COOLDOWN, granted).await
 }

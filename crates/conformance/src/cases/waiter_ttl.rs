@@ -30,8 +30,8 @@ async fn c09_an_unrefreshed_place_lapses(ctx: &Context) -> Check {
         let gone = ctx.two.inspect(&name).await?.waiters.is_empty();
         Ok(gone.then(|| ctx.since(asked)))
     };
-    let after = ctx.eventually("the lapse of a place", WAITER_TTL, gone).await?;
-    ensure!(after >= WAITER_TTL, "a place lives {WAITER_TTL:?}, this one lapsed after {after:?}");
+    let after = ctx.eventually("the expiry of a queue entry", WAITER_TTL, gone).await?;
+    ensure!(after >= WAITER_TTL, "a queue entry must last {WAITER_TTL:?}, but expired after {after:?}");
     Ok(())
 }
 
@@ -44,7 +44,7 @@ async fn c09_a_refreshed_place_stays(ctx: &Context) -> Check {
     ctx.advance_refreshing(3 * WAITER_TTL, &ctx.one, &[&waiter, &late]).await?;
     let waiters = ctx.two.inspect(&name).await?.waiters;
     let order: Vec<_> = waiters.iter().map(|entry| entry.id).collect();
-    ensure!(order == [waiter.id, late.id], "whoever asks keeps its place: {waiters:?}");
+    ensure!(order == [waiter.id, late.id], "a refreshed waiter must keep its position: {waiters:?}");
     ctx.one.release_held(&holder).await?;
     ctx.one.granted(&waiter).await?;
     Ok(())
@@ -95,7 +95,7 @@ async fn served(ctx: &Context, ttl: Duration) -> Check<(Claim, leasehold_core::G
 
 async fn c09_a_grant_to_who_waited_is_short(ctx: &Context) -> Check {
     let (waiter, grant) = served(ctx, ctx.long()).await?;
-    ensure!(grant.ttl <= SHORT_GRANT, "a grant to {} that waited is short: {grant:?}", waiter.name);
+    ensure!(grant.ttl <= SHORT_GRANT, "a grant of {} after waiting must be short: {grant:?}", waiter.name);
     Ok(())
 }
 
@@ -110,7 +110,7 @@ async fn c09_a_short_grant_is_long_once_it_is_renewed(ctx: &Context) -> Check {
         ctx.advance(SHORT_GRANT / 3).await;
     }
     let ttl = ctx.one.renewed(&waiter, grant.token).await?;
-    ensure!(ttl > SHORT_GRANT, "a renewal gives what was asked for: {ttl:?}");
+    ensure!(ttl > SHORT_GRANT, "a renewal must give the full TTL: {ttl:?}");
     ctx.advance(2 * SHORT_GRANT).await;
     ctx.two.waits(&ctx.attempt(&waiter.name)).await?;
     ctx.one.release_held(&waiter).await
@@ -155,7 +155,7 @@ async fn c09_the_line_keeps_its_order_when_places_lapse(ctx: &Context) -> Check 
 async fn c09_a_grant_without_a_wait_is_whole(ctx: &Context) -> Check {
     for claim in [ctx.attempt(&name("now")?), ctx.claim(&name("any")?)] {
         let grant = ctx.one.granted(&claim).await?;
-        ensure!(grant.ttl > claim.ttl / 2, "nobody waited, so it is not short: {grant:?}");
+        ensure!(grant.ttl > claim.ttl / 2, "a grant without waiting must not be short: {grant:?}");
     }
     Ok(())
 }

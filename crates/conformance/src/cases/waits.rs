@@ -35,7 +35,7 @@ async fn c05_a_release_before_the_wait_ends_it(ctx: &Context) -> Check {
     ctx.one.granted(&holder).await?;
     let cursor = ctx.two.waits(&waiter).await?;
     ctx.one.release_held(&holder).await?;
-    ctx.soon("a wait on what had changed before", ctx.two.changed(&name, &cursor)).await??;
+    ctx.soon("a wait on a stale cursor", ctx.two.changed(&name, &cursor)).await??;
     ctx.two.granted(&waiter).await?;
     Ok(())
 }
@@ -140,7 +140,7 @@ async fn c05_who_looks_hears_of_a_change(ctx: &Context) -> Check {
         // different servers may respond each time, so two cursors for the same state can differ.
         let now = if ctx.features.quorum { empty.clone() } else { ctx.two.inspect(&name).await?.cursor };
         if old != now {
-            ctx.soon("a wait on an old look", wait).await??;
+            ctx.soon("a wait on a stale cursor", wait).await??;
         }
     }
     Ok(())
@@ -160,7 +160,7 @@ async fn c05_a_look_at_a_name_that_was_forgotten_is_out_of_date(ctx: &Context) -
             ctx.one.end(&ctx.claim(&name)).await?;
             ctx.advance(Duration::from_secs(3600)).await;
         }
-        ctx.soon("a wait on an old look", ctx.two.changed(&name, &held)).await??;
+        ctx.soon("a wait on a stale cursor", ctx.two.changed(&name, &held)).await??;
     }
     Ok(())
 }
@@ -177,7 +177,7 @@ async fn c05_a_dropped_wait_misses_nothing(ctx: &Context) -> Check {
         }
     }
     ctx.one.release_held(&holder).await?;
-    ctx.soon("a wait after dropped ones", ctx.two.changed(&name, &cursor)).await??;
+    ctx.soon("a wait after cancelled waits", ctx.two.changed(&name, &cursor)).await??;
     ctx.two.granted(&waiter).await?;
     Ok(())
 }
@@ -192,7 +192,7 @@ async fn acquires(ctx: &Context, claim: &Claim) -> Check<u32> {
             other => return Err(Failure::new(format!("it should be granted or wait: {other:?}"))),
         }
     }
-    Err(Failure::new("not granted after asking a thousand times"))
+    Err(Failure::new("not granted after 1000 requests"))
 }
 
 async fn c05_a_line_moves_without_any_time_passing(ctx: &Context) -> Check {
@@ -202,7 +202,7 @@ async fn c05_a_line_moves_without_any_time_passing(ctx: &Context) -> Check {
         ctx.one.release_held(&claim).await
     };
     let queue = futures_util::future::join_all((0..12).map(|_| tenure(ctx.fifo(&name))));
-    ctx.soon("the turn of everybody in a line", queue).await?.into_iter().collect()
+    ctx.soon("the grant to every waiter", queue).await?.into_iter().collect()
 }
 
 /// A waiter must wake when it can be granted, not on every change. Otherwise each of n waiters is woken n
@@ -224,7 +224,8 @@ async fn c05_nobody_is_woken_for_nothing(ctx: &Context) -> Check {
     };
     let queue = futures_util::future::join_all(queue.iter().map(tenure));
     let starts = async { ctx.one.release_held(&holder).await };
-    let (asked, started) = ctx.soon("the turn of everybody", async { tokio::join!(queue, starts) }).await?;
+    let (asked, started) =
+        ctx.soon("the grant to every waiter", async { tokio::join!(queue, starts) }).await?;
     started?;
     let asked: u32 = asked.into_iter().sum::<Check<u32>>()?;
     // Allow two requests per waiter, and two more for occasional spurious wake-ups. In real time, each waiter
@@ -232,7 +233,7 @@ async fn c05_nobody_is_woken_for_nothing(ctx: &Context) -> Check {
     let refreshes = u32::try_from(ctx.since(begun).as_millis() / WAITER_TTL.as_millis())?;
     ensure!(
         asked <= (4 + refreshes) * WAITERS,
-        "{WAITERS} waiters asked {asked} times: they are woken for nothing"
+        "{WAITERS} waiters made {asked} requests: too many spurious wake-ups"
     );
     Ok(())
 }
@@ -257,11 +258,10 @@ pub(super) async fn ends_within(
         }
         std::future::pending::<()>().await;
     };
-    ctx
-        .soon(what, async {
-            tokio::select! { ended = &mut waits => ended, () = passes => Ok(()) }
-        })
-        .await??;
+    ctx.soon(what, async {
+        tokio::select! { ended = &mut waits => ended, () = passes => Ok(()) }
+    })
+    .await??;
     Ok(())
 }
 
@@ -273,15 +273,14 @@ async fn c06_a_wait_ends_when_the_lease_ahead_runs_out(ctx: &Context) -> Check {
     let waiter = ctx.fifo(&name);
     ctx.one.granted(&holder).await?;
     let cursor = ctx.two.waits(&waiter).await?;
-    ends_within(ctx, "the end of a wait behind a dead holder", ttl, ctx.two.changed(&name, &cursor))
-        .await?;
+    ends_within(ctx, "the end of a wait behind a dead holder", ttl, ctx.two.changed(&name, &cursor)).await?;
     acquires_within(ctx, &waiter, ttl).await
 }
 
 /// Checks that the waiter is granted in time. It retries, because its wait may have ended slightly early.
 async fn acquires_within(ctx: &Context, waiter: &Claim, expected: Duration) -> Check {
     let retrying = RetryingClaim::new(ctx, &ctx.two, waiter.clone());
-    ctx.eventually("a turn", expected, || retrying.granted()).await.map(drop)
+    ctx.eventually("the grant", expected, || retrying.granted()).await.map(drop)
 }
 
 async fn c06_a_try_hears_that_the_lease_ran_out(ctx: &Context) -> Check {
@@ -335,7 +334,7 @@ async fn c06_who_looks_hears_of_an_expiry(ctx: &Context) -> Check {
         Ok::<_, Failure>(())
     };
     let rests = tokio::time::timeout(Duration::from_millis(300), wait_loop).await;
-    ensure!(rests.is_err(), "who waits on a name that rests is woken again and again");
+    ensure!(rests.is_err(), "a wait on an idle lock is woken repeatedly");
     Ok(())
 }
 
@@ -345,7 +344,7 @@ async fn c06_a_wait_ends_when_the_own_place_lapses(ctx: &Context) -> Check {
     ctx.one.granted(&holder).await?;
     let cursor = ctx.two.waits(&waiter).await?;
     let wait = ctx.two.changed(&name, &cursor);
-    ends_within(ctx, "the end of a wait whose place lapsed", WAITER_TTL, wait).await?;
+    ends_within(ctx, "the end of a wait whose queue entry expired", WAITER_TTL, wait).await?;
     ctx.one.release(&name, holder.id, ReleaseMode::Open).await?;
     Ok(())
 }

@@ -114,7 +114,7 @@ async fn expect_empty_store(ctx: &Context, ttl: Duration) -> Check {
         }
         Ok(ctx.two.list("", None).await?.is_empty().then_some(()))
     };
-    ctx.eventually("the end of all that was left behind", ttl.max(WAITER_TTL), empty).await
+    ctx.eventually("the expiry of all remaining claims", ttl.max(WAITER_TTL), empty).await
 }
 
 /// A task that acts as an independent process.
@@ -159,7 +159,7 @@ impl Task<'_> {
                 }
             }
         }
-        self.recorder.fault(self.number, &format!("{} mishaps in all", self.store.befell()));
+        self.recorder.fault(self.number, &format!("{} faults in total", self.store.befell()));
         Ok(())
     }
 
@@ -191,7 +191,7 @@ impl Task<'_> {
                 Some(Ok(BatchResult::None { index, standing: status })) => {
                     self.wait(&claims[index], &status.cursor).await
                 }
-                Some(Err(_)) | None => self.recorder.fault(self.number, "mishap to several claims"),
+                Some(Err(_)) | None => self.recorder.fault(self.number, "fault in a batch"),
             }
         }
         let mut until = self.clock.now();
@@ -255,7 +255,7 @@ impl Task<'_> {
                 Some(Ok(status)) => status,
                 // Unknown outcome, error or dropped future: retry with the same id.
                 failed => {
-                    let what = if failed.is_some() { "mishap to a claim" } else { "dropped a claim" };
+                    let what = if failed.is_some() { "fault in a claim" } else { "dropped a claim" };
                     self.recorder.fault(self.number, what);
                     continue;
                 }
@@ -277,7 +277,7 @@ impl Task<'_> {
                 }
                 // An earlier response was lost and its short grant has expired.
                 State::Spent => return Ok(Outcome::GaveUp),
-                other => return Err(Failure::new(format!("a workload without closures met {other:?}"))),
+                other => return Err(Failure::new(format!("a workload without cooldowns got {other:?}"))),
             }
         }
         Ok(Outcome::GaveUp)
@@ -308,13 +308,13 @@ impl Task<'_> {
                 Some(Ok(Renewal::Lost)) => {
                     let late = self.clock.now() >= valid_until;
                     self.record(number, EventKind::Lost);
-                    ensure!(late, "a lease that was valid was lost, though nobody released it");
+                    ensure!(late, "a valid lease was lost without a release");
                     break;
                 }
                 // The lease had already expired locally.
                 Some(Ok(Renewal::Kept { .. })) => break,
-                Some(Err(_)) => self.recorder.fault(self.number, "mishap to a renewal"),
-                None => return Err(Failure::new("a renewal without an answer")),
+                Some(Err(_)) => self.recorder.fault(self.number, "fault in a renewal"),
+                None => return Err(Failure::new("a renewal returned no result")),
             }
         }
         let until = self.clock.now().after(work(&mut self.rng, self.ttl)).min(valid_until);
@@ -336,7 +336,7 @@ impl Task<'_> {
             let release = self.store.release(&claim.name, claim.id, ReleaseMode::Open);
             match maybe_dropped(polls, release).await {
                 Some(Ok(_)) => break,
-                Some(Err(_)) => self.recorder.fault(self.number, "mishap to a release"),
+                Some(Err(_)) => self.recorder.fault(self.number, "fault in a release"),
                 None => self.recorder.fault(self.number, "dropped a release"),
             }
         }

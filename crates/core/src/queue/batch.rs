@@ -74,7 +74,7 @@ pub(crate) fn first_duplicate<'a>(names: impl Iterator<Item = &'a LockName>) -> 
 /// thousands.
 struct Savepoint {
     members: Vec<QueueEntry>,
-    shut: Option<StoredCooldown>,
+    cooldown: Option<StoredCooldown>,
     version: u64,
     tombstones: Vec<(ClaimId, Option<BootTime>)>,
 }
@@ -84,11 +84,11 @@ impl Savepoint {
         let Queue { members, shut: cooldown, tombstones, version } = queue;
         let ids = [Some(claim.id), claim.succeeds].into_iter().flatten();
         let tombstones = ids.map(|id| (id, tombstones.until(id))).collect();
-        Self { members: members.clone(), shut: cooldown.clone(), version: *version, tombstones }
+        Self { members: members.clone(), cooldown: cooldown.clone(), version: *version, tombstones }
     }
 
     fn restore(self, queue: &mut Queue) {
-        let Self { members, shut: cooldown, version, tombstones } = self;
+        let Self { members, cooldown, version, tombstones } = self;
         (queue.members, queue.shut, queue.version) = (members, cooldown, version);
         for (id, until) in tombstones {
             queue.tombstones.restore(id, until);

@@ -90,9 +90,7 @@ impl Queue {
             Watch::Any(version) if self.version_at(now) != version && wakes => Readiness::Ready,
             Watch::Any(_) => self.next_expiry(now),
             Watch::Hold(id) => match self.members.iter().find(|entry| entry.id == id) {
-                Some(entry) if entry.held.is_some() && entry.until > now => {
-                    Readiness::NotBefore(entry.until)
-                }
+                Some(entry) if entry.held.is_some() && entry.until > now => Readiness::NotBefore(entry.until),
                 _ => Readiness::Ready,
             },
             Watch::Turn(id) => self.turn_readiness(now, id, wakes),

@@ -32,7 +32,8 @@ fn steps() -> Vec<Step> {
     let states = (0..CLAIMS).flat_map(|claim| {
         MODES.into_iter().flat_map(move |share| POLICIES.map(|turn| Step::Submit(claim, share, turn)))
     });
-    let others = (0..CLAIMS).flat_map(|claim| [Step::ResendStale(claim), Step::Release(claim), Step::Transfer(claim)]);
+    let others =
+        (0..CLAIMS).flat_map(|claim| [Step::ResendStale(claim), Step::Release(claim), Step::Transfer(claim)]);
     let passes = [50, 1500, 2500, 5500].map(Duration::from_millis).map(Step::Advance);
     states.chain(others).chain(passes).collect()
 }
@@ -157,22 +158,26 @@ impl Scenario {
                     "a granted claim must have no pending upgrade: {trace:?}"
                 );
                 let fits = claim.succeeds.is_some() || held.is_some() || {
-                    let others =
-                        self.queue.members.iter().filter(|other| other.id != claim.id && other.held.is_some());
+                    let others = self
+                        .queue
+                        .members
+                        .iter()
+                        .filter(|other| other.id != claim.id && other.held.is_some());
                     let others: Vec<LockMode> = others.map(super::QueueEntry::claims).collect();
                     admit(&others, claim.share) == Verdict::Admit
                 };
                 assert!(fits, "a new claim must wait behind a pending upgrade: {trace:?}");
                 assert!(
                     before.shut.is_none() || held.is_some() || claim.succeeds.is_some(),
-                    "shut: {trace:?}"
+                    "a new claim must not be granted in a cooldown: {trace:?}"
                 );
             }
             Ok(_) => {
                 assert_eq!(self.held(claim), held, "a claim request must not end a lease: {trace:?}");
-                let is_queued = self.queue.members.iter().any(|entry| {
-                    entry.id == claim.id && (entry.held.is_none() || entry.wanted.is_some())
-                });
+                let is_queued =
+                    self.queue.members.iter().any(|entry| {
+                        entry.id == claim.id && (entry.held.is_none() || entry.wanted.is_some())
+                    });
                 let was_queued =
                     before.members.iter().any(|entry| entry.id == claim.id && entry.held.is_none());
                 assert!(

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use crate::queue::{first_duplicate, duplicate_name_error};
+use crate::queue::{duplicate_name_error, first_duplicate};
 use crate::{Claim, LockDelay, LockMode, QueuePolicy, Result, Unsupported};
 
 /// The strength of a store's fencing tokens.

@@ -58,25 +58,35 @@ pub struct Check {
 impl Check {
     /// Creates a check that passed.
     #[must_use]
-    pub fn ok(name: &'static str, message:  impl Into<String>) -> Self {
+    pub fn ok(name: &'static str, message: impl Into<String>) -> Self {
         Self { name, health: Health::Ok, says: message.into(), fix: None, code: None }
     }
 
     /// Creates a check for which the store gave no information. `fix` says how to find out.
     #[must_use]
-    pub fn unknown(name: &'static str, message:  impl Into<String>, fix: impl Into<String>) -> Self {
+    pub fn unknown(name: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { health: Health::Unknown, fix: Some(fix.into()), ..Self::ok(name, message) }
     }
 
     /// Creates a warning: locks work, but may behave unexpectedly.
     #[must_use]
-    pub fn warning(name: &'static str, code: Code, message:  impl Into<String>, fix: impl Into<String>) -> Self {
+    pub fn warning(
+        name: &'static str,
+        code: Code,
+        message: impl Into<String>,
+        fix: impl Into<String>,
+    ) -> Self {
         Self { health: Health::Warning, fix: Some(fix.into()), code: Some(code), ..Self::ok(name, message) }
     }
 
     /// Creates a failure: locks do not work, or their guarantees do not hold.
     #[must_use]
-    pub fn failed(name: &'static str, code: Code, message:  impl Into<String>, fix: impl Into<String>) -> Self {
+    pub fn failed(
+        name: &'static str,
+        code: Code,
+        message: impl Into<String>,
+        fix: impl Into<String>,
+    ) -> Self {
         Self { health: Health::Failed, ..Self::warning(name, code, message, fix) }
     }
 

@@ -86,7 +86,8 @@ mod tests {
 
     #[test]
     fn only_a_renewal_moves_the_deadlines() {
-        let mut deadlines = StopDeadlines::new(second(0.0), Duration::from_millis(1384), Duration::from_secs(10));
+        let mut deadlines =
+            StopDeadlines::new(second(0.0), Duration::from_millis(1384), Duration::from_secs(10));
         assert!(deadlines.term > second(0.5), "a short grant must not be stopped immediately: {deadlines:?}");
         assert!(!deadlines.look(second(0.4), Duration::from_millis(984)));
         assert!(deadlines.look(second(0.5), Duration::from_secs_f64(29.698)));

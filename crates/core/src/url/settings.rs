@@ -73,7 +73,8 @@ impl StoreUrl {
     ) -> Result<Duration, UrlError> {
         let Some(text) = self.options.get(option) else { return Ok(default) };
         let duration = parse_duration(text).filter(|duration| within.contains(duration));
-        duration.ok_or_else(|| UrlError::new(format!("invalid value {option}={text:?}"), format!("write {help}")))
+        duration
+            .ok_or_else(|| UrlError::new(format!("invalid value {option}={text:?}"), format!("write {help}")))
     }
 
     /// Reads the file that an option names.
@@ -147,7 +148,9 @@ impl StoreUrl {
         let mut named = HashSet::new();
         let duplicate = all.iter().find(|host| !named.insert((host.host.to_ascii_lowercase(), host.port)));
         match duplicate {
-            Some(duplicate) => Err(UrlError::new(format!("the {noun} {duplicate} appears twice in the URL"), help)),
+            Some(duplicate) => {
+                Err(UrlError::new(format!("the {noun} {duplicate} appears twice in the URL"), help))
+            }
             None => Ok(all),
         }
     }

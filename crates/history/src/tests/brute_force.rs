@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token, WAITER_TTL};
 
 use crate::checker::check;
-use crate::{ClaimKey, FaultKind, EventKind, Record, Violation};
+use crate::{ClaimKey, EventKind, FaultKind, Record, Violation};
 
 /// The time unit, chosen so that small multiples come close to the waiter TTL.
 const UNIT: Duration = Duration::from_millis(250);
@@ -272,7 +272,7 @@ fn check_pair(one: &RawClaim<'_>, other: &RawClaim<'_>, found: &mut BTreeSet<&'s
     let strict = turn == QueuePolicy::Fifo || their_turn == QueuePolicy::Fifo;
     let was_queued = one.queued().is_some_and(|queued| queued < other.records[0].at) && one.never_expired();
     if strict && was_queued && share.excludes(their_share) && mine > theirs {
-        found.insert("line order");
+        found.insert("queue order");
     }
 }
 
@@ -281,7 +281,7 @@ fn kind(violation: &Violation) -> &'static str {
         Violation::Overlap { .. } => "overlap",
         Violation::TokenTwice { .. } => "token twice",
         Violation::TokenOrder { .. } => "token order",
-        Violation::LineOrder { .. } => "line order",
+        Violation::LineOrder { .. } => "queue order",
         Violation::Revived { .. } => "revived",
         Violation::GrantedTwice { .. } => "granted twice",
         Violation::Impossible { .. } => "impossible",
@@ -304,5 +304,5 @@ fn checker_agrees_with_brute_force() {
     }
     println!("20000 random histories: {counts:?}");
     assert_eq!(counts.len(), 8, "{counts:?}");
-    assert!(counts.values().all(|times| *times >= 200), "every kind must be met often: {counts:?}");
+    assert!(counts.values().all(|times| *times >= 200), "every kind must occur often: {counts:?}");
 }

@@ -7,7 +7,7 @@ use leasehold_core::{BootTime, LockMode, LockName, QueuePolicy, Token};
 
 use super::generate::valid_history;
 use crate::checker::{MinActivity, check};
-use crate::{ClaimKey, FaultKind, EventKind, Record};
+use crate::{ClaimKey, EventKind, FaultKind, Record};
 
 const MIN_ACTIVITY: MinActivity = MinActivity { grants: 40, contended: 20, faults: 3 };
 /// A valid history, with an index of its grants for corrupting it.
@@ -137,12 +137,12 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         it.set_token(&late, token);
         Some(())
     }),
-    ("tokens begin anew", |it| {
+    ("tokens restart", |it| {
         let (_, late) = it.sequential_pair()?;
         it.set_token(&late, Token::new(1)?);
         Some(())
     }),
-    ("a lease that nobody gave back, valid for ever", |it| {
+    ("an unreleased lease that never expires", |it| {
         let (early, _) = it.conflicting_pair()?;
         let last = early.renewed.last().copied().unwrap_or(early.granted);
         if let EventKind::Granted { valid_until, .. } | EventKind::Renewed { valid_until } =
@@ -162,7 +162,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         it.records[late.granted].at = nanos(it.at(early.granted), 1);
         Some(())
     }),
-    ("a grant that was never asked for", |it| {
+    ("a grant without a request", |it| {
         let grants = it.grants();
         let key = it.any(&grants)?.key;
         it.records.retain(|record| {
@@ -170,7 +170,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         });
         Some(())
     }),
-    ("a grant before it was asked for", |it| {
+    ("a grant before its request", |it| {
         let grants = it.grants();
         let grant = it.any(&grants)?;
         it.records[grant.granted].at = nanos(it.at(grant.asked[0]), -1);
@@ -183,7 +183,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         it.insert(grant.key, at, EventKind::Renewed { valid_until: nanos(at, 1_000_000_000) });
         Some(())
     }),
-    ("a renewal after the lease had run out", |it| {
+    ("a renewal after the lease expired", |it| {
         let grants: Vec<Grant> = it.grants().into_iter().filter(|grant| !grant.renewed.is_empty()).collect();
         let grant = it.any(&grants)?;
         let renewed = it.at(grant.renewed[0]);
@@ -198,7 +198,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         it.insert(grant.key, at, EventKind::Granted { token, valid_until: nanos(at, 1) });
         Some(())
     }),
-    ("two who stood in line, served in the other order", |it| {
+    ("two waiters served out of order", |it| {
         let (early, late) = it.pair(|this, early, late| {
             let strict = this.share(early).1 == QueuePolicy::Fifo || this.share(late).1 == QueuePolicy::Fifo;
             // Keep the wait short, because an expired queue entry would excuse the reordering.
@@ -212,7 +212,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         it.set_token(&late, one);
         Some(())
     }),
-    ("a reader that was a writer", |it| {
+    ("a reader turned into a writer", |it| {
         let (early, late) = it.pair(|this, early, late| {
             let readers = [early, late].map(|grant| this.share(grant).2) == [LockMode::SHARED; 2];
             let end = early.released.map(|released| this.at(released));
@@ -242,7 +242,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         it.records.remove(grant.released?);
         Some(())
     }),
-    ("a loss of what was never granted", |it| {
+    ("a loss before the grant", |it| {
         let grants = it.grants();
         let grant = it.any(&grants)?;
         let at = nanos(it.at(grant.granted), -1);
@@ -258,7 +258,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         }
         Some(())
     }),
-    ("a place in line after the grant", |it| {
+    ("queued after the grant", |it| {
         let grants = it.grants();
         let grant = it.any(&grants)?;
         let at = nanos(it.at(grant.granted), 1);
@@ -274,7 +274,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
         }
         Some(())
     }),
-    ("most of it lost", |it| {
+    ("most records missing", |it| {
         it.records.truncate(it.records.len() / 8);
         Some(())
     }),

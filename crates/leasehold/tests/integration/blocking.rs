@@ -62,7 +62,7 @@ fn busy_thread_keeps_its_lease() {
     let client = Leasehold::memory();
     let lease = client.lock("x").ttl(TTL).acquire().unwrap();
     std::thread::sleep(TTL * 5);
-    lease.check().expect("it was renewed meanwhile");
+    lease.check().expect("the lease is renewed in the background");
     lease.release().unwrap();
 }
 
@@ -78,7 +78,7 @@ fn work_finishes_after_a_loss_and_run_reports_it() {
         ended = true;
     });
     assert!(matches!(ran, Err(Error::Lost(_))) && ended, "{ran:?}");
-    client.lock("x").run(|_| ()).expect("it has run out, and is free");
+    client.lock("x").run(|_| ()).expect("the expired lock is free");
 }
 
 #[test]
@@ -91,16 +91,16 @@ fn lost_within_times_out() {
         let waits = scope.spawn(move || lease.lost_within(hour));
         let (clock, soon) = (Clock::system(), Clock::system().now().after(Duration::from_secs(10)));
         while !waits.is_finished() {
-            assert!(clock.now() < soon, "an hour has passed many times");
+            assert!(clock.now() < soon, "the wait did not time out");
             advance(&sim, hour);
         }
-        assert_eq!(waits.join().unwrap(), None, "it was renewed all the time");
+        assert_eq!(waits.join().unwrap(), None, "the lease must stay held");
         sim.cut_off(lease);
         let waits = scope.spawn(move || lease.lost());
         advance(&sim, Duration::from_secs(31));
         assert_eq!(waits.join().unwrap().reason, LostReason::Expired);
     });
-    assert!(lease.lost_within(hour).is_some(), "it is lost already");
+    assert!(lease.lost_within(hour).is_some(), "the lease is already lost");
 }
 
 #[test]
@@ -151,11 +151,11 @@ fn nested_acquire_of_the_same_lock_is_busy() {
     let is_you = |result: Result<(), Error>| matches!(result, Err(Error::Busy(busy)) if busy.holder.as_ref().unwrap().is_you);
     let acquire = || lock.acquire().map(drop);
     lock.run(|_| {
-        assert!(is_you(lock.acquire_within(TTL).map(drop)), "with an end");
-        assert!(is_you(acquire()), "and without");
+        assert!(is_you(lock.acquire_within(TTL).map(drop)), "with a timeout");
+        assert!(is_you(acquire()), "without a timeout");
         assert!(is_you(lock.run(|_| ())) && is_you(client.lock_all(["w", "x"]).acquire().map(drop)));
         assert!(is_you(client.scope("other").lock("x").acquire().map(drop)), "a scope that does not hold it");
-        assert!(is_you(client.lock("y").run(|_| acquire()).unwrap()), "deeper inside");
+        assert!(is_you(client.lock("y").run(|_| acquire()).unwrap()), "inside another run");
         // Another thread, or an executor that the work drives, may be unrelated to the run, so it waits
         // normally.
         let other = std::thread::scope(|scope| scope.spawn(|| lock.acquire_within(TTL / 30)).join().unwrap());

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 /// Methods without a blocking counterpart, and why. `Type::*` exempts a whole type.
 const EXEMPT: &[(&str, &str)] = &[
-    ("Sim::*", "a test that moves time has to wait for futures; pollster::block_on makes them wait"),
-    ("Config::*", "it gives the setting `config::Scope`, which waits for nothing"),
+    ("Sim::*", "tests drive these futures with a block_on"),
+    ("Config::*", "it returns the setting `config::Scope`, which is not async"),
     ("Builder::here", "it is for a client among the tasks of a `LocalSet`, which must not be blocked"),
-    ("Scope::check", "it is of that setting, and not of the scope that takes locks"),
+    ("Scope::check", "it belongs to `config::Scope`, not to the lock scope"),
 ];
 
 /// The keywords that can start a line in `mirror!`.
@@ -91,7 +91,8 @@ fn missing(async_api: &BTreeMap<String, Methods>, blocking_api: &BTreeMap<String
         if exempt(&format!("{of}::*")) || (counterpart.is_none() && !wait.contains(of.as_str())) {
             continue;
         }
-        let absent = |name: &&String| !counterpart.is_some_and(|counterpart| counterpart.names.contains(*name));
+        let absent =
+            |name: &&String| !counterpart.is_some_and(|counterpart| counterpart.names.contains(*name));
         let names = methods.names.iter().filter(absent).map(|name| format!("{of}::{name}"));
         missing.extend(names.filter(|name| !exempt(name)));
     }
@@ -114,7 +115,10 @@ fn every_async_method_has_a_blocking_counterpart() {
         missing.join(", ")
     );
     for (name, _) in EXEMPT {
-        assert!(async_api.contains_key(name.split("::").next().unwrap()), "{name} is exempt and does not exist");
+        assert!(
+            async_api.contains_key(name.split("::").next().unwrap()),
+            "{name} is exempt and does not exist"
+        );
     }
 }
 
@@ -130,5 +134,8 @@ fn missing_counterpart_is_found() {
     let absent = missing(&async_api, &blocking_api);
     assert_eq!(absent, ["Gate::later", "Lock::acquire", "Lock::fair", "Pair::both", "Two::lock"]);
     read("impl Lock {\n    mirror! { \"Lock\"\n        option fair();\n    }\n}\n", &mut blocking_api);
-    assert_eq!(missing(&async_api, &blocking_api), ["Gate::later", "Lock::acquire", "Pair::both", "Two::lock"]);
+    assert_eq!(
+        missing(&async_api, &blocking_api),
+        ["Gate::later", "Lock::acquire", "Pair::both", "Two::lock"]
+    );
 }

@@ -1,23 +1,23 @@
 //! Engine guarantees, tested against the memory store and a fault-injecting store.
 
 mod at_least;
-mod doctor;
-mod shutdown;
 mod common;
+mod deadlock;
+mod doctor;
 mod election;
 mod exit;
-mod deadlock;
+mod fallback;
+mod faults;
+mod guarantees;
 mod late_loss;
-mod queue;
+mod lock_all;
 mod lock_pair;
 mod once;
-mod semaphore;
-mod fallback;
-mod guarantees;
-mod rwlock;
+mod queue;
 mod reentrant;
-mod lock_all;
+mod rwlock;
+mod semaphore;
 mod short_waits;
+mod shutdown;
 mod transfer;
-mod faults;
 mod user_code;

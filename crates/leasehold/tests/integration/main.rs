@@ -2,8 +2,8 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod blocking;
+mod blocking_parity;
 mod engine;
 mod pins;
 mod quorum;
 mod sim;
-mod blocking_parity;

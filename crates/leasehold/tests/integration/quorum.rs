@@ -66,7 +66,7 @@ async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> 
     let clock = Clock::system();
     let start = clock.now();
     while !holds().await {
-        assert!(clock.now().since(start) < TTL * 5, "in vain: {what}");
+        assert!(clock.now().since(start) < TTL * 5, "timed out waiting until: {what}");
         tokio::time::sleep(ms(5)).await;
     }
 }
@@ -140,7 +140,7 @@ async fn majority_holder_excludes_others() {
     let nodes = Nodes::new();
     let (one, two) = (nodes.host(), nodes.host());
     let lease = one.client.lock("x").ttl(TTL).acquire().await.unwrap();
-    let Err(Error::Busy(busy)) = two.client.lock("x").attempt().await else { panic!("it is held") };
+    let Err(Error::Busy(busy)) = two.client.lock("x").attempt().await else { panic!("the lock is held") };
     assert_eq!(busy.holder.unwrap().token, lease.token());
     // The lock stays exclusive when the other client cannot reach two of the nodes that granted it.
     two.cut(0..2);
@@ -160,7 +160,7 @@ async fn lease_is_lost_without_a_majority() {
     tokio::time::sleep(TTL * 2).await;
     assert_eq!(lease.state(), LeaseState::Held, "three of five renew it");
     host.cut(2..3);
-    let lost = tokio::time::timeout(TTL * 3, lease.lost()).await.expect("it is told");
+    let lost = tokio::time::timeout(TTL * 3, lease.lost()).await.expect("the event is reported");
     assert!(lease.check().is_err(), "{lost:?}");
 }
 
@@ -182,10 +182,11 @@ async fn holder_restores_the_lease_on_a_node_that_lost_it() {
     let nodes = Nodes::new();
     let (host, other) = (nodes.host(), nodes.host());
     let lease = host.client.lock("x").ttl(TTL).acquire().await.unwrap();
-    until("all have it", async || nodes.holder_count("x").await == 5).await;
+    until("all nodes have the lease", async || nodes.holder_count("x").await == 5).await;
     for node in 0..4 {
         nodes.0[node].forget(Duration::MAX);
-        until("the lease is restored on the node that lost it", async || nodes.holder_count("x").await == 5).await;
+        until("the lease is restored on the node that lost it", async || nodes.holder_count("x").await == 5)
+            .await;
         assert!(other.client.lock("x").ttl(TTL).try_acquire().await.unwrap().is_none());
     }
     assert_eq!(lease.state(), LeaseState::Held);
@@ -228,7 +229,7 @@ async fn contending_clients_get_rising_tokens() {
             for _ in 0..10 {
                 let lease = host.client.lock("x").ttl(TTL).acquire_within(ms(30_000)).await.unwrap();
                 {
-                    let mut last = held.try_lock().expect("nobody else is inside");
+                    let mut last = held.try_lock().expect("no other client holds the lock");
                     assert!(
                         last.is_none_or(|last| lease.token() > last),
                         "{last:?}, then {:?}",
@@ -299,25 +300,26 @@ async fn unsupported_features_fail_immediately() {
     let mut refused = |what: &'static str, error: Error| {
         assert!(matches!(error, Error::Unsupported(_)), "{what}: {error:?}");
         assert!(!error.outcome_unknown() && !error.is_retryable(), "{what}: {error}");
-        assert!(error.help().is_some(), "{what} says what to do: {error}");
+        assert!(error.help().is_some(), "{what} must have help text: {error}");
         messages.push(error.to_string());
     };
     let (rwlock, permits) = (client.rwlock("x"), client.semaphore("x", 3).permits(1));
     refused("a reader", rwlock.read().acquire().await.unwrap_err());
-    refused("a reader who tries", rwlock.read().try_acquire().await.unwrap_err());
+    refused("a reader's try", rwlock.read().try_acquire().await.unwrap_err());
     refused("an upgradeable reader", rwlock.upgradeable().acquire_within(TTL).await.unwrap_err());
     refused("a permit", permits.acquire().await.unwrap_err());
-    refused("a permit that is tried", permits.attempt().await.unwrap_err());
+    refused("a permit's try", permits.attempt().await.unwrap_err());
     // A read-write lock's writer needs a FIFO queue.
     refused("a writer among readers", rwlock.write().acquire().await.unwrap_err());
     refused("strict order", client.lock("x").fair().acquire().await.unwrap_err());
     refused("once", client.once("x").run(async |_| Ok::<_, ()>(())).await.unwrap_err());
     refused("once a day", client.once_per("daily", "x").run(async |_| Ok::<_, ()>(())).await.unwrap_err());
-    refused("once, to be forgotten", client.once("x").forget().await.unwrap_err());
+    refused("forgetting a once marker", client.once("x").forget().await.unwrap_err());
     refused("too long a lease", client.lock("x").ttl(TTL * 10_000).acquire().await.unwrap_err());
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     refused("a hand-over", lease.hand_over().await.unwrap_err());
-    for (message, what) in messages.iter().zip(["shared", "shared", "shared", "permits", "permits", "FIFO", "FIFO"])
+    for (message, what) in
+        messages.iter().zip(["shared", "shared", "shared", "permits", "permits", "FIFO", "FIFO"])
     {
         assert!(message.contains(what), "{message}");
     }
@@ -325,7 +327,8 @@ async fn unsupported_features_fail_immediately() {
     until("nothing is left", async || nodes.holder_count("x").await == 0).await;
     // Several locks are acquired one at a time.
     client.lock_all(["a", "b"]).ttl(TTL).acquire().await.unwrap().release().await.unwrap();
-    until("nothing is left", async || nodes.holder_count("a").await + nodes.holder_count("b").await == 0).await;
+    until("nothing is left", async || nodes.holder_count("a").await + nodes.holder_count("b").await == 0)
+        .await;
 }
 
 /// Acquires the lock on these nodes only, like a contender without a majority.
@@ -383,7 +386,7 @@ async fn a_failed_renewal_counts_only_the_nodes_that_renewed() {
     let nodes = Nodes::new();
     let host = nodes.host();
     let lease = host.client.lock("x").ttl(TTL * 100).acquire().await.unwrap();
-    until("all have it", async || nodes.holder_count("x").await == 5).await;
+    until("all nodes have the lease", async || nodes.holder_count("x").await == 5).await;
     host.wires[..3].iter().for_each(|wire| wire.always(Op::Renew, Mishap::Refused));
     let error = lease.ensure(TTL * 100).await.unwrap_err().to_string();
     assert!(error.contains("2 of 5 nodes answered") && error.contains("simulated failure"), "{error}");
@@ -394,7 +397,7 @@ async fn close_finishes_the_release_on_a_slow_node() {
     let nodes = Nodes::new();
     let host = nodes.host();
     let lease = host.client.lock("x").ttl(TTL * 100).acquire().await.unwrap();
-    until("all have it", async || nodes.holder_count("x").await == 5).await;
+    until("all nodes have the lease", async || nodes.holder_count("x").await == 5).await;
     host.wires[0].next(Op::Release, Mishap::Silent, 1);
     lease.release().await.unwrap();
     host.client.close_within(Duration::from_secs(5)).await.unwrap();

@@ -73,8 +73,9 @@ async fn frozen_host_sees_the_loss_when_it_resumes() {
     let lease = sim.client().lock("x").ttl(TTL).acquire().await.unwrap();
     sim.freeze(&lease);
     sim.advance(TTL * 2).await;
-    lease.check().expect("no time has passed for it: this is what tokens are for");
-    let next = sim.host("b").lock("x").try_acquire().await.unwrap().expect("the store knows better");
+    lease.check().expect("the frozen host's clock has not advanced");
+    let next =
+        sim.host("b").lock("x").try_acquire().await.unwrap().expect("the lease has expired in the store");
     assert!(next.token() > lease.token());
     sim.mend(&lease).await;
     assert_eq!(lease.check().unwrap_err().reason, LostReason::Expired);
@@ -86,7 +87,7 @@ async fn pause_renewals_affects_only_renewals() {
     let client = sim.client();
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     sim.pause_renewals(&client);
-    client.lock("y").acquire().await.expect("all else goes through").release().await.unwrap();
+    client.lock("y").acquire().await.expect("other requests succeed").release().await.unwrap();
     sim.advance(TTL + secs(1)).await;
     assert!(lease.check().is_err());
 }
@@ -101,7 +102,7 @@ async fn expire_affects_one_lease() {
     other.check().unwrap();
     let again = lock.acquire().await.unwrap();
     sim.advance(TTL * 3).await;
-    again.check().expect("the next is renewed again");
+    again.check().expect("the next lease is renewed");
 }
 
 #[tokio::test]
@@ -109,7 +110,7 @@ async fn broken_lease_is_lost_at_the_next_renewal() {
     let sim = Sim::new();
     let lease = sim.client().lock("x").ttl(TTL).acquire().await.unwrap();
     sim.break_lease(&lease).await;
-    lease.check().expect("not told yet");
+    lease.check().expect("the holder has not noticed yet");
     assert!(sim.host("b").lock("x").try_acquire().await.unwrap().is_some());
     sim.advance(TTL / 3).await;
     assert_eq!(lease.check().unwrap_err().reason, LostReason::StoreForgot);
@@ -123,15 +124,16 @@ async fn failover_loses_leases_and_tokens_rise() {
     let new = sim.client().lock("new").ttl(TTL).acquire().await.unwrap();
     sim.fail_over_losing(secs(5)).await;
     // A host that never saw the old token.
-    let next = sim.host("b").lock("new").try_acquire().await.unwrap().expect("it was forgotten");
+    let next = sim.host("b").lock("new").try_acquire().await.unwrap().expect("the failover lost the lease");
     assert!(next.token() > new.token());
-    assert!(sim.host("b").lock("old").try_acquire().await.unwrap().is_none(), "it was granted before");
+    assert!(sim.host("b").lock("old").try_acquire().await.unwrap().is_none(), "the older lease survives");
     sim.advance(TTL / 3).await;
     assert_eq!(new.check().unwrap_err().reason, LostReason::StoreForgot);
     old.check().unwrap();
     sim.fail_over().await;
     assert!(
-        sim.host("b").lock("old").try_acquire().await.unwrap().expect("all is gone").token() > old.token()
+        sim.host("b").lock("old").try_acquire().await.unwrap().expect("the failover lost everything").token()
+            > old.token()
     );
     sim.advance(TTL / 3).await;
     assert!(old.check().is_err());
@@ -151,7 +153,7 @@ async fn lost_and_slow_replies_only_cost_time() {
     sim.advance(secs(3)).await;
     sim.delay(secs(2));
     let (ensured, ()) = tokio::join!(lease.ensure(TTL - secs(1)), sim.advance(secs(2)));
-    assert!(ensured.is_err(), "two seconds of its ttl have gone when the answer comes");
+    assert!(ensured.is_err(), "the reply takes two seconds of the TTL");
     sim.until(lease.release()).await.unwrap();
 }
 
@@ -170,7 +172,7 @@ async fn partition_drops_replies_in_flight() {
     assert!(!asks.is_finished());
     assert_eq!(sim.wire(&client).asked(Op::Claim), 1);
     sim.mend(&client).await;
-    let lease = asks.await.unwrap().expect("now it does");
+    let lease = asks.await.unwrap().expect("the retry succeeds");
     sim.until(lease.release()).await.unwrap();
 }
 
@@ -201,7 +203,7 @@ async fn waiter_keeps_its_position_while_time_advances() {
     let now = sim.clock().now();
     held.release().await.unwrap();
     let lease = waits.await.unwrap().unwrap();
-    assert_eq!(sim.clock().now(), now, "a release is enough");
+    assert_eq!(sim.clock().now(), now, "a release wakes the waiter without a timer");
     assert!(!late.is_finished());
     lease.release().await.unwrap();
     late.await.unwrap().unwrap().release().await.unwrap();
@@ -213,7 +215,7 @@ async fn arbitrary_faults_can_be_injected() {
     let client = sim.client();
     sim.wire(&client).next(Op::Claim, Mishap::Refused, 1);
     let lease = sim.until(client.lock("x").try_acquire()).await.unwrap();
-    assert_eq!((lease.is_some(), sim.wire(&client).asked(Op::Claim)), (true, 2), "asked again");
+    assert_eq!((lease.is_some(), sim.wire(&client).asked(Op::Claim)), (true, 2), "the claim is retried");
     sim.wire(&client).always(Op::Claim, Mishap::Silent);
     assert!(matches!(sim.until(client.lock("y").acquire()).await, Err(Error::Store(_))));
     sim.mend(&client).await;

@@ -11,7 +11,7 @@ use crate::{Check, Failure, ensure};
 const TOLERANCE: Duration = Duration::from_millis(2);
 
 fn same_time(what: &str, actual: Duration, model: Duration) -> Check {
-    ensure!(actual.abs_diff(model) <= TOLERANCE, "{what} is {actual:?}, by the model {model:?}");
+    ensure!(actual.abs_diff(model) <= TOLERANCE, "{what} is {actual:?}, but the model has {model:?}");
     Ok(())
 }
 
@@ -45,23 +45,29 @@ pub(crate) fn states(actual: &State, model: &State) -> Check<&'static str> {
         }
         (State::Waiting { ahead: actual, .. }, State::Waiting { ahead: model, .. }) => {
             let counted = actual.is_none() || model.is_none() || actual == model;
-            ensure!(counted, "{actual:?} are ahead, by the model {model:?}");
+            ensure!(counted, "{actual:?} are ahead, but the model has {model:?}");
             Ok("waiting")
         }
         (State::Closed(actual), State::Closed(model)) => {
-            same_time("what is left of a closure", actual.left, model.left)?;
-            ensure!((&actual.by, &actual.note) == (&model.by, &model.note), "{actual:?}, by the model {model:?}");
+            same_time("the remaining cooldown", actual.left, model.left)?;
+            ensure!(
+                (&actual.by, &actual.note) == (&model.by, &model.note),
+                "{actual:?}, but the model has {model:?}"
+            );
             Ok("closed")
         }
         (State::Spent, State::Spent) => Ok("spent"),
         (State::Refused { .. }, State::Refused { .. }) => Ok("refused"),
-        (actual, model) => Err(Failure::new(format!("{actual:?}, by the model {model:?}"))),
+        (actual, model) => Err(Failure::new(format!("{actual:?}, but the model has {model:?}"))),
     }
 }
 
 /// Compares the responses to a batch of renewals, and returns a label for each.
-pub(crate) fn renewals(actual: Vec<Result<Renewal>>, model: Vec<Result<Renewal>>) -> Check<Vec<&'static str>> {
-    ensure!(actual.len() == model.len(), "{} answers to {} renewals", actual.len(), model.len());
+pub(crate) fn renewals(
+    actual: Vec<Result<Renewal>>,
+    model: Vec<Result<Renewal>>,
+) -> Check<Vec<&'static str>> {
+    ensure!(actual.len() == model.len(), "{} responses to {} renewals", actual.len(), model.len());
     let both = actual.into_iter().zip(model);
     both.map(|(actual, model)| match (actual?, model?) {
         (Renewal::Kept { ttl: actual, .. }, Renewal::Kept { ttl: model, .. }) => {
@@ -69,7 +75,7 @@ pub(crate) fn renewals(actual: Vec<Result<Renewal>>, model: Vec<Result<Renewal>>
             Ok("kept")
         }
         (Renewal::Lost, Renewal::Lost) => Ok("lost"),
-        (actual, model) => Err(Failure::new(format!("{actual:?}, by the model {model:?}"))),
+        (actual, model) => Err(Failure::new(format!("{actual:?}, but the model has {model:?}"))),
     })
     .collect()
 }
@@ -78,24 +84,26 @@ pub(crate) fn renewals(actual: Vec<Result<Renewal>>, model: Vec<Result<Renewal>>
 pub(crate) fn snapshots(actual: &Snapshot, model: &Snapshot) -> Check {
     // No `..`: a new field must be compared or explicitly ignored.
     let Snapshot { name, holders, waiters, closed, cursor: _, server_time: _ } = actual;
-    ensure!(*name == model.name, "{name}, by the model {}", model.name);
+    ensure!(*name == model.name, "{name}, but the model has {}", model.name);
     entries("holders", holders, &model.holders)?;
     // The store and the model could share a bug, so also check the admission rule directly.
     let taken: u64 = holders.iter().map(|entry| u64::from(entry.share.take())).sum();
     let fits = holders.iter().all(|entry| taken <= u64::from(entry.share.of()));
-    ensure!(fits, "{name} is held against the rule: {holders:?}");
+    ensure!(fits, "{name} violates the admission rule: {holders:?}");
     entries("waiters", waiters, &model.waiters)?;
     match (closed, &model.closed) {
         (None, None) => Ok(()),
         (Some(actual), Some(model)) => {
             states(&State::Closed(actual.clone()), &State::Closed(model.clone())).map(drop)
         }
-        (actual, model) => Err(Failure::new(format!("the closure is {actual:?}, by the model {model:?}"))),
+        (actual, model) => {
+            Err(Failure::new(format!("the cooldown is {actual:?}, but the model has {model:?}")))
+        }
     }
 }
 
 fn entries(what: &str, actual: &[Entry], model: &[Entry]) -> Check {
-    ensure!(actual.len() == model.len(), "{what} are {actual:?}, by the model {model:?}");
+    ensure!(actual.len() == model.len(), "{what} are {actual:?}, but the model has {model:?}");
     for (actual, model) in actual.iter().zip(model) {
         entry(actual, model).map_err(|failure| failure.during(format!("{what}: {}", actual.owner.tag)))?;
     }
@@ -106,14 +114,14 @@ fn entry(actual: &Entry, model: &Entry) -> Check {
     let Entry { id, owner, share, wanted, reshape, note, token, tenure, age, renewed, renewals, left, ttl } =
         actual;
     let same = (id, owner, share, note) == (&model.id, &model.owner, &model.share, &model.note);
-    ensure!(same, "{actual:?}, by the model {model:?}");
-    ensure!((wanted, reshape) == (&model.wanted, &model.reshape), "{actual:?}, by the model {model:?}");
-    ensure!(token.is_some() == model.token.is_some(), "{actual:?}, by the model {model:?}");
+    ensure!(same, "{actual:?}, but the model has {model:?}");
+    ensure!((wanted, reshape) == (&model.wanted, &model.reshape), "{actual:?}, but the model has {model:?}");
+    ensure!(token.is_some() == model.token.is_some(), "{actual:?}, but the model has {model:?}");
     // A store that renews without writing cannot count every renewal.
     let counted = *renewals <= model.renewals;
-    ensure!(*tenure == model.tenure && counted, "{actual:?}, by the model {model:?}");
+    ensure!(*tenure == model.tenure && counted, "{actual:?}, but the model has {model:?}");
     same_time("the age", *age, model.age)?;
     same_time("the last renewal", *renewed, model.renewed)?;
-    same_time("what is left", *left, model.left)?;
+    same_time("the remaining time", *left, model.left)?;
     same_time("the ttl", *ttl, model.ttl)
 }

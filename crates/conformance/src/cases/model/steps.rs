@@ -112,7 +112,8 @@ fn lock_modes() -> crate::Check<Vec<LockMode>> {
 }
 
 fn random_mode(rng: &mut fastrand::Rng, capabilities: &Capabilities) -> LockMode {
-    let shares = if capabilities.shares == LockModeSupport::Any { lock_modes().unwrap_or_default() } else { vec![] };
+    let shares =
+        if capabilities.shares == LockModeSupport::Any { lock_modes().unwrap_or_default() } else { vec![] };
     rng.choice(shares).unwrap_or(LockMode::EXCLUSIVE)
 }
 

@@ -16,7 +16,7 @@ fn with_clock_running<T: Send>(sim: &Sim, work: impl FnOnce() -> T + Send) -> T 
         let work = scope.spawn(work);
         let (clock, soon) = (Clock::system(), Clock::system().now().after(Duration::from_secs(20)));
         while !work.is_finished() {
-            assert!(clock.now() < soon, "it still waits, however much time passes");
+            assert!(clock.now() < soon, "the work did not finish");
             advance(sim, Duration::from_secs(1));
         }
         work.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -65,16 +65,16 @@ fn lock_all_is_all_or_nothing() {
 
     let mut lost = Vec::new();
     let ran = all.run(|set| {
-        client.break_lease("a", set.leases()[0].token()).unwrap().expect("it was held");
+        client.break_lease("a", set.leases()[0].token()).unwrap().expect("the lease was held");
         advance(&sim, Duration::from_secs(31));
         lost = set.leases().iter().map(Lease::is_lost).collect();
     });
     assert!(matches!(ran, Err(Error::Lost(_))), "{ran:?}");
     assert_eq!(lost, [true, false]);
-    let set = all.acquire_within(TTL).expect("what was lost, and what was not, was given back");
+    let set = all.acquire_within(TTL).expect("all locks were released");
     assert!(set.lost_within(Duration::ZERO).is_none());
     let set = set.into_async();
-    assert!(set.check().is_ok() && all.try_acquire().unwrap().is_none(), "it is the same one");
+    assert!(set.check().is_ok() && all.try_acquire().unwrap().is_none(), "converting must keep the locks");
 }
 
 #[test]
@@ -90,12 +90,12 @@ fn lock_pair_is_held_as_one() {
     let pair = pair.into_async();
     assert!(
         both.try_acquire().unwrap().is_none() && old.try_acquire().unwrap().is_none(),
-        "it is the same one"
+        "converting must keep the locks"
     );
     drop(pair);
     let ran = both.run_within(TTL, |pair| {
-        assert!(old.try_acquire().unwrap().is_none(), "it is held while the work goes on");
-        client.break_lease("new", pair.second().token()).unwrap().expect("it was held");
+        assert!(old.try_acquire().unwrap().is_none(), "the lock is held during the work");
+        client.break_lease("new", pair.second().token()).unwrap().expect("the lease was held");
         drop(pair.second().ensure(pair.second().ttl()));
         pair.state()
     });
@@ -113,7 +113,7 @@ fn fail_open_and_fallback() {
     assert!(matches!(open.acquire().unwrap().into_async(), leasehold::Held::Lease(_)));
 
     let lose = |lease: &Lease| {
-        client.break_lease("x", lease.token()).unwrap().expect("it was held");
+        client.break_lease("x", lease.token()).unwrap().expect("the lease was held");
         advance(&sim, Duration::from_secs(31));
     };
     let ran = open.run(|held| lose(held.lease().unwrap()));
@@ -124,9 +124,9 @@ fn fail_open_and_fallback() {
     sim.cut_off(&sim.client());
     with_clock_running(&sim, || {
         assert!(open.run(|held| matches!(held, Held::Open(_)) && held.lease().is_none()).unwrap());
-        open.attempt().unwrap().release().expect("there is nothing to give back");
+        open.attempt().unwrap().release().expect("a fail-open release does nothing");
         let lease = backed.acquire().unwrap().into_lease();
-        assert!(other.lock("x").try_acquire().unwrap().is_none(), "it is held there");
+        assert!(other.lock("x").try_acquire().unwrap().is_none(), "the fallback lock is held");
         assert!(matches!(backed.try_run(|_| ()), Ok(Outcome::Skipped(_))));
         lease.release().unwrap();
     });
@@ -143,7 +143,7 @@ fn leader_campaigns_again_after_its_term() {
         tokens.push(term.check().unwrap());
         if tokens.len() == 1 {
             assert!(term.ends_within(Duration::ZERO).is_none() && !term.is_cancelled());
-            assert!(client.lock("x").try_acquire().unwrap().is_none(), "somebody leads");
+            assert!(client.lock("x").try_acquire().unwrap().is_none(), "there is a leader");
             sim.pause_renewals(&client);
             advance(&sim, Duration::from_secs(31));
             smol::block_on(sim.mend(&client));
@@ -155,7 +155,7 @@ fn leader_campaigns_again_after_its_term() {
     });
     assert_eq!(ended.unwrap(), "the end");
     assert!(tokens.len() == 2 && tokens[0] < tokens[1], "{tokens:?}");
-    assert!(client.lock("x").try_acquire().unwrap().is_some(), "the last term was given up");
+    assert!(client.lock("x").try_acquire().unwrap().is_some(), "the last term was released");
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn break_after_the_term_ends_is_returned() {
     let mut rounds = 0;
     let ended = client.election("x").lead(|term| {
         rounds += 1;
-        assert_eq!(rounds, 1, "it was told to end");
+        assert_eq!(rounds, 1, "lead must stop after a break");
         sim.pause_renewals(&client);
         advance(&sim, Duration::from_secs(31));
         ControlFlow::Break(term.check().is_err())
@@ -231,7 +231,10 @@ fn once_runs_once() {
         assert!(matches!(once.run(|_| Ok::<_, Error>(())), Ok(OnceOutcome::InProgress(_))));
         run.remember_text("done").map(|()| 1)
     });
-    assert!(matches!(ran, Ok(OnceOutcome::Ran(Ok(1)))), "neither an error nor a loss leaves a mark: {ran:?}");
+    assert!(
+        matches!(ran, Ok(OnceOutcome::Ran(Ok(1)))),
+        "neither an error nor a loss leaves a marker: {ran:?}"
+    );
     let again = once.run_within(TTL, |_| Ok::<_, Error>(2)).unwrap();
     assert!(
         matches!(again, OnceOutcome::AlreadyDone { remembered: Some(value), .. } if value.text() == "done")
@@ -250,7 +253,7 @@ fn scope_is_reentrant_across_threads() {
             assert_eq!(again.token(), lease.token());
         });
     });
-    assert!(client.scope("me").lock("x").try_acquire().unwrap().is_none(), "another scope is somebody else");
+    assert!(client.scope("me").lock("x").try_acquire().unwrap().is_none(), "another scope is excluded");
     lease.release().unwrap();
     assert!(client.list("").unwrap().is_empty());
 }
@@ -263,12 +266,12 @@ fn transfer_is_taken_or_released() {
     let lease = old_owner.lock("x").acquire().unwrap();
     let old = lease.token();
     let given = lease.hand_over().unwrap();
-    assert!(new_owner.lock("x").try_acquire().unwrap().is_none(), "it is never free");
+    assert!(new_owner.lock("x").try_acquire().unwrap().is_none(), "the lock is never free");
     let taken = new_owner.take_over(given.ticket().clone()).unwrap();
     assert!(taken.check().unwrap() > old);
     assert!(given.taken_within(Duration::from_secs(20)).unwrap());
 
     let given = taken.hand_over().unwrap();
     assert!(!given.taken_within(Duration::from_millis(5)).unwrap());
-    old_owner.lock("x").acquire_within(TTL).expect("nobody took it, so it was given back").release().unwrap();
+    old_owner.lock("x").acquire_within(TTL).expect("an untaken lease is released").release().unwrap();
 }

@@ -15,12 +15,12 @@ async fn hosts_with_skewed_clocks_run_a_task_once() {
         let task = store_client(&store, offset).lock("task").at_least(interval);
         let outcome = task.try_run(async |_| ran.fetch_add(1, Ordering::SeqCst)).await.unwrap();
         if let Outcome::Skipped(busy) = outcome {
-            assert!(busy.closed.is_some(), "it is kept shut, not held: {busy}");
+            assert!(busy.closed.is_some(), "the lock must be in cooldown: {busy}");
         }
     }
     assert_eq!(ran.load(Ordering::SeqCst), 1);
     let lease = store_client(&store, 0).lock("task").acquire_within(TTL * 10).await.unwrap();
-    assert!(lease.remaining() > ms(0) && Clock::system().now().since(first) >= interval, "not before its time");
+    assert!(lease.remaining() > ms(0) && Clock::system().now().since(first) >= interval, "ended too early");
 }
 
 /// Creates a client whose wall clock is off by `offset` seconds.
@@ -35,14 +35,15 @@ async fn unused_lease_starts_no_cooldown() {
     let client = Leasehold::memory();
     let lock = client.lock("x").at_least(TTL * 100);
     lock.acquire().await.unwrap().unused().release().await.unwrap();
-    drop(lock.acquire_within(TTL).await.expect("it was left open").unused());
+    drop(lock.acquire_within(TTL).await.expect("there is no cooldown").unused());
     // A future that is dropped before it returns its lease starts no cooldown either.
     for polls in 0..4 {
-        crate::engine::common::poll_and_drop(polls, async { drop(lock.acquire().await.unwrap().unused()) }).await;
-        until("it is open", async || client.inspect("x").await.unwrap().holders.is_empty()).await;
+        crate::engine::common::poll_and_drop(polls, async { drop(lock.acquire().await.unwrap().unused()) })
+            .await;
+        until("the lock is free", async || client.inspect("x").await.unwrap().holders.is_empty()).await;
     }
-    drop(lock.acquire_within(TTL).await.expect("it was left open"));
-    until("it is shut", async || client.inspect("x").await.unwrap().closed.is_some()).await;
+    drop(lock.acquire_within(TTL).await.expect("there is no cooldown"));
+    until("the lock is in cooldown", async || client.inspect("x").await.unwrap().closed.is_some()).await;
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ pub(crate) async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
     let clock = Clock::system();
     let deadline = clock.now().after(TTL * 20);
     while !done().await {
-        assert!(clock.now() < deadline, "not within 20 ttl: {what}");
+        assert!(clock.now() < deadline, "timed out after 20 TTLs waiting until: {what}");
         tokio::time::sleep(ms(2)).await;
     }
 }
@@ -47,9 +47,9 @@ pub(crate) async fn is_free(client: &Leasehold, name: &str) -> bool {
 pub(crate) async fn drop_unpolled<T>(future: impl Future<Output = T>) -> bool {
     let mut future = std::pin::pin!(future);
     let first = std::future::poll_fn(|context| std::task::Poll::Ready(future.as_mut().poll(context)));
-    let heard = first.await.is_ready();
+    let completed = first.await.is_ready();
     tokio::time::sleep(ms(20)).await;
-    heard
+    completed
 }
 
 #[derive(Debug, Default)]
@@ -171,7 +171,7 @@ impl FaultyStore {
     }
 
     async fn call<T>(&self, op: Op, call: impl Future<Output = Result<T>>) -> Result<T> {
-        let error = || StoreError::new(StoreErrorKind::Unavailable, op, self).saying("it was told to fail");
+        let error = || StoreError::new(StoreErrorKind::Unavailable, op, self).saying("injected failure");
         match self.take_fault(op) {
             Fault::None => call.await,
             Fault::Refuse | Fault::RevokeGrant => Err(error().into()),
@@ -179,7 +179,7 @@ impl FaultyStore {
                 call.await?;
                 Err(error().unknown().into())
             }
-            Fault::Panic => std::panic::resume_unwind(Box::new("it was told to panic")),
+            Fault::Panic => std::panic::resume_unwind(Box::new("injected panic")),
             Fault::Hang | Fault::ArriveLate(_) => std::future::pending().await,
         }
     }
@@ -201,7 +201,8 @@ impl Store for FaultyStore {
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         if let Some(Fault::ArriveLate(millis)) = self.peek_fault(Op::Claim) {
-            let (inner, claim, late_arrivals) = (self.inner.clone(), claim.clone(), self.late_arrivals.clone());
+            let (inner, claim, late_arrivals) =
+                (self.inner.clone(), claim.clone(), self.late_arrivals.clone());
             tokio::spawn(async move {
                 tokio::time::sleep(ms(millis)).await;
                 drop(inner.claim(&claim).await);
@@ -224,7 +225,7 @@ impl Store for FaultyStore {
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         if *self.batch_support.lock().unwrap() != BatchSupport::Full {
-            return Err(Unsupported::new("these names in one step").into());
+            return Err(Unsupported::new("this batch").into());
         }
         self.call(Op::Claim, self.inner.claim_all(claims)).await
     }

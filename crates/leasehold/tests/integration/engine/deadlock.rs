@@ -16,7 +16,7 @@ fn client() -> (Arc<Log>, Leasehold) {
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn with_timeout<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, Box::pin(what)).await.unwrap_or_else(|_| panic!("it hangs"))
+    tokio::time::timeout(TIMEOUT, Box::pin(what)).await.unwrap_or_else(|_| panic!("timed out"))
 }
 
 fn is_you<T: std::fmt::Debug>(result: Result<T>) -> bool {
@@ -29,12 +29,12 @@ async fn nested_acquire_of_the_same_lock_is_busy() {
     let lock = client.lock("x");
     with_timeout(lock.run(async |_| {
         let nested = tokio::time::timeout(TIMEOUT / 2, lock.acquire()).await;
-        assert!(is_you(nested.expect("a nested acquire must not wait for its own run")), "without end");
-        assert!(is_you(lock.acquire_within(TIMEOUT).await), "and with");
+        assert!(is_you(nested.expect("a nested acquire must not wait for its own run")), "without a timeout");
+        assert!(is_you(lock.acquire_within(TIMEOUT).await), "with a timeout");
         assert!(is_you(lock.attempt().await));
         assert!(lock.try_acquire().await.unwrap().is_none());
-        assert!(is_you(lock.run(async |_| ()).await), "a run in it, too");
-        assert!(is_you(client.scope("other").lock("x").acquire().await), "and a scope that does not hold it");
+        assert!(is_you(lock.run(async |_| ()).await), "a nested run");
+        assert!(is_you(client.scope("other").lock("x").acquire().await), "a scope that does not hold it");
         let error = lock.acquire().await.unwrap_err();
         assert!(error.to_string().contains("you (this process"), "{error}");
         assert!(error.help().unwrap().contains("scope"));
@@ -52,7 +52,8 @@ async fn nested_acquire_of_the_same_lock_is_busy() {
 async fn nested_acquire_inside_once_or_lead_is_busy() {
     let (_, client) = client();
     let once = client.once("x");
-    let done = with_timeout(once.run(async |_| Ok::<_, Error>(is_you(client.lock("x").acquire().await)))).await;
+    let done =
+        with_timeout(once.run(async |_| Ok::<_, Error>(is_you(client.lock("x").acquire().await)))).await;
     assert!(matches!(done.unwrap(), leasehold::OnceOutcome::Ran(Ok(true))));
     let election = client.election("y");
     let led = election.lead(async |_| std::ops::ControlFlow::Break(is_you(client.lock("y").acquire().await)));
@@ -74,7 +75,7 @@ async fn other_locks_clients_and_tasks_are_not_nested() {
     .await
     .unwrap();
     for other in other {
-        with_timeout(other).await.unwrap().expect("its turn came");
+        with_timeout(other).await.unwrap().expect("the waiter gets the lock");
     }
 }
 
@@ -93,7 +94,7 @@ async fn tasks_polled_inside_a_run_are_not_nested() {
         drives.run(smol::Timer::after(ms(50))).await;
     });
     with_timeout(in_run).await.unwrap();
-    with_timeout(executor.run(waits)).await.expect("it was not told busy");
+    with_timeout(executor.run(waits)).await.expect("the task must wait instead of failing");
 }
 
 #[tokio::test]
@@ -113,18 +114,19 @@ async fn nested_acquire_after_a_break_is_not_busy() {
 async fn waiting_for_own_lease_is_reported_once() {
     let (log, client) = client();
     let lock = client.lock("x").ttl(TTL);
-    let reported = |event: &Event| matches!(event, Event::WaitsForItself { name, .. } if name.as_str() == "x");
+    let reported =
+        |event: &Event| matches!(event, Event::WaitsForItself { name, .. } if name.as_str() == "x");
     let lease = lock.acquire().await.unwrap();
     let mut waits = std::pin::pin!(lock.acquire());
     tokio::select! {
-        _ = &mut waits => panic!("it is held"),
-        () = until("it is told", async || log.count(reported) > 0) => {}
+        _ = &mut waits => panic!("the lock is held"),
+        () = until("the event is reported", async || log.count(reported) > 0) => {}
     }
     tokio::select! {
-        _ = &mut waits => panic!("a wait is never ended by a suspicion"),
+        _ = &mut waits => panic!("a suspected deadlock must not end the wait"),
         () = tokio::time::sleep(ms(2500)) => {}
     }
-    assert_eq!(log.count(reported), 1, "told once");
+    assert_eq!(log.count(reported), 1, "reported once");
     lease.release().await.unwrap();
     with_timeout(waits).await.unwrap().release().await.unwrap();
 }
@@ -137,8 +139,8 @@ async fn nested_wait_with_its_own_waker_is_reported() {
     with_timeout(lock.run(async |_| {
         let mut waits = futures_unordered(vec![lock.clone()]);
         tokio::select! {
-            _ = &mut waits => panic!("it is held"),
-            () = until("it is told", async || log.count(reported) > 0) => {}
+            _ = &mut waits => panic!("the lock is held"),
+            () = until("the event is reported", async || log.count(reported) > 0) => {}
         }
     }))
     .await
@@ -213,11 +215,7 @@ async fn deadlock_between_scopes_is_reported_once() {
         let mut cycle = cycles[0].clone();
         assert_eq!(cycle.len(), number);
         for (n, stuck) in cycle.iter().enumerate() {
-            assert_eq!(
-                stuck.waits_for,
-                cycle[(n + 1) % number].holds,
-                "each waits for the next: {cycle:?}"
-            );
+            assert_eq!(stuck.waits_for, cycle[(n + 1) % number].holds, "each waits for the next: {cycle:?}");
         }
         cycle.sort_by(|a, b| a.who.cmp(&b.who));
         assert_eq!(cycle[0].to_string(), "scope s0 holds l0 and waits for l1");
@@ -245,7 +243,7 @@ async fn deadlock_between_nested_runs_is_reported() {
     let met = Arc::new(tokio::sync::Barrier::new(2));
     let one = tokio::spawn(nested(x.clone(), y.clone(), met.clone()));
     let other = tokio::spawn(nested(y, x, met));
-    until("it is reported", async || !cycles(&log).is_empty()).await;
+    until("the deadlock is reported", async || !cycles(&log).is_empty()).await;
     let cycle = cycles(&log).remove(0);
     assert!(cycle.iter().any(|stuck| stuck.to_string() == "run of x holds x and waits for y"), "{cycle:?}");
     // Waits with a timeout end on their own.

@@ -5,9 +5,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::engine::common::{ALWAYS, Fault, FaultyStore, TTL, wait_until_free, ms, poll_and_drop, until};
+use crate::engine::common::{ALWAYS, Fault, FaultyStore, TTL, ms, poll_and_drop, until, wait_until_free};
 use leasehold::{Clock, Error, Leasehold, MemoryStore, Op, Token};
-
 
 fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -16,7 +15,7 @@ fn secs(seconds: u64) -> Duration {
 /// Creates a client with a frozen clock and a fault-injecting store.
 fn frozen() -> (Clock, Arc<FaultyStore>, Leasehold) {
     let clock = Clock::frozen();
-    let store = Arc::new(FaultyStore::over(MemoryStore::with_clock(clock.clone())));
+    let store = Arc::new(FaultyStore::wrap(MemoryStore::with_clock(clock.clone())));
     let client = Leasehold::builder().clock(clock.clone()).store(store.clone());
     (clock, store, client)
 }
@@ -32,13 +31,13 @@ async fn term_ends_before_its_lease() {
     until("renewals fail", async || store.asked(Op::Renew) > 0).await;
     assert!(!term.cancelled().is_cancelled());
     clock.advance(ms(1_200));
-    until("it is told to wind down", async || term.cancelled().is_cancelled()).await;
-    term.check().expect("it may wind down until its end");
+    until("the term is cancelled", async || term.cancelled().is_cancelled()).await;
+    term.check().expect("the term is valid during the grace period");
     clock.advance(ms(18_900));
     tokio::time::timeout(TTL * 10, term.ends()).await.expect("the term must end before its lease");
     assert!(term.check().is_err());
     let holder = &client.inspect("x").await.unwrap().holders[0];
-    assert!(holder.left > secs(1), "while the store keeps everybody out: {:?}", holder.left);
+    assert!(holder.left > secs(1), "the lease must outlast the term: {:?}", holder.left);
     assert_eq!(holder.token, Some(term.token()));
 }
 
@@ -50,15 +49,15 @@ async fn cancelled_term_never_recovers() {
     clock.advance(ms(78_000));
     until("renewals fail", async || store.asked(Op::Renew) > 0).await;
     clock.advance(ms(1_200));
-    until("it is told to wind down", async || term.cancelled().is_cancelled()).await;
+    until("the term is cancelled", async || term.cancelled().is_cancelled()).await;
     store.inject(Op::Renew, Fault::None, 0);
     clock.advance(ms(10_000));
     until("its lease is renewed", async || client.inspect("x").await.unwrap().holders[0].left > secs(90))
         .await;
     clock.advance(ms(10_000));
-    tokio::time::timeout(TTL * 10, term.ends()).await.expect("it is over all the same");
+    tokio::time::timeout(TTL * 10, term.ends()).await.expect("the term ends despite the renewal");
     assert!(term.check().is_err() && term.remaining().is_zero());
-    term.resign().await.expect("what it had is given back");
+    term.resign().await.expect("the lease is released");
 }
 
 #[tokio::test]
@@ -66,9 +65,9 @@ async fn check_after_the_deadline_ends_the_term() {
     let (clock, _, client) = frozen();
     let term = client.election("x").ttl(secs(100)).campaign().await.unwrap();
     clock.advance(ms(98_500));
-    assert!(term.check().is_err(), "its lease would hold for a moment");
+    assert!(term.check().is_err(), "the term ends before its lease");
     assert!(term.cancelled().is_cancelled());
-    tokio::time::timeout(TTL * 10, term.ends()).await.expect("it is over");
+    tokio::time::timeout(TTL * 10, term.ends()).await.expect("the term has ended");
 }
 
 /// All leaders run on the test's one thread, so the order of their steps is exact however slow the machine is.
@@ -78,7 +77,7 @@ async fn terms_never_overlap() {
     let (steps, lost) = (Arc::new(Mutex::new(Vec::<Token>::new())), Arc::new(AtomicU32::new(0)));
     let leaders: Vec<_> = (0..4)
         .map(|number| {
-            let store = Arc::new(FaultyStore::over(shared.clone()));
+            let store = Arc::new(FaultyStore::wrap(shared.clone()));
             let client = Leasehold::builder().store(store.clone());
             let (steps, lost) = (steps.clone(), lost.clone());
             tokio::spawn(async move {
@@ -106,7 +105,7 @@ async fn terms_never_overlap() {
                     });
                     // One leader's future is dropped periodically.
                     let timeout = if number == 2 { ms(50) } else { secs(3600) };
-                    assert!(tokio::time::timeout(timeout, leads).await.is_err(), "it leads for ever");
+                    assert!(tokio::time::timeout(timeout, leads).await.is_err(), "lead must not return");
                 }
             })
         })
@@ -144,7 +143,10 @@ async fn lead_repeats_until_break() {
     assert_eq!(stopped, "enough");
     let tokens = tokens.into_inner();
     assert!(tokens.len() == 3 && tokens.is_sorted());
-    assert!(client.inspect("x").await.unwrap().holders.is_empty(), "it was given back before");
+    assert!(
+        client.inspect("x").await.unwrap().holders.is_empty(),
+        "the lease is released before lead returns"
+    );
     // Resigning in the middle of the work stops the work there.
     let first = std::cell::Cell::new(None);
     let election = client.election("x");
@@ -167,7 +169,7 @@ async fn resigned_leader_queues_behind_others() {
     let (first, second) = (one.election("x"), two.election("x"));
     let term = first.campaign().await.unwrap();
     let campaigns = tokio::spawn(async move { second.campaign().await });
-    until("it stands in line", async || one.inspect("x").await.unwrap().waiters.len() == 1).await;
+    until("the waiter is queued", async || one.inspect("x").await.unwrap().waiters.len() == 1).await;
     term.resign().await.unwrap();
     let again = tokio::spawn(async move { first.campaign().await });
     let term = campaigns.await.unwrap().unwrap();
@@ -194,12 +196,12 @@ async fn lead_survives_store_errors_and_broken_leases() {
         }
     });
     for wanted in 1..=2 {
-        until("it leads", async || terms.load(Ordering::SeqCst) == wanted).await;
+        until("a term starts", async || terms.load(Ordering::SeqCst) == wanted).await;
         store.inject(Op::Claim, Fault::None, 0);
         let token = client.inspect("x").await.unwrap().holders[0].token.unwrap();
         client.break_lease("x", token).await.unwrap();
     }
-    until("it leads again", async || terms.load(Ordering::SeqCst) == 3).await;
+    until("a new term starts", async || terms.load(Ordering::SeqCst) == 3).await;
     leads.abort();
     assert!(leads.await.unwrap_err().is_cancelled());
     wait_until_free(&client, "x").await;
@@ -241,20 +243,20 @@ async fn followers_see_each_change_promptly() {
         let election = leads.election("x").note("here");
         let mut followers: Vec<_> = (0..10).map(|_| follows.election("x").watch()).collect();
         for follower in &mut followers {
-            assert!(follower.changed().await.unwrap().is_none(), "nobody leads yet");
+            assert!(follower.changed().await.unwrap().is_none(), "there is no leader yet");
         }
         for _ in 0..3 {
             let term = election.campaign().await.unwrap();
             for follower in &mut followers {
                 let seen = tokio::time::timeout(ms(1500), follower.changed()).await.expect("in time");
-                let holder = seen.unwrap().expect("somebody leads");
+                let holder = seen.unwrap().expect("there is a leader");
                 assert_eq!((holder.token, holder.note.text()), (term.token(), Some("here")));
                 assert_eq!(follower.latest().map(|holder| holder.token), Some(term.token()));
             }
             term.resign().await.unwrap();
             for follower in &mut followers {
                 let seen = tokio::time::timeout(ms(1500), follower.changed()).await.expect("in time");
-                assert!(seen.unwrap().is_none(), "nobody leads any more");
+                assert!(seen.unwrap().is_none(), "the leader has resigned");
             }
         }
     }
@@ -263,27 +265,26 @@ async fn followers_see_each_change_promptly() {
 #[tokio::test]
 async fn follower_inspects_only_on_change() {
     let shared = MemoryStore::new();
-    let store = Arc::new(FaultyStore::over(shared.clone()));
+    let store = Arc::new(FaultyStore::wrap(shared.clone()));
     let (leads, follows) =
         (Leasehold::builder().store(Arc::new(shared)), Leasehold::builder().store(store.clone()));
     let mut leader = follows.election("x").watch();
     assert!(leader.changed().await.unwrap().is_none());
     let before = store.asked(Op::Inspect);
     let term = leads.election("x").ttl(TTL).campaign().await.unwrap();
-    leader.changed().await.unwrap().expect("somebody leads");
+    leader.changed().await.unwrap().expect("there is a leader");
     // A renewal is not a change of leader.
     tokio::time::sleep(TTL * 3).await;
     assert!(term.check().is_ok());
     let looks = store.asked(Op::Inspect) - before;
-    assert!(looks <= 2, "{looks} looks for one change");
+    assert!(looks <= 2, "{looks} inspections for one change");
     drop(leader);
     term.resign().await.unwrap();
-    until("the look under way has ended", async || leads.inspect("x").await.unwrap().holders.is_empty())
-        .await;
+    until("the lease is released", async || leads.inspect("x").await.unwrap().holders.is_empty()).await;
     let after = store.asked(Op::Inspect);
     let _term = leads.election("x").campaign().await.unwrap();
     tokio::time::sleep(TTL).await;
-    assert!(store.asked(Op::Inspect) <= after + 1, "who has gone is no longer looked for");
+    assert!(store.asked(Op::Inspect) <= after + 1, "a dropped watch must stop inspecting");
 }
 
 #[tokio::test]
@@ -292,15 +293,15 @@ async fn follower_reports_store_errors_and_recovers() {
     let client = Leasehold::builder().timeout(TTL / 2).store(store.clone());
     let term = client.election("x").campaign().await.unwrap();
     let mut leader = client.election("x").watch();
-    leader.changed().await.unwrap().expect("somebody leads");
+    leader.changed().await.unwrap().expect("there is a leader");
     store.inject(Op::Inspect, Fault::Refuse, ALWAYS);
     store.inject(Op::Wait, Fault::Refuse, ALWAYS);
     // The pending wait reports the end of the term. All later requests fail.
     term.resign().await.unwrap();
-    let unknown = tokio::time::timeout(TTL * 20, leader.changed()).await.expect("it is told");
+    let unknown = tokio::time::timeout(TTL * 20, leader.changed()).await.expect("the event is reported");
     assert!(matches!(unknown, Err(Error::Store(_))), "{unknown:?}");
     store.inject(Op::Inspect, Fault::None, 0);
-    let known = tokio::time::timeout(TTL * 20, leader.changed()).await.expect("it is told");
+    let known = tokio::time::timeout(TTL * 20, leader.changed()).await.expect("the event is reported");
     assert!(known.unwrap().is_none());
     assert!(matches!(client.election("").watch().changed().await, Err(Error::Name(_))));
     client.clone().close().await.unwrap();

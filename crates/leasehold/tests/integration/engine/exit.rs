@@ -85,12 +85,12 @@ fn forked_child_sees_its_leases_as_lost() {
             for token in [lease.cancelled(), set.cancelled(), term.cancelled()] {
                 assert!(token.is_cancelled());
             }
-            println!("the child has heard");
+            println!("the child saw the loss");
             std::process::exit(0);
         }
         let pid = rustix::process::Pid::from_raw(pid);
         rustix::process::waitpid(pid, rustix::process::WaitOptions::empty()).unwrap();
         assert!(lease.check().is_ok() && !parents.iter().any(|token| token.is_cancelled()));
     });
-    assert!(output.contains("the child has heard"), "{output}");
+    assert!(output.contains("the child saw the loss"), "{output}");
 }

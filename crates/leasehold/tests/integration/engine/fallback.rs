@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::engine::common::{ALWAYS, Log, Fault, FaultyStore, TTL, ms, until};
+use crate::engine::common::{ALWAYS, Fault, FaultyStore, Log, TTL, ms, until};
 use leasehold::{Backed, Clock, Error, Event, Held, Leasehold, MemoryStore, Outcome};
 use leasehold::{Op, StoreErrorKind};
 
@@ -11,7 +11,6 @@ fn client() -> (Arc<FaultyStore>, Arc<Log>, Leasehold) {
     let builder = Leasehold::builder().timeout(TTL).observer(log.clone());
     (store.clone(), log, builder.store(store))
 }
-
 
 #[tokio::test]
 async fn locks_fail_closed_by_default() {
@@ -26,22 +25,22 @@ async fn locks_fail_closed_by_default() {
 async fn fails_open_only_when_the_store_is_unreachable() {
     let (store, log, client) = client();
     let lock = client.lock("x").or_open();
-    let Held::Lease(lease) = lock.acquire().await.unwrap() else { panic!("the store is there") };
+    let Held::Lease(lease) = lock.acquire().await.unwrap() else { panic!("the store is reachable") };
     lease.release().await.unwrap();
     for fault in [Fault::Refuse, Fault::LoseReply, Fault::Hang] {
         store.inject(Op::Claim, fault, ALWAYS);
         let reported = log.count(|event| matches!(event, Event::WithoutStore { instead: None, .. }));
         let held = lock.acquire().await.unwrap();
         assert!(held.lease().is_none());
-        let Held::Open(run) = held else { panic!("the store is away") };
+        let Held::Open(run) = held else { panic!("the store is unreachable") };
         assert_eq!(run.name().as_str(), "x");
         assert!(matches!(run.why(), Error::Store(error) if error.kind == StoreErrorKind::Unavailable));
-        until("it is told", async || {
+        until("the event is reported", async || {
             log.count(|event| matches!(event, Event::WithoutStore { instead: None, .. })) > reported
         })
         .await;
         store.inject(Op::Claim, Fault::None, 0);
-        until("what was granted unseen is given back", async || {
+        until("the unacknowledged grant is released", async || {
             client.inspect("x").await.unwrap().holders.is_empty()
         })
         .await;
@@ -60,7 +59,7 @@ async fn fails_open_only_after_the_wait() {
         let started = clock.now();
         let held = lock.acquire_within(TTL / 3).await.unwrap();
         assert!(matches!(held, Held::Open(_)), "{fault:?}");
-        assert!(clock.now().since(started) >= TTL / 3, "not before its time");
+        assert!(clock.now().since(started) >= TTL / 3, "ended too early");
     }
 }
 
@@ -72,14 +71,14 @@ async fn busy_lock_does_not_fail_open() {
     let lock = client.lock("x").or_open();
     assert!(matches!(lock.attempt().await, Err(Error::Busy(_))), "a busy lock must not fail open");
     assert!(matches!(lock.acquire_within(ms(50)).await, Err(Error::TimedOut { .. })));
-    let ran = lock.try_run(async |_| panic!("somebody has it")).await.unwrap();
+    let ran = lock.try_run(async |_| panic!("the lock is held")).await.unwrap();
     assert!(matches!(ran, Outcome::Skipped(_)));
     // Failing to look up the holder does not trigger the policy either.
     store.inject(Op::Inspect, Fault::Hang, ALWAYS);
     assert!(matches!(lock.acquire_within(ms(50)).await, Err(Error::TimedOut { .. })));
     store.inject(Op::Inspect, Fault::None, 0);
     let backed = client.lock("x").or_else(Leasehold::memory().lock("x"));
-    assert!(matches!(backed.attempt().await, Err(Error::Busy(_))), "nor is another store asked");
+    assert!(matches!(backed.attempt().await, Err(Error::Busy(_))), "a busy lock must not fall back");
     assert_eq!(log.count(|event| matches!(event, Event::WithoutStore { .. })), 0);
     held.release().await.unwrap();
 }
@@ -90,7 +89,7 @@ async fn invalid_options_do_not_fail_open() {
     assert!(matches!(client.lock("").or_open().acquire().await, Err(Error::Name(_))));
     assert!(matches!(client.lock("x").ttl(ms(1)).or_open().acquire().await, Err(Error::Unsupported(_))));
     client.clone().close().await.unwrap();
-    assert!(client.lock("x").or_open().acquire().await.is_err(), "nor does a closed client");
+    assert!(client.lock("x").or_open().acquire().await.is_err(), "a closed client must not fail open");
 }
 
 #[tokio::test]
@@ -116,14 +115,16 @@ async fn falls_back_to_the_second_store() {
     let (store, log, client) = client();
     let second = Leasehold::memory();
     let lock = client.lock("x").or_else(second.lock("x"));
-    let Backed::First(lease) = lock.acquire().await.unwrap() else { panic!("the first is there") };
+    let Backed::First(lease) = lock.acquire().await.unwrap() else { panic!("the first store is reachable") };
     lease.release().await.unwrap();
     store.inject(Op::Claim, Fault::LoseReply, ALWAYS);
-    let Backed::Second(lease) = lock.acquire_within(TTL / 3).await.unwrap() else { panic!("it is away") };
+    let Backed::Second(lease) = lock.acquire_within(TTL / 3).await.unwrap() else {
+        panic!("the first store is unreachable")
+    };
     assert_eq!(second.inspect("x").await.unwrap().holders[0].token, Some(lease.token()));
     let reported = |event: &Event| matches!(event, Event::WithoutStore { instead: Some(store), .. } if store == "memory:");
-    until("it is told", async || log.count(reported) > 0).await;
-    assert!(matches!(lock.try_run(async |_| ()).await, Ok(Outcome::Skipped(_))), "it is held there");
+    until("the event is reported", async || log.count(reported) > 0).await;
+    assert!(matches!(lock.try_run(async |_| ()).await, Ok(Outcome::Skipped(_))), "the fallback lock is held");
     lease.release().await.unwrap();
     assert_eq!(lock.run(async |backed| backed.lease().name().to_string()).await.unwrap(), "x");
     store.inject(Op::Claim, Fault::None, 0);

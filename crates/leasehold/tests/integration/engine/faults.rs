@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::common::{Log, Fault, FaultyStore, TTL, wait_until_free, ms, until};
+use crate::engine::common::{Fault, FaultyStore, Log, TTL, ms, until, wait_until_free};
 use leasehold::sim::{Mishap, Sim, Wire};
 use leasehold::{Clock, Error, Event, LeaseState, Leasehold, LostReason, MemoryStore, Op};
 use leasehold_core::{ReleaseMode, SuspectedLoss};
@@ -21,10 +21,10 @@ async fn lost_reply_is_retried_with_the_same_id() {
     let lease = client.lock("x").acquire_within(TTL * 20).await.expect("the retry must find its own claim");
     let snapshot = client.inspect("x").await.unwrap();
     assert_eq!(snapshot.holders.len(), 1);
-    assert_eq!(snapshot.holders[0].token, Some(lease.token()), "it is the one that was granted first");
+    assert_eq!(snapshot.holders[0].token, Some(lease.token()), "the retry returns the first grant");
     assert!(snapshot.waiters.is_empty());
     store.next(Op::Release, Mishap::ReplyLost, 2);
-    lease.release().await.expect("the first try succeeded, though its answer was lost");
+    lease.release().await.expect("the first try succeeded, though its reply was lost");
 }
 
 #[tokio::test]
@@ -37,8 +37,8 @@ async fn persistent_failure_is_an_error_and_leaves_nothing() {
         let error = client.lock("x").acquire().await.unwrap_err();
         assert!(matches!(error, Error::Store(_)), "{mishap:?}: {error}");
         assert_eq!(error.outcome_unknown(), mishap != Mishap::Refused, "{mishap:?}");
-        assert!(clock.now().since(started) >= TTL, "not before its time");
-        until("what was granted unseen is given back", async || {
+        assert!(clock.now().since(started) >= TTL, "ended too early");
+        until("the unacknowledged grant is released", async || {
             client.inspect("x").await.unwrap().holders.is_empty()
         })
         .await;
@@ -62,7 +62,7 @@ async fn timeout_holds_when_the_store_hangs() {
     let started = clock.now();
     let error = client.lock("x").acquire_within(ms(100)).await.unwrap_err();
     assert!(matches!(error, Error::TimedOut { .. }), "{error}");
-    assert!(clock.now().since(started) < ms(100) + Duration::from_secs(2), "the promised bound");
+    assert!(clock.now().since(started) < ms(100) + Duration::from_secs(2), "the timeout must hold");
 }
 
 #[tokio::test]
@@ -97,7 +97,7 @@ async fn transient_renewal_failures_keep_the_lease() {
         })
         .await;
         let good = log.count(|event| matches!(event, Event::Renewed { .. }));
-        until("and the next succeeds", async || {
+        until("the next renewal succeeds", async || {
             log.count(|event| matches!(event, Event::Renewed { .. })) > good
         })
         .await;
@@ -117,11 +117,11 @@ async fn short_grant_survives_an_unanswered_renewal() {
     store.next(Op::Renew, Mishap::Silent, 1);
     let waiting = client.lock("x").ttl(Duration::from_secs(60));
     let waiting = tokio::spawn(async move { waiting.acquire().await });
-    until("it waits", async || client.inspect("x").await.unwrap().waiters.len() == 1).await;
+    until("the acquire is waiting", async || client.inspect("x").await.unwrap().waiters.len() == 1).await;
     first.release().await.unwrap();
     let lease = waiting.await.unwrap().unwrap();
-    assert!(lease.remaining() < Duration::from_secs(3), "else there is nothing to be seen here");
-    until("it is renewed, or lost", async || {
+    assert!(lease.remaining() < Duration::from_secs(3), "the grant must be short");
+    until("the lease is renewed or lost", async || {
         lease.remaining() > Duration::from_secs(3) || lease.check().is_err()
     })
     .await;
@@ -138,17 +138,18 @@ async fn persistent_renewal_failures_endanger_then_lose() {
     store.always(Op::Renew, Mishap::Refused);
     lease.endangered().await;
     assert_eq!(lease.state(), LeaseState::Endangered);
-    lease.check().expect("it still holds");
+    lease.check().expect("the lease is still held");
     let lost = lease.lost().await;
     assert_eq!(lost.reason, LostReason::Expired);
-    assert!(clock.now().since(asked) <= TTL * 10, "told in time");
-    until("everybody is told", async || log.count(|event| matches!(event, Event::Lost { .. })) > 0).await;
-    assert_eq!(log.count(|event| matches!(event, Event::Endangered { .. })), 1, "told once");
+    assert!(clock.now().since(asked) <= TTL * 10, "reported in time");
+    until("observers see the loss", async || log.count(|event| matches!(event, Event::Lost { .. })) > 0)
+        .await;
+    assert_eq!(log.count(|event| matches!(event, Event::Endangered { .. })), 1, "reported once");
     // The store recovers and would accept a renewal, but the lease is already lost.
     store.mend();
     assert!(lease.check().is_err());
     assert!(lease.ensure(ms(1)).await.is_err());
-    assert_eq!(log.count(|event| matches!(event, Event::Lost { .. })), 1, "told once");
+    assert_eq!(log.count(|event| matches!(event, Event::Lost { .. })), 1, "reported once");
 }
 
 #[tokio::test]
@@ -163,12 +164,12 @@ async fn replaced_store_endangers_leases_until_renewed() {
     tokio::time::timeout(TTL * 20, kept.endangered())
         .await
         .expect("a replaced store must endanger the lease");
-    kept.check().expect("it holds all the same");
-    until("it is asked, and still has them", async || {
+    kept.check().expect("the lease is still held");
+    until("both leases are renewed", async || {
         kept.state() == LeaseState::Held && gone.state() == LeaseState::Held
     })
     .await;
-    assert_eq!(log.count(|event| matches!(event, Event::Endangered { .. })), 2, "each is told once");
+    assert_eq!(log.count(|event| matches!(event, Event::Endangered { .. })), 2, "each is reported once");
 
     // A broken connection triggers a renewal but no warning.
     let holder = client.inspect("gone").await.unwrap().holders.remove(0);
@@ -192,13 +193,14 @@ async fn earlier_renewal_does_not_clear_a_suspected_loss() {
         drop(gone.ensure(ttl).await);
     };
     let replacing = async {
-        until("a renewal is under way", async || store.asked(Op::Renew) > asked).await;
+        until("a renewal is in flight", async || store.asked(Op::Renew) > asked).await;
         let holder = client.inspect("gone").await.unwrap().holders.remove(0);
         store.store().release(gone.name(), holder.id, ReleaseMode::Open).await.unwrap();
         store.doubts(SuspectedLoss::Replaced);
     };
     tokio::join!(ensuring, replacing);
-    let lost = tokio::time::timeout(TTL * 20, gone.lost()).await.expect("it is asked again at once");
+    let lost =
+        tokio::time::timeout(TTL * 20, gone.lost()).await.expect("the lease is renewed again immediately");
     assert_eq!(lost.reason, LostReason::StoreForgot);
 }
 
@@ -210,7 +212,7 @@ async fn suspected_losses_do_not_bypass_backoff() {
     store.doubts(SuspectedLoss::Replaced);
     until("a renewal fails", async || log.count(|event| matches!(event, Event::RenewalFailed { .. })) > 0)
         .await;
-    assert_eq!(lease.state(), LeaseState::Endangered, "it is another store, and it has not said yes");
+    assert_eq!(lease.state(), LeaseState::Endangered, "the new store has not confirmed the lease");
     let asked = store.asked(Op::Renew);
     for _ in 0..20 {
         store.doubts(SuspectedLoss::Replaced);
@@ -233,12 +235,12 @@ async fn late_renewal_does_not_revive_a_lease() {
         let lease = lease.clone();
         async move { lease.ensure(Duration::from_secs(59)).await }
     });
-    until("the renewal is under way", async || store.asked(Op::Renew) > 0).await;
+    until("the renewal is in flight", async || store.asked(Op::Renew) > 0).await;
     // Advance past the original expiry, but not past the one that the renewal will set.
     clock.advance(ms(58_500));
     assert!(lease.check().is_err());
     assert!(ensured.await.unwrap().is_err());
-    until("it is answered", async || {
+    until("the renewal has returned", async || {
         log.count(|event| matches!(event, Event::Asked { op: Op::Renew, .. })) > 0
     })
     .await;
@@ -271,7 +273,7 @@ async fn late_grant_does_not_block_its_own_try() {
     assert!(late > lease_end(ttl));
     sim.wire(&client).next(Op::Claim, Mishap::Late(late), 1);
     let lease = sim.until(client.lock("x").ttl(ttl).try_acquire()).await.unwrap();
-    assert!(lease.is_some(), "nobody else has ever had it");
+    assert!(lease.is_some(), "the lock was free");
 }
 
 /// Returns the TTL minus the safety margin of 1% and 2 ms.
@@ -288,8 +290,8 @@ async fn repeated_grant_is_not_extended() {
     let lease = client.lock("x").ttl(Duration::from_secs(2)).acquire().await.unwrap();
     let validity = lease.remaining() + clock.now().since(asked);
     let snapshot = store.store().inspect(lease.name()).await.unwrap();
-    assert!(lease.remaining() < snapshot.holders[0].left, "it ends before the store lets others in");
-    assert!(validity <= Duration::from_secs(2), "counted from the first time it was asked");
+    assert!(lease.remaining() < snapshot.holders[0].left, "validity ends before the store's expiry");
+    assert!(validity <= Duration::from_secs(2), "validity counts from the first request");
     drop(lease);
 }
 
@@ -318,9 +320,9 @@ async fn failed_release_continues_in_the_background() {
     let lease = client.lock("x").ttl(Duration::from_secs(60)).acquire().await.unwrap();
     store.always(Op::Release, Mishap::Refused);
     assert!(matches!(lease.release().await, Err(Error::Store(_))));
-    assert_eq!(log.count(|event| matches!(event, Event::ReleaseFailed { .. })), 1, "told once");
+    assert_eq!(log.count(|event| matches!(event, Event::ReleaseFailed { .. })), 1, "reported once");
     store.mend();
-    until("it is given back", async || client.inspect("x").await.unwrap().holders.is_empty()).await;
+    until("the lease is released", async || client.inspect("x").await.unwrap().holders.is_empty()).await;
 }
 
 /// Simulates a store that has lost its replicas and revokes each grant. A retry with the same ID then gets
@@ -333,9 +335,9 @@ async fn repeatedly_revoked_grants_time_out() {
     let clock = Clock::system();
     let started = clock.now();
     let tried = tokio::time::timeout(TTL * 30, client.lock("x").acquire()).await;
-    let error = tried.expect("it never gives up").unwrap_err();
+    let error = tried.expect("the acquire must time out").unwrap_err();
     assert!(matches!(error, Error::Store(_)), "{error}");
-    assert!(clock.now().since(started) >= TTL, "not before its time");
+    assert!(clock.now().since(started) >= TTL, "ended too early");
     wait_until_free(&client, "x").await;
 }
 
@@ -353,11 +355,11 @@ async fn unclaimed_grant_expires() {
         }
         // It is granted, but the future is never polled again: it must not be renewed.
         let held = async || !store.store().inspect(&name.parse_name()).await.unwrap().holders.is_empty();
-        until("it is granted", held).await;
-        until("it lapses", async || !held().await).await;
+        until("the lock is granted", held).await;
+        until("the grant expires", async || !held().await).await;
         return;
     }
-    panic!("the first poll always has it");
+    panic!("the first poll always completed");
 }
 
 trait ParseName {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use crate::engine::common::{Log, Fault, FaultyStore, TTL, ms, until};
+use crate::engine::common::{Fault, FaultyStore, Log, TTL, ms, until};
 use leasehold::sim::Sim;
 use leasehold::{
     Clock, Error, Event, LeaseState, LeaseTicket, Leasehold, LostReason, MemoryStore, Op, Outcome, Token,
@@ -19,10 +19,12 @@ async fn busy_lock_reports_its_holder() {
     assert_eq!(lease.check().unwrap(), lease.token());
     assert_eq!(lease.state(), LeaseState::Held);
     assert!(lock.try_acquire().await.unwrap().is_none());
-    let Err(Error::Busy(busy)) = lock.attempt().await else { panic!("it is held") };
+    let Err(Error::Busy(busy)) = lock.attempt().await else { panic!("the lock is held") };
     let holder = busy.holder.unwrap();
     assert!(holder.is_you && holder.token == lease.token() && holder.note.text() == Some("first"));
-    let Err(Error::TimedOut { busy, .. }) = lock.acquire_within(ms(20)).await else { panic!("it is held") };
+    let Err(Error::TimedOut { busy, .. }) = lock.acquire_within(ms(20)).await else {
+        panic!("the lock is held")
+    };
     assert_eq!(busy.holder.unwrap().id, lease.owner_id());
     assert!(matches!(lock.try_run(async |_| ()).await, Ok(Outcome::Skipped(busy)) if busy.holder.is_some()));
     let first = lease.token();
@@ -74,7 +76,7 @@ async fn tokens_rise_with_each_local_handoff() {
         "tokens must rise with each handoff: {tokens:?}"
     );
     let handed = log.count(|event| matches!(event, Event::Released { handed_on: true, .. }));
-    assert!(handed >= 25, "most are handed on without asking the store, {handed} were");
+    assert!(handed >= 25, "expected mostly local handoffs, got {handed}");
     let claims = log.count(|event| matches!(event, Event::Asked { op: leasehold::Op::Claim, .. }));
     assert!(claims <= 25, "{claims} claims for 50 tenures");
 }
@@ -100,7 +102,7 @@ async fn local_handoffs_do_not_starve_other_clients() {
         .collect();
     for _ in 0..3 {
         let before = handed();
-        until("they hand it on among themselves", async || handed() > before).await;
+        until("a local handoff happens", async || handed() > before).await;
         let lease = other.lock("x").ttl(ttl).acquire_within(TTL * 20).await;
         let lease = lease.expect("local handoffs must not starve another client");
         lease.release().await.unwrap();
@@ -172,7 +174,7 @@ fn blocked_runtime_keeps_its_lease() {
         std::thread::sleep(TTL * 5);
         let token = lease.check().expect("the lease must be renewed while the thread is blocked");
         let other = Leasehold::builder().store(store);
-        assert!(other.lock("x").try_acquire().await.unwrap().is_none(), "nobody else gets in");
+        assert!(other.lock("x").try_acquire().await.unwrap().is_none(), "other clients are excluded");
         assert_eq!(token, lease.token());
         lease.release().await.unwrap();
     });
@@ -208,7 +210,7 @@ async fn boot_clock_jump_expires_the_lease() {
     clock.advance(Duration::from_secs(3600));
     assert_eq!(lease.check().unwrap_err().reason, LostReason::Expired);
     assert_eq!(lease.lost().await.reason, LostReason::Expired);
-    tokio::time::timeout(TTL * 20, lost).await.expect("told at once").unwrap();
+    tokio::time::timeout(TTL * 20, lost).await.expect("reported immediately").unwrap();
     assert_eq!(lease.state(), LeaseState::Lost);
     // The lease is still valid in the store, but a lost lease never recovers.
     assert!(lease.ensure(ms(1)).await.is_err());
@@ -236,7 +238,7 @@ async fn max_hold_ends_the_lease() {
     let lease = client.lock("x").ttl(TTL).max_hold(TTL * 2).acquire().await.unwrap();
     let started = client.clock().now();
     assert_eq!(lease.lost().await.reason, LostReason::HeldTooLong);
-    assert!(client.clock().now().since(started) >= TTL, "not before its time");
+    assert!(client.clock().now().since(started) >= TTL, "ended too early");
 }
 
 #[tokio::test]
@@ -274,7 +276,7 @@ async fn close_endangers_held_leases() {
     );
     // Releasing one lease now has no effect and does not disturb the other.
     drop(other);
-    let lost = tokio::time::timeout(TTL * 20, lease.lost()).await.expect("it is told of its end");
+    let lost = tokio::time::timeout(TTL * 20, lease.lost()).await.expect("the loss is reported");
     assert_eq!(lost.reason, LostReason::Expired);
     assert!(lease.check().is_err());
 }
@@ -289,7 +291,7 @@ async fn close_while_waiting_leaves_no_queue_entry() {
         let lock = client.lock("x");
         async move { lock.acquire().await.map(drop) }
     });
-    until("it stands in line", async || holder.inspect("x").await.unwrap().waiters.len() == 1).await;
+    until("the waiter is queued", async || holder.inspect("x").await.unwrap().waiters.len() == 1).await;
     client.close().await.unwrap();
     assert!(holder.inspect("x").await.unwrap().waiters.is_empty());
     assert!(waits.await.unwrap().is_err());
@@ -303,15 +305,15 @@ async fn kept_lease_can_be_found_and_resumed() {
     let lease = first.lock("x").ttl(TTL).acquire().await.unwrap();
     let token = lease.token();
     lease.keep();
-    let ticket = second.find("x", token).await.unwrap().expect("it still holds");
+    let ticket = second.find("x", token).await.unwrap().expect("the lease is still held");
     let ticket = LeaseTicket::from_bytes(&ticket.to_bytes()).unwrap();
     let resumed = second.resume(ticket.clone()).await.unwrap();
     assert_eq!(resumed.token(), token);
     tokio::time::sleep(TTL * 2).await;
-    assert_eq!(resumed.check().unwrap(), token, "it is renewed here now");
+    assert_eq!(resumed.check().unwrap(), token, "the resuming client renews the lease");
     resumed.release().await.unwrap();
     assert!(second.find("x", token).await.unwrap().is_none());
-    assert!(matches!(second.resume(ticket).await, Err(Error::Lost(_))), "what was given back stays so");
+    assert!(matches!(second.resume(ticket).await, Err(Error::Lost(_))), "a released lease cannot be resumed");
 }
 
 #[tokio::test]
@@ -335,8 +337,8 @@ async fn break_lease_needs_the_current_token() {
     let lease = client.lock("x").ttl(TTL).acquire().await.unwrap();
     let other = Token::new(lease.token().get() - 1).unwrap();
     assert!(client.break_lease("x", other).await.unwrap().is_none());
-    lease.check().expect("nothing was done");
-    let holder = client.break_lease("x", lease.token()).await.unwrap().expect("it was the holder's");
+    lease.check().expect("the lease is unaffected");
+    let holder = client.break_lease("x", lease.token()).await.unwrap().expect("the token is the holder's");
     assert_eq!(holder.token, lease.token());
     lease.lost().await;
     assert!(client.lock("x").try_acquire().await.unwrap().is_some());
@@ -347,9 +349,9 @@ async fn release_can_start_a_cooldown() {
     let client = Leasehold::memory();
     let lock = client.lock("x");
     lock.acquire().await.unwrap().release_closed(TTL, "cooling").await.unwrap();
-    let Err(Error::Busy(busy)) = lock.attempt().await else { panic!("it is shut") };
+    let Err(Error::Busy(busy)) = lock.attempt().await else { panic!("the lock is in cooldown") };
     assert_eq!(busy.closed.unwrap().note.text(), Some("cooling"));
-    lock.acquire_within(TTL * 5).await.expect("it opens by itself").release().await.unwrap();
+    lock.acquire_within(TTL * 5).await.expect("the cooldown ends").release().await.unwrap();
 }
 
 #[tokio::test]
@@ -380,7 +382,7 @@ async fn busy_reports_holder_age_note_and_position() {
     sim.advance(Duration::from_secs(60)).await;
     let mut ahead = Vec::new();
     for wait in waits {
-        let Err(Error::TimedOut { busy, .. }) = wait.await.unwrap() else { panic!("it is held") };
+        let Err(Error::TimedOut { busy, .. }) = wait.await.unwrap() else { panic!("the lock is held") };
         let holder = busy.holder.as_ref().unwrap();
         assert_eq!((holder.host.as_str(), holder.is_you, holder.token), ("a", false, lease.token()));
         assert_eq!(holder.note.text(), Some("import of June"));
@@ -391,6 +393,6 @@ async fn busy_reports_holder_age_note_and_position() {
     }
     // The count includes the holder, earlier waiters on other hosts, and earlier tasks on the same host.
     assert_eq!(ahead, [1, 2, 3]);
-    let Err(Error::Busy(busy)) = b.lock("import").attempt().await else { panic!("it is held") };
+    let Err(Error::Busy(busy)) = b.lock("import").attempt().await else { panic!("the lock is held") };
     assert_eq!(busy.ahead, Some(1));
 }

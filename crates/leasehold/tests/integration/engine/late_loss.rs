@@ -54,7 +54,7 @@ async fn work_is_not_resumed_after_an_expiry_that_the_engine_has_not_noticed() {
             let jumped = jumped.clone();
             move || if jumped.load(Ordering::SeqCst) { HOUR * 2 } else { Duration::ZERO }
         });
-        let store = Arc::new(FaultyStore::over(MemoryStore::with_clock(clock.clone())));
+        let store = Arc::new(FaultyStore::wrap(MemoryStore::with_clock(clock.clone())));
         let client = Leasehold::builder().clock(clock).store(store.clone());
         let work = || {
             std::future::poll_fn(|_| {

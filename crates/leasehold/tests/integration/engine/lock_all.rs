@@ -3,14 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::common::{ALWAYS, BatchSupport, Fault, FaultyStore, TTL, is_free, ms, drop_unpolled, until};
+use crate::engine::common::{
+    ALWAYS, BatchSupport, Fault, FaultyStore, TTL, drop_unpolled, is_free, ms, until,
+};
 use leasehold::{Clock, Error, LeaseState, Leasehold, LockName, LostReason, Op, Outcome};
 use leasehold_conformance::drop_after;
 use leasehold_core::{ReleaseMode, Store};
 
 /// More polls than any method here needs to complete or start waiting.
 const MAX_POLLS: usize = 10;
-const BATCH_SUPPORT: [BatchSupport; 3] = [BatchSupport::Full, BatchSupport::RejectsBatch, BatchSupport::Unsupported];
+const BATCH_SUPPORT: [BatchSupport; 3] =
+    [BatchSupport::Full, BatchSupport::RejectsBatch, BatchSupport::Unsupported];
 
 fn clients(batch_support: BatchSupport) -> (Arc<FaultyStore>, Leasehold, Leasehold) {
     let store = Arc::new(FaultyStore::with_batch_support(batch_support));
@@ -42,7 +45,9 @@ async fn each_lock_has_its_own_token() {
         assert_eq!(set.state(), LeaseState::Held);
         assert!(set.remaining() > TTL / 2 && set.remaining() < TTL);
         for name in ["a", "b"] {
-            let Err(Error::Busy(busy)) = client.lock(name).attempt().await else { panic!("it is held") };
+            let Err(Error::Busy(busy)) = client.lock(name).attempt().await else {
+                panic!("the lock is held")
+            };
             assert_eq!(busy.holder.unwrap().note.text(), Some("transfer"));
         }
         set.ensure(TTL / 2).await.unwrap();
@@ -83,7 +88,7 @@ async fn busy_names_the_blocker_and_leaves_nothing() {
         let held = other.lock("b").acquire().await.unwrap();
         let Err(Error::Busy(busy)) = all.attempt().await else { panic!("one is held") };
         assert_eq!((busy.name.as_str(), &*busy.holder.unwrap().id), ("b", held.owner_id()));
-        assert!(all_free(&other, &["a", "c"]).await, "{batch_support:?}: nothing is left when it answers");
+        assert!(all_free(&other, &["a", "c"]).await, "{batch_support:?}: a failed attempt leaves nothing");
         assert!(all.try_acquire().await.unwrap().is_none());
         assert!(all_free(&other, &["a", "c"]).await);
         assert!(
@@ -116,7 +121,7 @@ async fn timeout_covers_all_locks() {
     // Each lock stays held for half of the total timeout.
     for lease in held {
         let name = lease.name().as_str().to_owned();
-        until("it waits for this one, or no more", async || {
+        until("the acquire waits for this lock or has ended", async || {
             waits.is_finished() || other.inspect(&name).await.unwrap().waiters.len() == 1
         })
         .await;
@@ -164,9 +169,9 @@ async fn held_locks_are_renewed_while_waiting() {
             let all = client.lock_all(["a", "b", "c"]).ttl(TTL);
             async move { all.acquire().await.unwrap() }
         });
-        until("it waits", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
+        until("the acquire is waiting", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
         let token = other.inspect("a").await.unwrap().holders[0].token;
-        assert!(is_free(&other, "c").await, "what comes after is left alone");
+        assert!(is_free(&other, "c").await, "later locks are not acquired yet");
         tokio::time::sleep(TTL * 3).await;
         blocker.release().await.unwrap();
         let set = waits.await.unwrap();
@@ -183,12 +188,12 @@ async fn max_hold_starts_when_all_are_held() {
         let all = client.lock_all(["a", "b"]).ttl(TTL * 100).max_hold(TTL);
         async move { all.acquire().await.unwrap() }
     });
-    until("it waits", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
+    until("the acquire is waiting", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
     let token = other.inspect("a").await.unwrap().holders[0].token;
     tokio::time::sleep(TTL * 2).await;
     blocker.release().await.unwrap();
     let set = waits.await.unwrap();
-    assert_eq!(set.token_of("a"), token, "it was not lost meanwhile");
+    assert_eq!(set.token_of("a"), token, "the lease was kept while waiting");
     set.check().unwrap();
     // Long before the first renewal.
     assert_eq!(set.lost().await.reason, LostReason::HeldTooLong);
@@ -196,7 +201,7 @@ async fn max_hold_starts_when_all_are_held() {
     let clock = Clock::system();
     let since = clock.now();
     assert_eq!(lease.lost().await.reason, LostReason::HeldTooLong);
-    assert!(clock.now().since(since) < TTL * 20, "nor does one alone wait for its first renewal");
+    assert!(clock.now().since(since) < TTL * 20, "max_hold must not wait for a renewal");
 }
 
 #[tokio::test]
@@ -206,7 +211,7 @@ async fn locks_of_an_unpolled_future_expire() {
     let all = client.lock_all(["a", "b"]).ttl(TTL);
     let mut waits = Box::pin(all.acquire());
     // Poll until it holds the first lock and waits for the second.
-    until("it waits", async || {
+    until("the acquire is waiting", async || {
         let poll =
             std::future::poll_fn(|context| std::task::Poll::Ready(waits.as_mut().poll(context).is_ready()));
         assert!(!poll.await);
@@ -214,7 +219,7 @@ async fn locks_of_an_unpolled_future_expire() {
     })
     .await;
     assert!(!is_free(&other, "a").await);
-    until("what it holds lapses", async || is_free(&other, "a").await).await;
+    until("the locks of the unpolled future expire", async || is_free(&other, "a").await).await;
     // When polled again, the future resumes and returns valid leases.
     blocker.release().await.unwrap();
     waits.await.unwrap().check().unwrap();
@@ -228,10 +233,10 @@ async fn lock_lost_while_waiting_is_reacquired() {
         let all = client.lock_all(["a", "b"]).ttl(TTL);
         async move { all.acquire().await.unwrap() }
     });
-    until("it waits", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
+    until("the acquire is waiting", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
     let entry = other.inspect("a").await.unwrap().holders.remove(0);
     store.inner.release(&LockName::parse("a").unwrap(), entry.id, ReleaseMode::Open).await.unwrap();
-    until("it has it again", async || {
+    until("the lock is reacquired", async || {
         other.inspect("a").await.unwrap().holders.first().is_some_and(|holder| holder.token > entry.token)
     })
     .await;
@@ -256,7 +261,7 @@ async fn losing_one_loses_the_set() {
     assert_eq!(set.remaining(), Duration::ZERO);
     assert!(set.ensure(ms(1)).await.is_err());
     assert!(set.cancelled().is_cancelled());
-    assert!(set.leases()[0].check().is_ok(), "the others are held until it is given back");
+    assert!(set.leases()[0].check().is_ok(), "the other locks are held until the release");
     assert!(set.token_of("b").is_some(), "for logs");
     assert!(matches!(set.release().await, Err(Error::Lost(_))));
     until("nothing is left", async || all_free(&other, &["a", "b", "c"]).await).await;
@@ -286,11 +291,10 @@ async fn store_failure_leaves_nothing() {
         let all = client.lock_all(["a", "b"]);
         let error = all.acquire().await.unwrap_err();
         assert!(matches!(error, Error::Store(_)), "{fault:?}: {error}");
-        assert!(clock.now().since(started) >= TTL, "not before its time");
+        assert!(clock.now().since(started) >= TTL, "ended too early");
         let error = all.acquire_within(TTL / 3).await.unwrap_err();
         assert!(matches!(error, Error::Store(_) | Error::TimedOut { .. }), "{fault:?}: {error}");
-        until("what was granted unseen is given back", async || all_free(&other, &["a", "b"]).await)
-            .await;
+        until("the unacknowledged grant is released", async || all_free(&other, &["a", "b"]).await).await;
     }
 }
 
@@ -305,7 +309,7 @@ async fn lost_replies_are_retried_with_the_same_ids() {
             assert_eq!(holders.iter().map(|holder| holder.token).collect::<Vec<_>>(), [set.token_of(name)]);
         }
         store.inject(Op::Release, Fault::LoseReply, 2);
-        set.release().await.expect("the first tries succeeded, though their answers were lost");
+        set.release().await.expect("the first tries succeeded, though their replies were lost");
         assert!(all_free(&other, &["a", "b"]).await);
     }
 }
@@ -357,7 +361,7 @@ async fn close_while_waiting_leaves_nothing() {
         let all = client.lock_all(["a", "b"]).ttl(TTL);
         async move { all.acquire().await }
     });
-    until("it waits", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
+    until("the acquire is waiting", async || other.inspect("b").await.unwrap().waiters.len() == 1).await;
     client.close().await.unwrap();
     assert!(waits.await.unwrap().is_err());
     held.release().await.unwrap();

@@ -17,7 +17,7 @@ async fn acquires_and_releases_both() {
     let ((_, old), (_, new)) = (client(), client());
     let lock = old.lock("cron:report").and(new.lock("report:daily"));
     let pair = lock.acquire().await.unwrap();
-    assert_eq!(pair.first().name().as_str(), "cron:report", "as they were written");
+    assert_eq!(pair.first().name().as_str(), "cron:report", "the pair keeps its order");
     assert_eq!(pair.second().name().as_str(), "report:daily");
     assert_eq!(pair.check().unwrap(), (pair.first().token(), pair.second().token()));
     assert_eq!(pair.state(), LeaseState::Held);
@@ -55,13 +55,13 @@ async fn acquires_both_or_neither_within_one_deadline() {
     for (client, name) in [(&old, "x"), (&new, "y")] {
         let blocker = client.lock(name).acquire().await.unwrap();
         let Err(Error::Busy(busy)) = lock.attempt().await else { panic!("one is held") };
-        assert_eq!(busy.name.as_str(), name, "it says which");
+        assert_eq!(busy.name.as_str(), name, "the error names the busy lock");
         let clock = Clock::system();
         let started = clock.now();
         let Err(Error::TimedOut { waited, .. }) = lock.acquire_within(ms(200)).await else { panic!("held") };
         let took = clock.now().since(started);
         assert!(took >= ms(200) && took < Duration::from_secs(10), "{took:?}");
-        assert!(waited >= ms(200), "the whole wait is told: {waited:?}");
+        assert!(waited >= ms(200), "the error reports the whole wait: {waited:?}");
         let ran = lock.try_run(async |_| panic!("one is held")).await.unwrap();
         assert!(matches!(ran, Outcome::Skipped(_)));
         blocker.release().await.unwrap();
@@ -101,7 +101,8 @@ async fn losing_one_loses_both() {
             })
             .await;
         assert!(matches!(ran, Err(Error::Lost(_))));
-        until("the other is given back", async || is_free(&old, "x").await && is_free(&new, "y").await).await;
+        until("the other lock is released", async || is_free(&old, "x").await && is_free(&new, "y").await)
+            .await;
     }
 }
 
@@ -120,7 +121,7 @@ async fn lock_lost_while_waiting_is_reacquired() {
         // It holds the first and waits for the second.
         let token = holder.token.unwrap();
         old.break_lease("x", token).await.unwrap();
-        until("it is taken again", async || {
+        until("the lock is reacquired", async || {
             let holders = old.inspect("x").await.unwrap().holders;
             holders.first().is_some_and(|holder| holder.token != Some(token))
         })
@@ -141,14 +142,14 @@ async fn store_failure_leaves_neither_held() {
             store.inject(Op::Claim, fault, u32::MAX);
             assert!(matches!(lock.acquire().await, Err(Error::Store(_))), "{fault:?}");
             store.inject(Op::Claim, Fault::None, 0);
-            until("none is left", async || is_free(&old, "x").await && is_free(&new, "y").await).await;
+            until("both locks are free", async || is_free(&old, "x").await && is_free(&new, "y").await).await;
         }
     }
     let ((old_store, old), (_, new)) = (client(), client());
     old_store.inject(Op::Claim, Fault::LoseReply, 2);
     old_store.inject(Op::Release, Fault::LoseReply, 2);
     let pair = old.lock("x").and(new.lock("y")).acquire().await.unwrap();
-    pair.release().await.expect("lost answers are cured");
+    pair.release().await.expect("lost replies are retried");
 }
 
 #[tokio::test]
@@ -169,7 +170,8 @@ async fn cancellation_leaves_nothing() {
                 }
             }
             drop(blocker);
-            until("none is left", async || is_free(&old, &name).await && is_free(&new, &name).await).await;
+            until("both locks are free", async || is_free(&old, &name).await && is_free(&new, &name).await)
+                .await;
         }
     }
 }

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::engine::common::{ALWAYS, Fault, FaultyStore, TTL, wait_until_free, ms, poll_and_drop, until};
+use crate::engine::common::{ALWAYS, Fault, FaultyStore, TTL, ms, poll_and_drop, until, wait_until_free};
 use leasehold::config::OnceAfter;
 use leasehold::{
     Clock, Code, Error, Leasehold, Ledger as _, LockName, MarkerKind, MemoryStore, OnceOutcome, OnceRun, Op,
 };
-
 
 /// The result of the work in these tests.
 type Done = Result<u32, String>;
@@ -42,7 +41,7 @@ async fn runs_once_and_returns_the_remembered_value() {
             assert_eq!(run.check().unwrap(), run.token());
             // A concurrent caller learns who is running the work.
             let OnceOutcome::InProgress(busy) = once.run(async |_| Done::Ok(0)).await.unwrap() else {
-                panic!("it runs");
+                panic!("the work is in progress");
             };
             assert_eq!(busy.holder.unwrap().note.text(), Some("building"));
             run.remember_value(&("seventeen", 17)).unwrap();
@@ -52,7 +51,9 @@ async fn runs_once_and_returns_the_remembered_value() {
         .unwrap();
     assert!(matches!(ran, OnceOutcome::Ran(Ok(17))));
     let again = once.run(async |_| -> Done { panic!("the work ran a second time") }).await.unwrap();
-    let OnceOutcome::AlreadyDone { by, age, remembered, .. } = again else { panic!("it is done") };
+    let OnceOutcome::AlreadyDone { by, age, remembered, .. } = again else {
+        panic!("the work is already done")
+    };
     assert_eq!(by, client.owner().id());
     assert!(age < TTL * 10);
     let remembered = remembered.unwrap();
@@ -61,7 +62,7 @@ async fn runs_once_and_returns_the_remembered_value() {
     assert!(remembered.value::<u32>().is_err());
     assert!(once.forget().await.unwrap() && !once.forget().await.unwrap());
     assert_eq!(label(&once.run(async |_| Done::Ok(1)).await.unwrap()), "ran");
-    assert!(client.inspect("report:2025-06-03").await.unwrap().holders.is_empty(), "it was given back");
+    assert!(client.inspect("report:2025-06-03").await.unwrap().holders.is_empty(), "the lease is released");
 }
 
 #[tokio::test]
@@ -109,7 +110,7 @@ async fn timeout_reports_the_running_holder() {
 #[tokio::test]
 async fn marker_write_is_retried() {
     let inner = MemoryStore::new();
-    let store = Arc::new(FaultyStore::over(inner.clone()));
+    let store = Arc::new(FaultyStore::wrap(inner.clone()));
     let client = Leasehold::builder().timeout(TTL / 4).store(store.clone());
     for (name, fault) in [("lost", Fault::LoseReply), ("refused", Fault::Refuse), ("silent", Fault::Hang)] {
         let outcome = client
@@ -197,7 +198,7 @@ async fn after_start_never_starts_twice() {
     let once = client.once("x").after(OnceAfter::Start);
     let failed = once
         .run(async |_| {
-            assert_eq!(marks(&store, "x").await, 1, "before it starts");
+            assert_eq!(marks(&store, "x").await, 1, "the marker is written before the work");
             Done::Err("cut short".into())
         })
         .await;
@@ -228,13 +229,14 @@ async fn period_follows_the_wall_clock_and_zone() {
     // By default a marker lasts for two periods, measured by the store's clock.
     let short = client.once_per("daily", "short").remember(ms(50));
     assert_eq!(label(&short.run(async |_| Done::Ok(1)).await.unwrap()), "ran");
-    until("it is forgotten", async || label(&short.run(async |_| Done::Ok(1)).await.unwrap()) == "ran").await;
+    until("the marker expires", async || label(&short.run(async |_| Done::Ok(1)).await.unwrap()) == "ran")
+        .await;
 }
 
 #[tokio::test]
 async fn invalid_options_fail_before_running() {
     let client = Leasehold::memory();
-    let never = async |_: &OnceRun| -> Done { panic!("it must not run") };
+    let never = async |_: &OnceRun| -> Done { panic!("the work must not run") };
     for wrong in [
         client.once_per("dayly", "x"),
         client.once_per("daily", "x").tz("Mars/Olympus"),

@@ -45,7 +45,7 @@ async fn next_waiter_inherits_a_cancelled_claim() {
     }
     assert_eq!(host.inspect("x").await.unwrap().waiters.len(), 1);
     held.release().await.unwrap();
-    until("the second has it", async || {
+    until("the second waiter has the lock", async || {
         clock.advance(ms(50));
         second.is_finished()
     })
@@ -66,10 +66,10 @@ async fn waiter_behind_an_expired_lease_acquires() {
     flush_engine(&client).await;
     // Pause the engine for longer than the TTL.
     let resume = block_engine(&client).await;
-    until("the lease has run out", async || lease.check().is_err()).await;
+    until("the lease has expired", async || lease.check().is_err()).await;
     drop(lease);
     resume.await;
-    until("the second has it", async || second.is_finished()).await;
+    until("the second waiter has the lock", async || second.is_finished()).await;
     second.await.unwrap().unwrap().release().await.unwrap();
 }
 
@@ -104,9 +104,9 @@ async fn handoff_works_while_the_engine_is_blocked() {
     // Joining the local queue does not need the client's thread either.
     let lock = client.lock("x").ttl(ms(30_000));
     let mut third = std::pin::pin!(lock.acquire());
-    assert!(third.as_mut().now_or_never().is_none(), "it is held");
+    assert!(third.as_mut().now_or_never().is_none(), "the lock is held");
     drop(second);
-    let third = third.now_or_never().expect("it is there at once").unwrap();
+    let third = third.now_or_never().expect("the handoff is immediate").unwrap();
     third.check().unwrap();
     resume.await;
     third.release().await.unwrap();
@@ -117,7 +117,7 @@ async fn unclaimed_handoff_passes_to_the_next_waiter() {
     let (client, lease, mut waiters) = with_local_waiters(1).await;
     let lock = client.lock("x").ttl(ms(30_000));
     let mut idle = std::pin::pin!(lock.acquire());
-    assert!(idle.as_mut().now_or_never().is_none(), "it is held");
+    assert!(idle.as_mut().now_or_never().is_none(), "the lock is held");
     waiters.push(tokio::spawn({
         let lock = lock.clone();
         async move { lock.acquire().await }
@@ -125,7 +125,7 @@ async fn unclaimed_handoff_passes_to_the_next_waiter() {
     tokio::task::yield_now().await;
     lease.release().await.unwrap();
     for next in waiters {
-        until("the next has it", async || next.is_finished()).await;
+        until("the next waiter has the lock", async || next.is_finished()).await;
         next.await.unwrap().unwrap().release().await.unwrap();
     }
     idle.await.unwrap().release().await.unwrap();
@@ -136,11 +136,11 @@ async fn max_hold_applies_after_a_handoff() {
     let (client, lease, mut waiters) = with_local_waiters(1).await;
     let lock = client.lock("x").ttl(ms(30_000)).max_hold(ms(50));
     let mut limited = std::pin::pin!(lock.acquire());
-    assert!(limited.as_mut().now_or_never().is_none(), "it is held");
+    assert!(limited.as_mut().now_or_never().is_none(), "the lock is held");
     lease.release().await.unwrap();
     waiters.remove(0).await.unwrap().unwrap().release().await.unwrap();
     let limited = limited.await.unwrap();
-    until("it is lost", async || limited.state() == LeaseState::Lost).await;
+    until("the lease is lost", async || limited.state() == LeaseState::Lost).await;
     assert_eq!(limited.check().unwrap_err().reason, LostReason::HeldTooLong);
 }
 
@@ -162,7 +162,7 @@ async fn local_waiters_requeue_behind_other_clients() {
     let lease = first.await.unwrap().unwrap();
     let lock = other.lock("x");
     let elsewhere = tokio::spawn(async move { lock.acquire().await });
-    until("he waits", async || waiting(1).await).await;
+    until("the other client waits", async || waiting(1).await).await;
     let resume = block_engine(&other).await;
     lease.release().await.unwrap();
     until("local waiters queue behind the other client", async || waiting(2).await).await;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use crate::engine::common::{Log, Fault, FaultyStore, TTL, is_free, ms, until};
+use crate::engine::common::{Fault, FaultyStore, Log, TTL, is_free, ms, until};
 use leasehold::{Clock, Code, Error, Event, Leasehold, LostReason, MemoryStore, Op, Scope};
 
 fn client() -> (Arc<FaultyStore>, Arc<Log>, Leasehold) {
@@ -19,9 +19,9 @@ async fn reentry_shares_the_lease_until_the_last_release() {
     let first = me.lock("x").acquire().await.unwrap();
     let asked = store.asked(Op::Claim);
     let second = me.clone().lock("x").ttl(TTL * 9).acquire_within(ms(0)).await.unwrap();
-    let third = client.lock("x").within(&me).try_acquire().await.unwrap().expect("it is ours");
+    let third = client.lock("x").within(&me).try_acquire().await.unwrap().expect("the scope holds the lock");
     assert_eq!((second.token(), third.token()), (first.token(), first.token()));
-    assert_eq!(second.ttl(), first.ttl(), "the options are those of the acquire that took it");
+    assert_eq!(second.ttl(), first.ttl(), "the first acquire's options apply");
     assert_eq!(store.asked(Op::Claim), asked, "the store was not asked");
     // The release order does not matter.
     first.release().await.unwrap();
@@ -31,10 +31,10 @@ async fn reentry_shares_the_lease_until_the_last_release() {
     assert_eq!(store.asked(Op::Release), 0);
     second.release().await.unwrap();
     assert!(is_free(&client, "x").await);
-    assert_eq!(store.asked(Op::Release), 1, "given back once");
+    assert_eq!(store.asked(Op::Release), 1, "released once");
     let again = me.lock("x").acquire().await.unwrap();
     drop(again);
-    until("the last is given back on drop", async || is_free(&client, "x").await).await;
+    until("the last drop releases the lease", async || is_free(&client, "x").await).await;
 }
 
 #[tokio::test]
@@ -43,7 +43,7 @@ async fn scopes_exclude_each_other() {
     let (one, other) = (client.scope("same"), client.scope("same"));
     let lease = one.lock("x").acquire().await.unwrap();
     for lock in [other.lock("x"), client.lock("x")] {
-        let Err(Error::Busy(busy)) = lock.attempt().await else { panic!("it is another's") };
+        let Err(Error::Busy(busy)) = lock.attempt().await else { panic!("another scope holds the lock") };
         assert!(busy.holder.unwrap().is_you);
     }
     assert_eq!(one.label(), other.label());
@@ -73,8 +73,8 @@ async fn racing_tasks_share_one_lease() {
         assert!(leases.iter().all(|lease| lease.token() == leases[0].token()));
         let releases = store.asked(Op::Release);
         drop(leases);
-        until("it is given back", async || is_free(&client, "x").await).await;
-        assert_eq!(store.asked(Op::Release), releases + 1, "once for all");
+        until("the lease is released", async || is_free(&client, "x").await).await;
+        assert_eq!(store.asked(Op::Release), releases + 1, "one release for all tasks");
     }
 }
 
@@ -104,7 +104,9 @@ async fn loss_affects_every_entry() {
     assert_eq!(first.lost().await.reason, LostReason::Expired);
     assert_eq!(second.check().unwrap_err().reason, LostReason::Expired);
     // The store still has the lost lease, which now counts as another claim.
-    let Err(Error::Busy(_)) = me.lock("x").attempt().await else { panic!("it must not be entered") };
+    let Err(Error::Busy(_)) = me.lock("x").attempt().await else {
+        panic!("a lost lease must not be reentered")
+    };
     assert!(matches!(first.release().await, Err(Error::Lost(_))));
     assert!(matches!(second.release().await, Err(Error::Lost(_))));
     let third = me.lock("x").acquire_within(TTL * 10).await.unwrap();
@@ -117,14 +119,14 @@ async fn lost_leases_do_not_count_towards_a_new_hold() {
     let client = Leasehold::memory();
     let me = client.scope("me");
     let old = [me.lock("x").acquire().await.unwrap(), me.lock("x").acquire().await.unwrap()];
-    client.break_lease("x", old[0].token()).await.unwrap().expect("it was held");
+    client.break_lease("x", old[0].token()).await.unwrap().expect("the lease was held");
     // The holder detects the break on its next renewal, so force one.
     assert!(old[0].ensure(old[0].ttl()).await.is_err());
     let new = me.lock("x").acquire_within(TTL * 10).await.unwrap();
     assert!(new.token() > old[0].token());
     drop(old);
     tokio::time::sleep(ms(20)).await;
-    new.check().expect("it is its own");
+    new.check().expect("the new lease is unaffected");
     assert!(client.lock("x").try_acquire().await.unwrap().is_none());
     new.release().await.unwrap();
     assert!(is_free(&client, "x").await);
@@ -157,7 +159,7 @@ async fn cancellation_leaves_nothing() {
                 }
             }
             if let Some(blocker) = blocker {
-                blocker.check().expect("it was not ended by another's going");
+                blocker.check().expect("the cancelled acquire must not end the lease");
                 blocker.release().await.unwrap();
             }
             until("nothing is left", async || is_free(&other, &name).await).await;
@@ -193,14 +195,14 @@ async fn last_release_applies_earlier_release_options() {
     let me = client.scope("me");
     let (first, second) = (me.lock("x").acquire().await.unwrap(), me.lock("x").acquire().await.unwrap());
     first.release_closed(TTL * 100, "cooling").await.unwrap();
-    second.check().expect("not before the last has gone");
+    second.check().expect("the lease is held until the last release");
     drop(second);
-    until("it is shut", async || client.inspect("x").await.unwrap().closed.is_some()).await;
+    until("the lock is in cooldown", async || client.inspect("x").await.unwrap().closed.is_some()).await;
     let (first, second) = (me.lock("y").acquire().await.unwrap(), me.lock("y").acquire().await.unwrap());
     let token = first.token();
     first.keep();
     second.release().await.unwrap();
-    assert!(client.find("y", token).await.unwrap().is_some(), "it was kept");
+    assert!(client.find("y", token).await.unwrap().is_some(), "the lease was kept");
 }
 
 #[tokio::test]
@@ -259,7 +261,7 @@ async fn a_reentrant_acquire_that_asks_for_more_is_warned() {
         });
         options.collect::<Vec<_>>()
     };
-    until("it is warned", async || !warnings().is_empty()).await;
+    until("the warning is emitted", async || !warnings().is_empty()).await;
     assert_eq!(warnings(), [["ttl", "at_least"]]);
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::engine::common::{ALWAYS, Log, Fault, FaultyStore, TTL, is_free, ms, drop_unpolled, until};
+use crate::engine::common::{ALWAYS, Fault, FaultyStore, Log, TTL, drop_unpolled, is_free, ms, until};
 use leasehold::{Clock, Error, Event, Lease, Leasehold, LockMode, LostReason, Op, RwLock};
 use leasehold_conformance::drop_after;
 use leasehold_core::{Claim, ReleaseMode, State, Store};
@@ -51,7 +51,8 @@ async fn upgraded(mut lease: Lease) -> (leasehold::Result<leasehold::Token>, Lea
 #[tokio::test]
 async fn readers_share_and_writer_excludes() {
     let clients = clients();
-    let readers = [clients.here.read().acquire().await.unwrap(), clients.there.read().acquire().await.unwrap()];
+    let readers =
+        [clients.here.read().acquire().await.unwrap(), clients.there.read().acquire().await.unwrap()];
     assert_ne!(readers[0].token(), readers[1].token());
     assert_eq!(readers[0].share(), LockMode::SHARED);
     assert!(clients.here.write().try_acquire().await.unwrap().is_none());
@@ -108,12 +109,12 @@ async fn upgrade_waits_for_readers_and_gets_a_new_token() {
     // Renewals, including one already in flight, keep the lease exclusive.
     let renewals = || clients.log.count(|event| matches!(event, Event::Renewed { .. }));
     let renewed = renewals();
-    until("it is renewed", async || renewals() >= renewed + 3).await;
+    until("the lease is renewed", async || renewals() >= renewed + 3).await;
     let snapshot = clients.other.inspect("x").await.unwrap();
     assert_eq!((snapshot.holders[0].token, snapshot.holders[0].share), (Some(token), LockMode::EXCLUSIVE));
     assert!(!clients.lets_readers_in().await);
     let ticket = lease.ticket().await.unwrap();
-    assert_eq!(ticket.token(), token, "whoever goes on with it does so under the new one");
+    assert_eq!(ticket.token(), token, "the ticket has the new token");
     lease.release().await.unwrap();
 }
 
@@ -136,7 +137,7 @@ async fn concurrent_upgrades_do_not_deadlock() {
     }
     let first = clients.here.upgradeable().acquire().await.unwrap();
     assert!(clients.there.upgradeable().try_acquire().await.unwrap().is_none(), "one at a time");
-    assert!(clients.lets_readers_in().await, "beside readers");
+    assert!(clients.lets_readers_in().await, "readers are admitted");
     drop(first);
 }
 
@@ -148,7 +149,7 @@ async fn plain_reader_cannot_upgrade() {
         assert!(matches!(error, Error::Config(_)), "{error}");
         assert!(error.help().unwrap().contains("upgradeable()"));
     }
-    reader.check().expect("it still reads");
+    reader.check().expect("the read lease is still held");
     assert!(clients.lets_readers_in().await);
     let mut permit = clients.client.semaphore("y", 3).permits(2).acquire().await.unwrap();
     assert!(matches!(permit.upgrade().await, Err(Error::Config(_))));
@@ -163,17 +164,17 @@ async fn upgrade_timeout_names_the_reader_and_cancels() {
     let mut lease = clients.here.upgradeable().acquire().await.unwrap();
     let before = lease.token();
     let Err(Error::TimedOut { waited, busy }) = lease.upgrade_within(ms(30)).await else {
-        panic!("it is read")
+        panic!("a reader holds the lock")
     };
     assert_eq!(waited, ms(30));
-    assert_eq!(busy.holder.unwrap().note.text(), Some("a long report"), "not the lease itself");
+    assert_eq!(busy.holder.unwrap().note.text(), Some("a long report"), "the error names the other reader");
     until("new readers get in", async || clients.lets_readers_in().await).await;
     assert_eq!(lease.try_upgrade().await.unwrap(), None);
-    assert!(clients.lets_readers_in().await, "a try has left nothing when it answers");
+    assert!(clients.lets_readers_in().await, "a failed try leaves no pending upgrade");
     assert_eq!((lease.check().unwrap(), lease.share()), (before, LockMode::UPGRADEABLE));
     reader.release().await.unwrap();
     let token = lease.try_upgrade().await.unwrap().expect("nobody else reads");
-    assert_eq!(lease.upgrade().await.unwrap(), token, "the writer stays the writer");
+    assert_eq!(lease.upgrade().await.unwrap(), token, "upgrading a writer changes nothing");
 }
 
 #[tokio::test]
@@ -183,8 +184,8 @@ async fn upgrade_fails_when_the_lease_is_lost() {
     let lease = clients.here.upgradeable().ttl(TTL * 100).acquire().await.unwrap();
     let token = lease.token();
     let upgrade = tokio::spawn(upgraded(lease));
-    until("it waits", async || !clients.lets_readers_in().await).await;
-    clients.other.break_lease("x", token).await.unwrap().expect("it held");
+    until("the acquire is waiting", async || !clients.lets_readers_in().await).await;
+    clients.other.break_lease("x", token).await.unwrap().expect("the lease was held");
     let (result, lease) = upgrade.await.unwrap();
     assert!(matches!(result, Err(Error::Lost(_))), "{result:?}");
     assert!(lease.check().is_err());
@@ -194,7 +195,7 @@ async fn upgrade_fails_when_the_lease_is_lost() {
     let client = Leasehold::builder().clock(clock.clone()).store(clients.store.clone());
     let lease = client.rwlock("x").upgradeable().ttl(TTL * 100).acquire().await.unwrap();
     let upgrade = tokio::spawn(upgraded(lease));
-    until("it waits", async || !clients.lets_readers_in().await).await;
+    until("the acquire is waiting", async || !clients.lets_readers_in().await).await;
     clock.advance(TTL * 100);
     let (result, lease) = upgrade.await.unwrap();
     assert!(matches!(result, Err(Error::Lost(lost)) if lost.reason == LostReason::Expired));
@@ -231,7 +232,7 @@ async fn upgrade_does_not_recreate_a_lost_lease() {
     assert!(snapshot.holders.is_empty() && snapshot.waiters.is_empty());
     assert!(
         matches!(clients.store.claim(&claim).await.unwrap().state, State::Granted(_)),
-        "one that holds grows"
+        "a held lease is upgraded"
     );
 }
 
@@ -244,11 +245,11 @@ async fn a_downgrade_keeps_the_token_and_lets_readers_in() {
     assert!(clients.lets_readers_in().await);
     assert!(clients.there.write().try_acquire().await.unwrap().is_none());
     assert_eq!((writer.check().unwrap(), writer.share()), (token, LockMode::SHARED));
-    writer.downgrade().await.expect("a reader stays one");
-    assert!(matches!(writer.upgrade().await, Err(Error::Config(_))), "it was not taken upgradeable");
+    writer.downgrade().await.expect("downgrading a reader changes nothing");
+    assert!(matches!(writer.upgrade().await, Err(Error::Config(_))), "the lease is not upgradeable");
     let renewals = || clients.log.count(|event| matches!(event, Event::Renewed { .. }));
     let renewed = renewals();
-    until("it is renewed", async || renewals() >= renewed + 2).await;
+    until("the lease is renewed", async || renewals() >= renewed + 2).await;
     assert!(clients.lets_readers_in().await);
     writer.release().await.unwrap();
     assert!(is_free(&clients.other, "x").await);
@@ -257,7 +258,7 @@ async fn a_downgrade_keeps_the_token_and_lets_readers_in() {
     let first = lease.upgrade().await.unwrap();
     lease.downgrade().await.unwrap();
     assert_eq!((lease.share(), lease.token()), (LockMode::UPGRADEABLE, first));
-    assert!(lease.upgrade().await.unwrap() > first, "each time it writes under a token of its own");
+    assert!(lease.upgrade().await.unwrap() > first, "each upgrade gets a new token");
     lease.downgrade().await.unwrap();
     lease.downgrade().await.unwrap();
     assert_eq!(lease.share(), LockMode::SHARED);
@@ -275,8 +276,8 @@ async fn downgrade_requeues_local_writers() {
     });
     tokio::time::sleep(ms(5)).await;
     writer.downgrade().await.unwrap();
-    until("it stands in the store's line", async || clients.waiters().await == 1).await;
-    assert!(!clients.lets_readers_in().await, "where it holds newcomers back");
+    until("the writer is queued in the store", async || clients.waiters().await == 1).await;
+    assert!(!clients.lets_readers_in().await, "the queued writer blocks new readers");
     writer.release().await.unwrap();
     assert!(next.await.unwrap().token() > token);
 }
@@ -288,7 +289,7 @@ async fn conversions_retry_lost_replies() {
     clients.store.inject(Op::Claim, Fault::LoseReply, 3);
     let token = lease.upgrade().await.unwrap();
     let held = async || clients.other.inspect("x").await.unwrap().holders.remove(0);
-    assert_eq!(held().await.token, Some(token), "it grew once");
+    assert_eq!(held().await.token, Some(token), "the lease was upgraded once");
     clients.store.inject(Op::Claim, Fault::LoseReply, 3);
     lease.downgrade().await.unwrap();
     assert_eq!((held().await.token, held().await.share), (Some(token), LockMode::UPGRADEABLE));
@@ -305,7 +306,7 @@ async fn late_downgrade_request_is_ignored() {
     // The retry gets a response while the first request is still in flight.
     while lease.downgrade().await.is_err() {}
     lease.upgrade().await.unwrap();
-    until("it has arrived", async || clients.store.late_arrivals() == 1).await;
+    until("the late request has arrived", async || clients.store.late_arrivals() == 1).await;
     assert!(!clients.lets_readers_in().await, "a late downgrade let a reader in beside the writer");
     lease.check().unwrap();
     lease.release().await.unwrap();
@@ -318,7 +319,7 @@ async fn late_upgrade_request_is_undone() {
     let mut lease = client.rwlock("x").upgradeable().acquire().await.unwrap();
     clients.store.inject(Op::Claim, Fault::ArriveLate(400), 1);
     assert!(lease.upgrade_within(ms(10)).await.is_err());
-    until("it has arrived", async || clients.store.late_arrivals() == 1).await;
+    until("the late request has arrived", async || clients.store.late_arrivals() == 1).await;
     until("new readers get in", async || clients.lets_readers_in().await).await;
     lease.check().unwrap();
     lease.release().await.unwrap();
@@ -337,14 +338,14 @@ async fn conversions_under_store_failure() {
         assert!(matches!(error, Error::Store(_) | Error::TimedOut { .. }), "{fault:?}: {error}");
         assert_eq!((lease.check().unwrap(), lease.share()), (before, LockMode::UPGRADEABLE));
         clients.store.inject(Op::Claim, Fault::None, 0);
-        until("the store has heard that it wishes no more", async || clients.lets_readers_in().await).await;
+        until("the upgrade is cancelled in the store", async || clients.lets_readers_in().await).await;
     }
     lease.upgrade().await.unwrap();
     clients.store.inject(Op::Claim, Fault::Refuse, ALWAYS);
     assert!(matches!(lease.downgrade().await, Err(Error::Store(_))));
-    assert_eq!(lease.share(), LockMode::UPGRADEABLE, "it counts as a reader from the call on");
+    assert_eq!(lease.share(), LockMode::UPGRADEABLE, "a downgrade takes effect locally at once");
     clients.store.inject(Op::Claim, Fault::None, 0);
-    until("the downgrade goes on in the background", async || clients.lets_readers_in().await).await;
+    until("the downgrade continues in the background", async || clients.lets_readers_in().await).await;
     lease.release().await.unwrap();
 }
 
@@ -407,7 +408,7 @@ async fn close_cancels_a_pending_upgrade() {
     let _reader = clients.there.read().acquire().await.unwrap();
     let lease = clients.here.upgradeable().acquire().await.unwrap();
     let upgrade = tokio::spawn(upgraded(lease));
-    until("it waits", async || !clients.lets_readers_in().await).await;
+    until("the acquire is waiting", async || !clients.lets_readers_in().await).await;
     let Clients { client, .. } = &clients;
     client.clone().close().await.unwrap();
     assert!(clients.lets_readers_in().await);
@@ -422,5 +423,10 @@ async fn close_cancels_a_pending_upgrade() {
         .find(|h| h.share == LockMode::UPGRADEABLE)
         .unwrap()
         .id;
-    clients.store.inner.release(&leasehold::LockName::parse("x").unwrap(), id, ReleaseMode::Open).await.unwrap();
+    clients
+        .store
+        .inner
+        .release(&leasehold::LockName::parse("x").unwrap(), id, ReleaseMode::Open)
+        .await
+        .unwrap();
 }

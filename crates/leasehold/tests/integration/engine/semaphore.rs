@@ -14,11 +14,13 @@ async fn limits_permits_and_gives_distinct_tokens() {
     let (one, two) = (lock.acquire().await.unwrap(), lock.clone().permits(2).acquire().await.unwrap());
     assert_ne!(one.token(), two.token());
     assert!(lock.try_acquire().await.unwrap().is_none());
-    let Err(Error::TimedOut { busy, .. }) = lock.acquire_within(ms(20)).await else { panic!("it is full") };
+    let Err(Error::TimedOut { busy, .. }) = lock.acquire_within(ms(20)).await else {
+        panic!("no permit is free")
+    };
     assert!(busy.holder.is_some());
     two.release().await.unwrap();
-    assert!(lock.clone().permits(3).try_acquire().await.unwrap().is_none(), "one is still out");
-    let two = lock.clone().permits(2).try_acquire().await.unwrap().expect("both came back together");
+    assert!(lock.clone().permits(3).try_acquire().await.unwrap().is_none(), "one permit is still held");
+    let two = lock.clone().permits(2).try_acquire().await.unwrap().expect("both permits are free");
     assert!(client.lock("smtp").try_acquire().await.unwrap().is_none(), "a mutex excludes permits");
     drop((one, two));
     client.lock("smtp").acquire_within(TTL).await.unwrap().release().await.unwrap();
@@ -56,7 +58,7 @@ async fn dead_holders_permits_return_after_the_ttl() {
     // Simulate a killed process: no renewals and no release.
     smtp(&dies, 2).acquire().await.unwrap().keep();
     assert!(smtp(&lives, 2).try_acquire().await.unwrap().is_none());
-    let all = smtp(&lives, 3).acquire_within(TTL * 5).await.expect("they came back");
+    let all = smtp(&lives, 3).acquire_within(TTL * 5).await.expect("the permits expired");
     all.release().await.unwrap();
     assert!(is_free(&lives, "smtp").await);
 }
@@ -76,7 +78,12 @@ async fn large_request_is_not_starved() {
         })
         .collect();
     for _ in 0..3 {
-        let all = client.semaphore("x", 3).permits(3).acquire_within(TTL * 5).await.expect("its turn comes");
+        let all = client
+            .semaphore("x", 3)
+            .permits(3)
+            .acquire_within(TTL * 5)
+            .await
+            .expect("the large request is granted");
         all.release().await.unwrap();
     }
     stop.store(true, Ordering::SeqCst);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::common::{wait_until_free, ms};
+use crate::engine::common::{ms, wait_until_free};
 use leasehold::sim::{Mishap, Sim, Wire};
 use leasehold::{Error, Leasehold, MemoryStore, OnceOutcome, Op};
 

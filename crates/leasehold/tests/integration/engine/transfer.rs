@@ -18,7 +18,7 @@ async fn transfer_raises_the_token_and_never_frees_the_lock() {
     let cancelled = lease.cancelled();
     let old = lease.token();
     let given = lease.hand_over().await.unwrap();
-    assert!(cancelled.is_cancelled(), "the giver's work hears of it");
+    assert!(cancelled.is_cancelled(), "the old owner's work is cancelled");
     // The lock stays held for as long as the handover is pending.
     tokio::time::sleep(TTL * 3).await;
     assert!(new_owner.lock("x").try_acquire().await.unwrap().is_none());
@@ -30,11 +30,11 @@ async fn transfer_raises_the_token_and_never_frees_the_lock() {
     assert_eq!((holders.len(), holders[0].note.text()), (1, Some("moving")));
     given.taken().await.unwrap();
     tokio::time::sleep(TTL * 2).await;
-    lease.check().expect("it is renewed here");
-    assert!(matches!(old_owner.take_over(ticket).await, Err(Error::Lost(_))), "a ticket is good for once");
+    lease.check().expect("the new owner renews the lease");
+    assert!(matches!(old_owner.take_over(ticket).await, Err(Error::Lost(_))), "a ticket can be used once");
     lease.check().unwrap();
     lease.release().await.unwrap();
-    old_owner.lock("x").try_acquire().await.unwrap().expect("it is free").release().await.unwrap();
+    old_owner.lock("x").try_acquire().await.unwrap().expect("the lock is free").release().await.unwrap();
 }
 
 #[tokio::test]
@@ -46,7 +46,10 @@ async fn hand_over_invalidates_the_old_lease() {
     // The old lease is invalid before the takeover, so two owners never both consider it theirs.
     let lost = again.check().expect_err("a lease that was handed over must be invalid");
     assert_eq!(lost.reason, LostReason::Superseded);
-    assert!(matches!(me.lock("x").attempt().await, Err(Error::Busy(_))), "it is not entered again");
+    assert!(
+        matches!(me.lock("x").attempt().await, Err(Error::Busy(_))),
+        "a transferred lease must not be reentered"
+    );
     let taken = new_owner.take_over(given.ticket().clone()).await.unwrap();
     drop(again);
     given.taken().await.unwrap();
@@ -74,7 +77,7 @@ async fn transferred_lease_is_not_handed_off_locally() {
     // The old owner drops the handover before it learns of the takeover.
     drop(given);
     tokio::time::sleep(ms(100)).await;
-    assert!(waits.try_join_next().is_none(), "a task was given what another owner has");
+    assert!(waits.try_join_next().is_none(), "a transferred lease was handed off locally");
     taken.check().unwrap();
     taken.release().await.unwrap();
     while let Some(lease) = waits.join_next().await {
@@ -88,9 +91,12 @@ async fn dropped_hand_over_releases_the_lease() {
     let given = old_owner.lock("x").acquire().await.unwrap().hand_over().await.unwrap();
     let ticket = given.ticket().clone();
     drop(given);
-    until("it is free", async || new_owner.inspect("x").await.unwrap().holders.is_empty()).await;
+    until("the lock is free", async || new_owner.inspect("x").await.unwrap().holders.is_empty()).await;
     assert!(matches!(new_owner.take_over(ticket).await, Err(Error::Lost(_))));
-    assert!(new_owner.inspect("x").await.unwrap().holders.is_empty(), "nothing was made of nothing");
+    assert!(
+        new_owner.inspect("x").await.unwrap().holders.is_empty(),
+        "a failed take-over must not create a lease"
+    );
 }
 
 #[tokio::test]
@@ -108,8 +114,11 @@ async fn take_over_needs_a_hand_over_ticket() {
     let error = new_owner.take_over(lease.ticket().await.unwrap()).await.unwrap_err();
     assert!(matches!(error, Error::Config(_)) && error.help().unwrap().contains("hand_over"), "{error}");
     let found = new_owner.find("x", lease.token()).await.unwrap().unwrap();
-    assert!(matches!(new_owner.take_over(found).await, Err(Error::Config(_))), "nor what was only found");
-    lease.check().expect("nothing was done");
+    assert!(
+        matches!(new_owner.take_over(found).await, Err(Error::Config(_))),
+        "a ticket from find cannot be taken over"
+    );
+    lease.check().expect("the lease is unaffected");
     let given = lease.hand_over().await.unwrap();
     assert!(matches!(new_owner.resume(given.ticket().clone()).await, Err(Error::Config(_))));
 }
@@ -145,7 +154,7 @@ async fn failed_take_over_leaves_nothing() {
         assert!(matches!(error, Error::Store(_)), "{fault:?}: {error}");
         store.inject(Op::Claim, Fault::None, 0);
         drop(given);
-        until("it is free", async || new_owner.inspect("x").await.unwrap().holders.is_empty()).await;
+        until("the lock is free", async || new_owner.inspect("x").await.unwrap().holders.is_empty()).await;
     }
 }
 
@@ -159,12 +168,12 @@ async fn cancellation_leaves_nothing() {
         // Drop the old owner's future.
         let lease = old_owner.lock(&name).acquire().await.unwrap();
         poll_and_drop(polls, lease.hand_over()).await;
-        until("it is free", async || new_owner.inspect(&name).await.unwrap().holders.is_empty()).await;
+        until("the lock is free", async || new_owner.inspect(&name).await.unwrap().holders.is_empty()).await;
         // Drop the new owner's future, then the old owner's wait.
         let given = old_owner.lock(&name).acquire().await.unwrap().hand_over().await.unwrap();
         poll_and_drop(polls, new_owner.take_over(given.ticket().clone())).await;
         poll_and_drop(polls, given.taken()).await;
-        until("it is free", async || new_owner.inspect(&name).await.unwrap().holders.is_empty()).await;
+        until("the lock is free", async || new_owner.inspect(&name).await.unwrap().holders.is_empty()).await;
     }
 }
 
@@ -196,7 +205,10 @@ mod processes {
         let mut stdin = new_owner.stdin.take().unwrap();
         let mut read_until = |word: &str| {
             let lines = stdout.by_ref().map(Result::unwrap);
-            lines.filter_map(|waiters| waiters.split_once(word).map(|(_, rest)| rest.to_owned())).next().unwrap()
+            lines
+                .filter_map(|waiters| waiters.split_once(word).map(|(_, rest)| rest.to_owned()))
+                .next()
+                .unwrap()
         };
         smol::block_on(async {
             let client = Leasehold::connect(&url).await.unwrap();
@@ -217,7 +229,7 @@ mod processes {
             stdin.write_all(b"end\n").unwrap();
             read_until("released");
             assert!(new_owner.wait().unwrap().success());
-            client.lock("x").try_acquire().await.unwrap().expect("it is free").release().await.unwrap();
+            client.lock("x").try_acquire().await.unwrap().expect("the lock is free").release().await.unwrap();
         });
     }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use crate::engine::common::{Log, Fault, FaultyStore, TTL, ms, until};
+use crate::engine::common::{Fault, FaultyStore, Log, TTL, ms, until};
 use futures_util::FutureExt;
 use leasehold::{Clock, Error, Event, Leasehold, Ledger, MemoryStore, Observer, Op};
 
