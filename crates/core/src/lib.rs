@@ -17,24 +17,23 @@
 //! depends on no database client.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod admission;
 mod claim;
 mod code;
+mod cooldown;
 mod counter;
 pub mod encoding;
 mod error;
-mod handoff;
-mod notification;
-
-mod admission;
-mod cooldown;
 pub mod fault;
 mod fork;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzz;
+mod handoff;
 mod lock_mode;
 mod memory;
 mod name;
+mod notification;
 mod owner;
 mod queue;
 pub mod quorum;
