@@ -128,7 +128,7 @@ async fn metrics_are_recorded_with_low_cardinality_labels() {
     of("leasehold_store_request_seconds{class=order,op=release,outcome=done,store=memory}");
 
     // The table in the docs must list every metric.
-    let page = include_str!("../src/meter.rs");
+    let page = include_str!("../src/telemetry/metrics.rs");
     for key in all.keys() {
         let name = key.strip_prefix("described ").unwrap_or(key).split('{').next().unwrap();
         assert!(page.contains(&format!("/// | `{name}` |")), "{name} is not in the table");
