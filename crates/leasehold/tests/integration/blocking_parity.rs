@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 const EXEMPT: &[(&str, &str)] = &[
     ("Sim::*", "tests drive these futures with a block_on"),
     ("Config::*", "it returns the setting `config::Scope`, which is not async"),
-    ("Builder::here", "it is for a client among the tasks of a `LocalSet`, which must not be blocked"),
+    ("Builder::on_local_set", "the tasks of a `LocalSet` must not block"),
+    ("Builder::here", "the released name of `on_local_set`"),
     ("Scope::check", "it belongs to `config::Scope`, not to the lock scope"),
 ];
 
