@@ -9,8 +9,8 @@ mod foreign;
 mod fuzz;
 mod harness;
 mod idle;
+mod known_bugs;
 mod machine;
-mod museum;
 mod overhead;
 mod samples;
 mod wrapper_cases;
@@ -57,7 +57,7 @@ const PARTS: &[Part] = &[
         about: "Two million states and a hundred million random steps of each model" },
     Part { name: "simulation", run: harness::simulation, about: "10,000 simulated fault scenarios" },
     Part { name: "planted", run: harness::mutants, about: "Every mutant fails its test" },
-    Part { name: "museum", run: museum::run, about: "Our checks detect known bugs of other systems" },
+    Part { name: "museum", run: known_bugs::run, about: "Our checks detect known bugs of other systems" },
     Part { name: "foreign", run: foreign::run, about: "Third-party clients and ours contend for one lock" },
     Part { name: "overhead", run: overhead::run,
         about: "The time, memory and wake-ups that `leasehold run` adds" },
