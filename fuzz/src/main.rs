@@ -38,10 +38,10 @@ const TARGETS: &[(&str, &[Property])] = &[
 ];
 
 /// The properties of the target that `LEASEHOLD_FUZZ` selects.
-static CHOSEN: LazyLock<&[Property]> = LazyLock::new(|| {
+static SELECTED: LazyLock<&[Property]> = LazyLock::new(|| {
     let name = std::env::var("LEASEHOLD_FUZZ").unwrap_or_default();
     let found = TARGETS.iter().find(|(target, _)| *target == name);
-    found.expect("LEASEHOLD_FUZZ names a folder of the corpus").1
+    found.expect("LEASEHOLD_FUZZ must name a corpus directory").1
 });
 
-fuzz_target!(|input: &[u8]| CHOSEN.iter().for_each(|property| property(input)));
+fuzz_target!(|input: &[u8]| SELECTED.iter().for_each(|property| property(input)));

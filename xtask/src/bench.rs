@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::ledger::{MEASURED, SPEED, digest};
-use crate::prove::{Proof, conduct};
+use crate::prove::{Job, run_job};
 use crate::{Result, sources};
 
 /// Benchmarks each implementation in turn. Run it on an otherwise idle machine
@@ -21,24 +21,24 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<bool> {
-    let work = |proof: &mut Proof| {
-        let tools = proof.tools()?;
-        let program = proof.build("leasehold-bench", "leasehold-bench")?;
+    let work = |job: &mut Job| {
+        let tools = job.tools()?;
+        let program = job.build("leasehold-bench", "leasehold-bench")?;
         let mut command = Command::new(program);
-        tools.lend(&mut command)?;
+        tools.add_to_path(&mut command)?;
         command.args(["--rounds", &args.rounds.to_string(), "--millis", &args.millis.to_string()]);
         if args.only.is_empty() {
-            let about =
-                format!("{}; code `{}`", proof.about, digest(MEASURED, &sources::read(proof.root())?)?);
-            command.args(["--out", SPEED.trim_end_matches("/README.md"), "--about", &about]);
+            let conditions =
+                format!("{}; code `{}`", job.conditions, digest(MEASURED, &sources::read(job.root())?)?);
+            command.args(["--out", SPEED.trim_end_matches("/README.md"), "--about", &conditions]);
         } else {
             command.args(["--only", &args.only.join(",")]);
         }
-        proof.run(&mut command)
+        job.run(&mut command)
     };
-    conduct(
+    run_job(
         "bench",
-        "How fast locks are taken and given back, by us and by others",
+        "Acquire and release performance of Leasehold and other libraries",
         (None, None, &args.only),
         work,
     )

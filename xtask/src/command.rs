@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use shell_words::quote;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use crate::Result;
@@ -31,51 +32,51 @@ pub(crate) fn interrupted() -> bool {
 
 /// A command line that can be run and displayed.
 #[derive(Debug, Clone)]
-pub(crate) struct Line {
+pub(crate) struct CommandLine {
     program: String,
     args: Vec<String>,
     envs: Vec<(String, String)>,
-    unshown_envs: Vec<(String, String)>,
-    deadline: Option<Duration>,
-    path: Option<PathBuf>,
-    folder: Option<PathBuf>,
+    hidden_envs: Vec<(String, String)>,
+    timeout: Option<Duration>,
+    path_prefix: Option<PathBuf>,
+    dir: Option<PathBuf>,
     /// The file for standard output, if it does not go to the log.
-    answers: Option<PathBuf>,
+    stdout_file: Option<PathBuf>,
 }
 
 /// How a command ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ended {
-    Well,
-    Badly,
-    /// It was stopped at its deadline.
-    Late,
+pub(crate) enum Exit {
+    Success,
+    Failure,
+    /// It was killed at its timeout.
+    TimedOut,
 }
 
 /// Returns the package variables set by `cargo run`. Remove them before starting cargo: otherwise build
 /// scripts that read them rerun after every manual build and trigger recompilation.
-pub(crate) fn told_by_cargo() -> impl Iterator<Item = OsString> {
-    let is_told = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
-    std::env::vars_os().map(|(name, _)| name).filter(move |name| name.to_str().is_some_and(is_told))
+pub(crate) fn cargo_package_vars() -> impl Iterator<Item = OsString> {
+    let is_package_var = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    std::env::vars_os().map(|(name, _)| name).filter(move |name| name.to_str().is_some_and(is_package_var))
 }
 
-impl Line {
+impl CommandLine {
     pub(crate) fn new(program: &str) -> Self {
         Self {
             program: program.to_owned(),
             args: Vec::new(),
             envs: Vec::new(),
-            unshown_envs: Vec::new(),
-            deadline: None,
-            path: None,
-            folder: None,
-            answers: None,
+            hidden_envs: Vec::new(),
+            timeout: None,
+            path_prefix: None,
+            dir: None,
+            stdout_file: None,
         }
     }
 
     /// Creates a `cargo` command with these space-separated arguments.
-    pub(crate) fn cargo(words: &str) -> Self {
-        Self::new("cargo").args(words.split_whitespace())
+    pub(crate) fn cargo(args: &str) -> Self {
+        Self::new("cargo").args(args.split_whitespace())
     }
 
     pub(crate) fn args<S: Into<String>>(mut self, args: impl IntoIterator<Item = S>) -> Self {
@@ -89,74 +90,77 @@ impl Line {
     }
 
     /// Sets a variable that is not needed to run the command again by hand.
-    pub(crate) fn unshown_env(mut self, name: &str, value: &str) -> Self {
-        self.unshown_envs.push((name.to_owned(), value.to_owned()));
+    pub(crate) fn hidden_env(mut self, name: &str, value: &str) -> Self {
+        self.hidden_envs.push((name.to_owned(), value.to_owned()));
         self
     }
 
     /// Sets a timeout, after which the command's process group is killed.
-    pub(crate) fn deadline(mut self, deadline: Duration) -> Self {
-        self.deadline = Some(deadline);
+    pub(crate) fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
         self
     }
 
     /// Prepends a directory to `PATH`.
-    pub(crate) fn path(mut self, folder: Option<&Path>) -> Self {
-        self.path = folder.map(Path::to_owned);
+    pub(crate) fn prepend_path(mut self, dir: Option<&Path>) -> Self {
+        self.path_prefix = dir.map(Path::to_owned);
         self
     }
 
     /// Runs it in this directory instead of the caller's.
-    pub(crate) fn folder(mut self, folder: &Path) -> Self {
-        self.folder = Some(folder.to_owned());
+    pub(crate) fn current_dir(mut self, dir: &Path) -> Self {
+        self.dir = Some(dir.to_owned());
         self
     }
 
     /// Redirects standard output to `file`. Standard error still goes to the log.
-    pub(crate) fn answers(mut self, file: &Path) -> Self {
-        self.answers = Some(file.to_owned());
+    pub(crate) fn stdout_file(mut self, file: &Path) -> Self {
+        self.stdout_file = Some(file.to_owned());
         self
     }
 
-    /// Runs the command in `folder` and writes its output to `log`.
-    pub(crate) fn run(&self, folder: &Path, log: &File) -> Result<Ended> {
+    /// Runs the command in `dir` and writes its output to `log`.
+    pub(crate) fn run(&self, dir: &Path, log: &File) -> Result<Exit> {
         let mut command = Command::new(&self.program);
-        told_by_cargo().for_each(|name| _ = command.env_remove(name));
+        cargo_package_vars().for_each(|name| _ = command.env_remove(name));
         // The output is parsed, and a developer's own store settings must not reach a test.
         command.env("CARGO_TERM_COLOR", "never").env_remove("LEASEHOLD_STORE").env_remove("LEASEHOLD_SCOPE");
-        command.args(&self.args).envs(self.envs.iter().chain(&self.unshown_envs).cloned());
-        command.current_dir(self.folder.as_deref().unwrap_or(folder)).stdin(Stdio::null());
-        let answers = self.answers.as_ref().map_or_else(|| log.try_clone(), File::create)?;
-        command.stdout(answers).stderr(log.try_clone()?);
-        if let Some(extra) = &self.path {
-            command.env("PATH", with_folder(extra)?);
+        command.args(&self.args).envs(self.envs.iter().chain(&self.hidden_envs).cloned());
+        command.current_dir(self.dir.as_deref().unwrap_or(dir)).stdin(Stdio::null());
+        let stdout = self.stdout_file.as_ref().map_or_else(|| log.try_clone(), File::create)?;
+        command.stdout(stdout).stderr(log.try_clone()?);
+        if let Some(prefix) = &self.path_prefix {
+            prepend_path(&mut command, prefix)?;
         }
         // Use a new process group, so that the command's children can be killed with it.
         let mut child =
             command.process_group(0).spawn().map_err(|error| format!("{}: {error}", self.program))?;
-        let watch = Stopwatch::start();
+        let stopwatch = Stopwatch::start();
         loop {
             if let Some(status) = child.try_wait()? {
-                return Ok(Ended::of(status));
+                return Ok(Exit::from_status(status));
             }
-            if interrupted() || self.deadline.is_some_and(|deadline| watch.elapsed() >= deadline) {
-                end_group(&mut child)?;
-                return Ok(Ended::Late);
+            if interrupted() || self.timeout.is_some_and(|timeout| stopwatch.elapsed() >= timeout) {
+                kill_group(&mut child)?;
+                return Ok(Exit::TimedOut);
             }
             // Most tests take a few milliseconds.
             std::thread::sleep(
-                (watch.elapsed() / 10).clamp(Duration::from_millis(2), Duration::from_millis(50)),
+                (stopwatch.elapsed() / 10).clamp(Duration::from_millis(2), Duration::from_millis(50)),
             );
         }
     }
 }
 
-fn with_folder(extra: &Path) -> Result<OsString> {
+/// Puts `dir` first on a command's `PATH`.
+pub(crate) fn prepend_path(command: &mut Command, dir: &Path) -> Result<()> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    Ok(std::env::join_paths([extra.to_owned()].into_iter().chain(std::env::split_paths(&path)))?)
+    let dirs = [dir.to_owned()].into_iter().chain(std::env::split_paths(&path));
+    command.env("PATH", std::env::join_paths(dirs)?);
+    Ok(())
 }
 
-fn end_group(child: &mut Child) -> Result<()> {
+fn kill_group(child: &mut Child) -> Result<()> {
     if let Some(group) = i32::try_from(child.id()).ok().and_then(rustix::process::Pid::from_raw) {
         match rustix::process::kill_process_group(group, rustix::process::Signal::KILL) {
             // It may have ended by itself meanwhile.
@@ -168,32 +172,23 @@ fn end_group(child: &mut Child) -> Result<()> {
     Ok(())
 }
 
-impl Ended {
-    fn of(status: ExitStatus) -> Self {
-        if status.success() { Self::Well } else { Self::Badly }
+impl Exit {
+    fn from_status(status: ExitStatus) -> Self {
+        if status.success() { Self::Success } else { Self::Failure }
     }
 }
 
-impl fmt::Display for Line {
+impl fmt::Display for CommandLine {
     /// Formats the command as a shell line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(folder) = &self.folder {
-            write!(f, "cd {} && ", quoted(&folder.to_string_lossy()))?;
+        if let Some(dir) = &self.dir {
+            write!(f, "cd {} && ", quote(&dir.to_string_lossy()))?;
         }
         for (name, value) in &self.envs {
-            write!(f, "{name}={} ", quoted(value))?;
+            write!(f, "{name}={} ", quote(value))?;
         }
-        f.write_str(&quoted(&self.program))?;
-        self.args.iter().try_for_each(|arg| write!(f, " {}", quoted(arg)))
-    }
-}
-
-fn quoted(word: &str) -> String {
-    let harmless = |char: char| char.is_ascii_alphanumeric() || "-_./=:,@%+".contains(char);
-    if !word.is_empty() && word.chars().all(harmless) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
+        f.write_str(&quote(&self.program))?;
+        self.args.iter().try_for_each(|arg| write!(f, " {}", quote(arg)))
     }
 }
 
@@ -202,22 +197,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_ready_for_a_shell() {
-        let line = Line::cargo("test -p x").args(["it's"]).env("RUSTFLAGS", "--cfg y");
+    fn displays_as_a_quoted_shell_line() {
+        let line = CommandLine::cargo("test -p x").args(["it's"]).env("RUSTFLAGS", "--cfg y");
         assert_eq!(line.to_string(), r"RUSTFLAGS='--cfg y' cargo test -p x 'it'\''s'");
     }
 
     #[test]
-    fn what_hangs_is_stopped_with_all_that_it_started() {
-        let (folder, log) = (std::env::temp_dir(), tempfile::tempfile().unwrap());
-        let hangs = Line::new("sh").args(["-c", "sleep 60 & wait"]).deadline(Duration::from_millis(50));
-        let watch = Stopwatch::start();
-        assert_eq!(hangs.run(&folder, &log).unwrap(), Ended::Late);
-        assert!(watch.elapsed() < Duration::from_secs(30));
-        assert_eq!(Line::new("false").run(&folder, &log).unwrap(), Ended::Badly);
+    fn timeout_kills_the_process_group() {
+        let (dir, log) = (std::env::temp_dir(), tempfile::tempfile().unwrap());
+        let hanging =
+            CommandLine::new("sh").args(["-c", "sleep 60 & wait"]).timeout(Duration::from_millis(50));
+        let stopwatch = Stopwatch::start();
+        assert_eq!(hanging.run(&dir, &log).unwrap(), Exit::TimedOut);
+        assert!(stopwatch.elapsed() < Duration::from_secs(30));
+        assert_eq!(CommandLine::new("false").run(&dir, &log).unwrap(), Exit::Failure);
         assert_eq!(
-            Line::new("true").deadline(Duration::from_secs(30)).run(&folder, &log).unwrap(),
-            Ended::Well
+            CommandLine::new("true").timeout(Duration::from_secs(30)).run(&dir, &log).unwrap(),
+            Exit::Success
         );
     }
 }

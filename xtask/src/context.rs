@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::Result;
-use crate::command::{Ended, Line};
+use crate::command::{CommandLine, Exit};
 use crate::servers::Tools;
 use crate::tally::{self, Tally};
 use crate::workspace::Workspace;
 
 /// Number of trailing output lines shown when a command fails.
-const TAIL: usize = 60;
+const TAIL_LINES: usize = 60;
 
 /// How much is tested. Each tier includes the smaller ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,25 +66,25 @@ pub(crate) struct Session<'a> {
     /// Messages that are not failures.
     pub(crate) notes: Vec<String>,
     /// What could not run, with the reason.
-    pub(crate) not_run: Vec<String>,
+    pub(crate) skipped: Vec<String>,
     pub(crate) tally: Tally,
 }
 
 /// The result of one command.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    pub(crate) ended: Ended,
+    pub(crate) exit: Exit,
     pub(crate) output: String,
 }
 
 impl<'a> Session<'a> {
     pub(crate) fn new(context: &'a Context, part: &str) -> Result<Self> {
-        let folder = context.target().join("xtask");
-        std::fs::create_dir_all(&folder)?;
-        let log_path = folder.join(format!("{part}.log"));
+        let dir = context.target().join("xtask");
+        std::fs::create_dir_all(&dir)?;
+        let log_path = dir.join(format!("{part}.log"));
         let log = File::options().create(true).truncate(true).read(true).write(true).open(&log_path)?;
-        let (problems, notes, not_run) = (Vec::new(), Vec::new(), Vec::new());
-        Ok(Self { context, log, log_path, problems, notes, not_run, tally: Tally::default() })
+        let (problems, notes, skipped) = (Vec::new(), Vec::new(), Vec::new());
+        Ok(Self { context, log, log_path, problems, notes, skipped, tally: Tally::default() })
     }
 
     pub(crate) fn log_path(&self) -> &Path {
@@ -92,118 +92,123 @@ impl<'a> Session<'a> {
     }
 
     /// Runs a command, records a problem if it fails, and returns whether it succeeded.
-    pub(crate) fn must(&mut self, line: &Line) -> Result<bool> {
-        let outcome = self.observe(line)?;
-        Ok(self.judge(line, &outcome))
+    pub(crate) fn run_checked(&mut self, command: &CommandLine) -> Result<bool> {
+        let outcome = self.capture(command)?;
+        Ok(self.record_outcome(command, &outcome))
     }
 
     /// Returns the log's path with another extension.
-    pub(crate) fn beside_log(&self, extension: &str) -> PathBuf {
+    pub(crate) fn log_path_with_extension(&self, extension: &str) -> PathBuf {
         self.log_path.with_extension(extension)
     }
 
     /// Logs a command that ran elsewhere.
-    pub(crate) fn log(&mut self, line: &Line, output: &str) -> Result<()> {
+    pub(crate) fn log(&mut self, command: &CommandLine, output: &str) -> Result<()> {
         self.log.seek(SeekFrom::End(0))?;
-        Ok(write!(self.log, "$ {line}\n{output}")?)
+        Ok(write!(self.log, "$ {command}\n{output}")?)
     }
 
-    fn judge(&mut self, line: &Line, Outcome { ended, output }: &Outcome) -> bool {
-        self.tally += Tally::of(output);
-        self.not_run.extend(tally::skipped(output));
-        match ended {
-            Ended::Well => return true,
-            Ended::Badly => self.fail(line, "", output),
-            Ended::Late => self.fail(line, "time limit exceeded\n", output),
+    fn record_outcome(&mut self, command: &CommandLine, Outcome { exit, output }: &Outcome) -> bool {
+        self.tally += Tally::parse(output);
+        self.skipped.extend(tally::skipped(output));
+        match exit {
+            Exit::Success => return true,
+            Exit::Failure => self.fail(command, "", output),
+            Exit::TimedOut => self.fail(command, "time limit exceeded\n", output),
         }
         false
     }
 
     /// Runs a command and returns its outcome, without recording failures or counting tests.
-    pub(crate) fn observe(&mut self, line: &Line) -> Result<Outcome> {
+    pub(crate) fn capture(&mut self, command: &CommandLine) -> Result<Outcome> {
         let start = self.log.seek(SeekFrom::End(0))?;
-        writeln!(self.log, "$ {line}")?;
+        writeln!(self.log, "$ {command}")?;
         // Incremental state takes gigabytes and slows a first build; only the quick tier gains from it.
-        let line = match self.context.tier {
-            Tier::Quick => line.clone(),
-            Tier::Default | Tier::Full => line.clone().env("CARGO_INCREMENTAL", "0"),
+        let command = match self.context.tier {
+            Tier::Quick => command.clone(),
+            Tier::Default | Tier::Full => command.clone().env("CARGO_INCREMENTAL", "0"),
         };
-        let ended = line.run(self.context.root(), &self.log)?;
+        let exit = command.run(self.context.root(), &self.log)?;
         self.log.seek(SeekFrom::Start(start))?;
         let mut output = Vec::new();
         self.log.read_to_end(&mut output)?;
-        Ok(Outcome { ended, output: String::from_utf8_lossy(&output).into_owned() })
+        Ok(Outcome { exit, output: String::from_utf8_lossy(&output).into_owned() })
     }
 
-    /// Like `observe`, for several commands with `at_once` running in parallel. Logs them in order.
-    pub(crate) fn observe_all(&mut self, lines: &[Line], at_once: usize) -> Result<Vec<Outcome>> {
+    /// Like `capture`, for several commands with `parallelism` running in parallel. Logs them in order.
+    pub(crate) fn capture_all(
+        &mut self,
+        commands: &[CommandLine],
+        parallelism: usize,
+    ) -> Result<Vec<Outcome>> {
         let (root, next) = (self.context.root().to_owned(), AtomicUsize::new(0));
         let outcomes: Vec<OnceLock<Result<Outcome, String>>> =
-            lines.iter().map(|_| OnceLock::new()).collect();
+            commands.iter().map(|_| OnceLock::new()).collect();
         std::thread::scope(|scope| {
-            for _ in 0..at_once.min(lines.len()) {
+            for _ in 0..parallelism.min(commands.len()) {
                 scope.spawn(|| {
-                    while let Some((line, outcome)) = {
-                        let at = next.fetch_add(1, Ordering::Relaxed);
-                        lines.get(at).zip(outcomes.get(at))
+                    while let Some((command, outcome)) = {
+                        let index = next.fetch_add(1, Ordering::Relaxed);
+                        commands.get(index).zip(outcomes.get(index))
                     } {
-                        outcome.get_or_init(|| alone(line, &root).map_err(|error| error.to_string()));
+                        outcome
+                            .get_or_init(|| run_captured(command, &root).map_err(|error| error.to_string()));
                     }
                 });
             }
         });
-        let mut all = Vec::with_capacity(lines.len());
-        for (line, outcome) in lines.iter().zip(outcomes) {
-            let outcome = outcome.into_inner().unwrap_or_else(|| Err(format!("{line}: it was not run")))?;
-            self.log(line, &outcome.output)?;
+        let mut all = Vec::with_capacity(commands.len());
+        for (command, outcome) in commands.iter().zip(outcomes) {
+            let outcome = outcome.into_inner().unwrap_or_else(|| Err(format!("{command}: did not run")))?;
+            self.log(command, &outcome.output)?;
             all.push(outcome);
         }
         Ok(all)
     }
 
     /// Runs a command that must succeed, saves its standard output next to the log, and returns that path.
-    pub(crate) fn keep(&mut self, line: &Line, name: &str) -> Result<Option<String>> {
-        let path = self.beside_log(name);
-        let Outcome { ended, output } = self.observe(&line.clone().answers(&path))?;
-        if ended != Ended::Well {
-            self.fail(line, "", &output);
+    pub(crate) fn save_stdout(&mut self, command: &CommandLine, name: &str) -> Result<Option<String>> {
+        let path = self.log_path_with_extension(name);
+        let Outcome { exit, output } = self.capture(&command.clone().stdout_file(&path))?;
+        if exit != Exit::Success {
+            self.fail(command, "", &output);
             return Ok(None);
         }
         Ok(Some(path.to_string_lossy().into_owned()))
     }
 
-    /// Records a problem with the end of a command's output and the line to rerun it.
-    pub(crate) fn fail(&mut self, line: &Line, why: &str, output: &str) {
+    /// Records a problem with the end of a command's output and the shell line to rerun it.
+    pub(crate) fn fail(&mut self, command: &CommandLine, reason: &str, output: &str) {
         let excerpt: String = excerpt(output).iter().map(|line| format!("{line}\n")).collect();
-        let rerun = format!("to run it again:\n  {line}\nfull output: {}", self.log_path().display());
-        self.problems.push(format!("{excerpt}{why}{rerun}"));
+        let rerun = format!("to run it again:\n  {command}\nfull output: {}", self.log_path().display());
+        self.problems.push(format!("{excerpt}{reason}{rerun}"));
     }
 }
 
 /// Runs a command with a temporary log.
-pub(crate) fn alone(line: &Line, folder: &Path) -> Result<Outcome> {
+pub(crate) fn run_captured(command: &CommandLine, dir: &Path) -> Result<Outcome> {
     let mut log = tempfile::tempfile()?;
-    let ended = line.run(folder, &log)?;
+    let exit = command.run(dir, &log)?;
     log.seek(SeekFrom::Start(0))?;
     let mut output = Vec::new();
     log.read_to_end(&mut output)?;
-    Ok(Outcome { ended, output: String::from_utf8_lossy(&output).into_owned() })
+    Ok(Outcome { exit, output: String::from_utf8_lossy(&output).into_owned() })
 }
 
 /// The end of a failed command's output, without cargo's progress lines.
 fn excerpt(output: &str) -> Vec<&str> {
     let mut lines: Vec<&str> = output.lines().filter(|line| !line.is_empty() && !is_progress(line)).collect();
-    lines.split_off(lines.len().saturating_sub(TAIL))
+    lines.split_off(lines.len().saturating_sub(TAIL_LINES))
 }
 
 /// Returns whether a line is a cargo progress message.
 fn is_progress(line: &str) -> bool {
-    let words = ["Compiling", "Checking", "Documenting", "Downloading", "Downloaded", "Fresh", "Blocking"];
-    words.iter().any(|word| line.trim_start().starts_with(word))
+    let prefixes = ["Compiling", "Checking", "Documenting", "Downloading", "Downloaded", "Fresh", "Blocking"];
+    prefixes.iter().any(|prefix| line.trim_start().starts_with(prefix))
 }
 
 /// Formats a duration in seconds.
-pub(crate) fn seconds(duration: Duration) -> String {
+pub(crate) fn format_seconds(duration: Duration) -> String {
     format!("{:.1} s", duration.as_secs_f64())
 }
 
@@ -212,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_shows_its_last_lines() {
+    fn excerpt_keeps_the_last_lines() {
         let long: String = (0..100).map(|number| format!("{number}\n   Compiling x\n")).collect();
         assert_eq!(excerpt(&long).first(), Some(&"40"));
         assert_eq!(excerpt(&long).last(), Some(&"99"));

@@ -49,7 +49,7 @@ impl Rules {
         let license = package.license.as_deref().unwrap_or("none");
         // Lax, because older crates write `MIT/Apache-2.0`.
         let allowed = Expression::parse_mode(license, ParseMode::LAX).is_ok_and(|expression| {
-            expression.evaluate(|required| self.licenses.iter().any(|ours| ours.satisfies(required)))
+            expression.evaluate(|required| self.licenses.iter().any(|licensee| licensee.satisfies(required)))
         });
         if !allowed {
             found.push(format!("does not allow its licence ({license})"));
@@ -62,7 +62,10 @@ impl Rules {
         {
             found.push(format!("does not allow its source ({source})"));
         }
-        found.iter().map(|what| format!("{} {}: deny.toml {what}", package.name, package.version)).collect()
+        found
+            .iter()
+            .map(|problem| format!("{} {}: deny.toml {problem}", package.name, package.version))
+            .collect()
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::Result;
-use crate::command::told_by_cargo;
+use crate::command::cargo_package_vars;
 use crate::servers::Tools;
 use crate::workspace::Workspace;
 
@@ -40,7 +40,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
 
     let tools = Tools::provide(root, target);
     let mut test = cargo(root);
-    tools.lend(&mut test)?;
+    tools.add_to_path(&mut test)?;
     if parts.contains(&"old-and-new") {
         let binary = match std::env::var_os(RELEASED_BINARY) {
             Some(path) => std::path::absolute(path)?,
@@ -59,14 +59,14 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
     Ok(test.status()?.success())
 }
 
-fn or_all<'a>(chosen: &'a [String], all: &[&'a str]) -> Vec<&'a str> {
-    if chosen.is_empty() { all.to_vec() } else { chosen.iter().map(String::as_str).collect() }
+fn or_all<'a>(selected: &'a [String], all: &[&'a str]) -> Vec<&'a str> {
+    if selected.is_empty() { all.to_vec() } else { selected.iter().map(String::as_str).collect() }
 }
 
 fn cargo(directory: &Path) -> Command {
     let mut command = Command::new("cargo");
     command.current_dir(directory);
-    for name in told_by_cargo() {
+    for name in cargo_package_vars() {
         command.env_remove(name);
     }
     command
@@ -77,15 +77,15 @@ fn build_release(root: &Path, target: &Path) -> Result<PathBuf> {
     let source = target.join(format!("release-{RELEASE}"));
     let archive = source.join("source.tar");
     std::fs::create_dir_all(&source)?;
-    succeed(Command::new("git").current_dir(root).args(["archive", RELEASE, "--output"]).arg(&archive))
+    run_checked(Command::new("git").current_dir(root).args(["archive", RELEASE, "--output"]).arg(&archive))
         .map_err(|error| format!("{error}; fetch the full git history, or set {RELEASED_BINARY}"))?;
     // Files get the time of the commit, so extracting them again causes no rebuild.
-    succeed(Command::new("tar").current_dir(&source).arg("-xf").arg(&archive))?;
-    succeed(cargo(&source).args(["build", "--locked", "--bin", "leasehold", "--target-dir", "target"]))?;
+    run_checked(Command::new("tar").current_dir(&source).arg("-xf").arg(&archive))?;
+    run_checked(cargo(&source).args(["build", "--locked", "--bin", "leasehold", "--target-dir", "target"]))?;
     Ok(source.join("target/debug/leasehold"))
 }
 
-fn succeed(command: &mut Command) -> Result<()> {
+fn run_checked(command: &mut Command) -> Result<()> {
     let status = command.status().map_err(|error| format!("{command:?}: {error}"))?;
     if status.success() { Ok(()) } else { Err(format!("{command:?}: {status}").into()) }
 }

@@ -7,13 +7,13 @@ use crate::Result;
 use crate::sources::{self, Files};
 
 pub(crate) const PAGE: &str = "docs/proof.md";
-const LAST: &str = "## The last run of each proof";
+const LATEST_HEADING: &str = "## The last run of each proof";
 /// Rows under this heading are never replaced.
-const FAILED: &str = "## Failed runs";
+const FAILED_HEADING: &str = "## Failed runs";
 /// The line between a table's header and its rows.
-const RULE: &str = "|---|---|---|---|---|\n";
+const HEADER_SEPARATOR: &str = "|---|---|---|---|---|\n";
 
-/// A proof whose result is published.
+/// A job whose result is published.
 pub(crate) struct Proven {
     /// Its name on the command line.
     pub(crate) name: &'static str,
@@ -108,28 +108,28 @@ const ENGINE: &[&str] = &[
 
 #[derive(Debug, Clone)]
 pub(crate) struct Row {
-    pub(crate) proof: String,
+    pub(crate) name: String,
     pub(crate) summary: String,
     pub(crate) seconds: u64,
     /// Commit, date, seed and machine.
-    pub(crate) about: String,
+    pub(crate) conditions: String,
     pub(crate) digest: String,
 }
 
 impl Row {
     fn parse(line: &str) -> Option<Self> {
         let cells: Vec<&str> = line.strip_prefix('|')?.split('|').map(str::trim).collect();
-        let [proof, summary, seconds, about, digest, ""] = cells[..] else { return None };
+        let [name, summary, seconds, conditions, digest, ""] = cells[..] else { return None };
         let seconds = seconds.strip_suffix(" s")?.parse().ok()?;
-        let [proof, digest] = [proof, digest].map(|cell| cell.replace('`', ""));
-        Some(Self { proof, summary: summary.to_owned(), seconds, about: about.to_owned(), digest })
+        let [name, digest] = [name, digest].map(|cell| cell.replace('`', ""));
+        Some(Self { name, summary: summary.to_owned(), seconds, conditions: conditions.to_owned(), digest })
     }
 
-    fn line(&self) -> String {
-        let Self { proof, summary, seconds, about, digest } = self;
+    fn to_markdown(&self) -> String {
+        let Self { name, summary, seconds, conditions, digest } = self;
         // A bar would end the cell.
-        let [summary, about] = [summary, about].map(|text| text.replace('|', "/"));
-        format!("| `{proof}` | {summary} | {seconds} s | {about} | `{digest}` |\n")
+        let [summary, conditions] = [summary, conditions].map(|text| text.replace('|', "/"));
+        format!("| `{name}` | {summary} | {seconds} s | {conditions} | `{digest}` |\n")
     }
 }
 
@@ -155,26 +155,29 @@ fn rows<'a>(page: &'a str, heading: &str) -> impl Iterator<Item = Row> + 'a {
 
 /// Returns the page with this run recorded, or `None` if a table is missing.
 pub(crate) fn record(page: &str, row: &Row, passed: bool) -> Option<String> {
-    insert(page, if passed { LAST } else { FAILED }, row)
+    insert(page, if passed { LATEST_HEADING } else { FAILED_HEADING }, row)
 }
 
 fn insert(page: &str, heading: &str, row: &Row) -> Option<String> {
-    let stays = |other: &Row| heading == FAILED || other.proof != row.proof;
-    let mut all: Vec<Row> = rows(page, heading).filter(stays).chain([row.clone()]).collect();
-    all.sort_by_key(|row| PROVEN.iter().position(|proven| proven.name == row.proof));
+    let is_kept = |other: &Row| heading == FAILED_HEADING || other.name != row.name;
+    let mut all: Vec<Row> = rows(page, heading).filter(is_kept).chain([row.clone()]).collect();
+    all.sort_by_key(|row| PROVEN.iter().position(|proven| proven.name == row.name));
     let (before, after) = page.split_once(heading)?;
-    let (text, table) = after.split_once(RULE)?;
+    let (text, table) = after.split_once(HEADER_SEPARATOR)?;
     let rest: String = table.split_inclusive('\n').skip_while(|line| line.starts_with('|')).collect();
-    Some(format!("{before}{heading}{text}{RULE}{}{rest}", all.iter().map(Row::line).collect::<String>()))
+    Some(format!(
+        "{before}{heading}{text}{HEADER_SEPARATOR}{}{rest}",
+        all.iter().map(Row::to_markdown).collect::<String>()
+    ))
 }
 
-/// Returns the proofs that have no result for the current code.
+/// Returns the jobs that have no result for the current code.
 pub(crate) fn stale(files: &Files) -> Result<Vec<&'static str>> {
     let page = files.get(PAGE).map_or("", String::as_str);
     let mut stale = Vec::new();
     for proven in PROVEN {
         let digest = digest(proven.code, files)?;
-        if !rows(page, LAST).any(|row| row.proof == proven.name && row.digest == digest) {
+        if !rows(page, LATEST_HEADING).any(|row| row.name == proven.name && row.digest == digest) {
             stale.push(proven.name);
         }
     }
@@ -187,20 +190,22 @@ mod tests {
     use crate::sources::fixture;
 
     fn page_with(runs: &[(&str, u64, &str, bool)]) -> String {
-        let empty = [LAST, FAILED].map(|heading| format!("{heading}\n\nText.\n\n| a |\n{RULE}\n")).concat();
-        runs.iter().fold(empty + "End.\n", |page, &(proof, seconds, digest, passed)| {
-            let [proof, summary, about, digest] = [proof, "1 | 2", "seed 1", digest].map(str::to_owned);
-            record(&page, &Row { proof, summary, seconds, about, digest }, passed).unwrap()
+        let empty = [LATEST_HEADING, FAILED_HEADING]
+            .map(|heading| format!("{heading}\n\nText.\n\n| a |\n{HEADER_SEPARATOR}\n"))
+            .concat();
+        runs.iter().fold(empty + "End.\n", |page, &(name, seconds, digest, passed)| {
+            let [name, summary, conditions, digest] = [name, "1 | 2", "seed 1", digest].map(str::to_owned);
+            record(&page, &Row { name, summary, seconds, conditions, digest }, passed).unwrap()
         })
     }
 
     #[test]
     fn keeps_the_last_run_and_every_failure() {
         let soak =
-            [(1, false), (100, true), (2, false), (50, true)].map(|(took, ok)| ("soak", took, "a", ok));
+            [(1, false), (100, true), (2, false), (50, true)].map(|(elapsed, ok)| ("soak", elapsed, "a", ok));
         let page = page_with(&[&soak[..], &[("models", 7, "a", true)]].concat());
         let seconds = |heading| rows(&page, heading).map(|row| row.seconds).collect::<Vec<_>>();
-        assert_eq!([LAST, FAILED].map(seconds), [[7, 50], [1, 2]]);
+        assert_eq!([LATEST_HEADING, FAILED_HEADING].map(seconds), [[7, 50], [1, 2]]);
         assert!(page.contains("Text.\n\n| a |") && page.ends_with("|\n\nEnd.\n"), "{page}");
     }
 

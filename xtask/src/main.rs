@@ -35,7 +35,11 @@ use clap::{Parser, Subcommand};
 type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 
 #[derive(Debug, Parser)]
-#[command(name = "cargo xtask", bin_name = "cargo xtask", about = "The project's own workshop")]
+#[command(
+    name = "cargo xtask",
+    bin_name = "cargo xtask",
+    about = "Development commands: tests, measurements and packaging"
+)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -51,7 +55,7 @@ enum Command {
     Prove(prove::Args),
     /// Injects every known fault into a store, and reports the results
     Torture(torture::Args),
-    /// Runs every proof that has a row in docs/proof.md, or those whose code has changed since
+    /// Runs every test that has a row in docs/proof.md, or those whose code has changed since
     Nightly(nightly::Args),
     /// Benchmarks Leasehold, other libraries and a raw socket, and writes docs/bench
     Bench(bench::Args),
@@ -63,7 +67,7 @@ enum Command {
 
 fn main() -> ExitCode {
     signals::reset_for_children();
-    let done = match Cli::parse().command {
+    let result = match Cli::parse().command {
         Command::Test(args) => test::run(&args),
         Command::Extended(args) => extended::run(&args),
         Command::Prove(args) => prove::run(&args),
@@ -73,7 +77,7 @@ fn main() -> ExitCode {
         Command::ReleaseCheck => release_check::run(),
         Command::Package(args) => package::run(&args),
     };
-    match done {
+    match result {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {

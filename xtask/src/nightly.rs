@@ -1,4 +1,4 @@
-//! `cargo xtask nightly`: runs every proof that has a row in `docs/proof.md`, in turn.
+//! `cargo xtask nightly`: runs every test that has a row in `docs/proof.md`, in turn.
 
 use std::process::Command;
 
@@ -6,10 +6,10 @@ use crate::ledger::{self, PROVEN, Proven};
 use crate::workspace::Workspace;
 use crate::{Result, sources};
 
-/// Runs every proof that has a row in docs/proof.md; takes most of a night.
+/// Runs every test that has a row in docs/proof.md; takes most of a night.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Runs only the proofs whose code has changed, in their short form
+    /// Runs only the tests whose code has changed, in their short form
     #[arg(long)]
     stale: bool,
     /// The random seed, to repeat a run
@@ -19,20 +19,23 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args) -> Result<bool> {
     let stale = ledger::stale(&sources::read(&Workspace::load(false)?.workspace_root)?)?;
-    let mut bad = Vec::new();
+    let mut failed = Vec::new();
     for proven in PROVEN.iter().filter(|proven| !args.stale || stale.contains(&proven.name)) {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(arguments(proven, args.stale));
         command.args(args.seed.iter().flat_map(|seed| ["--seed".to_owned(), seed.to_string()]));
         if !command.status()?.success() {
-            bad.push(proven.name);
+            failed.push(proven.name);
         }
     }
-    println!("{}", if bad.is_empty() { "all good".to_owned() } else { format!("BAD: {}", bad.join(", ")) });
-    Ok(bad.is_empty())
+    println!(
+        "{}",
+        if failed.is_empty() { "all passed".to_owned() } else { format!("FAILED: {}", failed.join(", ")) }
+    );
+    Ok(failed.is_empty())
 }
 
-/// Returns the xtask arguments that run a proof.
+/// Returns the xtask arguments that run a job.
 fn arguments(proven: &Proven, short: bool) -> Vec<String> {
     let seconds = proven.seconds[usize::from(!short)];
     let line = match proven.name.split_once(' ') {

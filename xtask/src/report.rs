@@ -8,7 +8,7 @@ use crate::tally::Tally;
 /// The results of all parts.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
-    took: Duration,
+    elapsed: Duration,
     failed: Vec<&'static str>,
     /// How often each reason for a skip was given.
     skips: BTreeMap<String, usize>,
@@ -19,12 +19,12 @@ impl Report {
     pub(crate) fn add(
         &mut self,
         part: &'static str,
-        took: Duration,
+        elapsed: Duration,
         failed: bool,
         tally: Tally,
         skips: Vec<String>,
     ) {
-        self.took += took;
+        self.elapsed += elapsed;
         self.failed.extend(failed.then_some(part));
         self.tally += tally;
         for reason in skips {
@@ -33,13 +33,13 @@ impl Report {
     }
 
     /// With `strict`, a skip is a failure.
-    pub(crate) fn is_good(&self, strict: bool) -> bool {
+    pub(crate) fn passed(&self, strict: bool) -> bool {
         self.failed.is_empty() && (self.skips.is_empty() || !strict)
     }
 
     /// The last line has the test counts.
     pub(crate) fn text(&self, strict: bool) -> String {
-        let mut lines = vec![format!("{:<20}{:>5.1} min", "total", self.took.as_secs_f64() / 60.0)];
+        let mut lines = vec![format!("{:<20}{:>5.1} min", "total", self.elapsed.as_secs_f64() / 60.0)];
         if !self.skips.is_empty() {
             lines.push(format!("\nSkipped{}:", if strict { " (a failure with --strict)" } else { "" }));
             lines.extend(self.skips.iter().map(|(reason, count)| format!("{count:>5}  {reason}")));
@@ -57,22 +57,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_skip_is_listed_once_and_fails_only_a_strict_run() {
-        let (mut report, took) = (Report::default(), Duration::from_secs(45));
-        report.add("tests", took, false, Tally { passed: 3, failed: 0, skipped: 0 }, Vec::new());
-        assert!(report.is_good(true));
+    fn skips_are_grouped_and_fail_only_strict_runs() {
+        let (mut report, elapsed) = (Report::default(), Duration::from_secs(45));
+        report.add("tests", elapsed, false, Tally { passed: 3, failed: 0, skipped: 0 }, Vec::new());
+        assert!(report.passed(true));
         report.add(
             "versions",
-            took,
+            elapsed,
             false,
             Tally { passed: 0, failed: 0, skipped: 2 },
             vec!["no etcd".to_owned(); 2],
         );
-        assert!(report.is_good(false) && !report.is_good(true));
+        assert!(report.passed(false) && !report.passed(true));
         let text = report.text(false);
         assert!(text.contains(" 1.5 min") && text.contains("    2  no etcd"), "{text}");
         assert_eq!(text.lines().last(), Some("3 passed, 0 failed, 2 skipped"));
-        report.add("fmt", took, true, Tally::default(), Vec::new());
-        assert!(!report.is_good(false));
+        report.add("fmt", elapsed, true, Tally::default(), Vec::new());
+        assert!(!report.passed(false));
     }
 }

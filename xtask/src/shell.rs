@@ -3,12 +3,12 @@
 use std::process::{Command, Stdio};
 
 use crate::Result;
-use crate::command::told_by_cargo;
+use crate::command::cargo_package_vars;
 
 /// Returns a `cargo` command with these space-separated arguments.
 pub(crate) fn cargo(args: &str) -> Command {
     let mut command = Command::new("cargo");
-    told_by_cargo().for_each(|name| _ = command.env_remove(name));
+    cargo_package_vars().for_each(|name| _ = command.env_remove(name));
     command.args(args.split_whitespace());
     command
 }

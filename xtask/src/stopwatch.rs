@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 pub(crate) struct Stopwatch(Instant);
 
 impl Stopwatch {
-    #[expect(clippy::disallowed_methods, reason = "measures how long tools take; no lease hangs on it")]
+    #[expect(clippy::disallowed_methods, reason = "measures how long tools take; no lease depends on it")]
     pub(crate) fn start() -> Self {
         Self(Instant::now())
     }

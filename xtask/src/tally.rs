@@ -13,7 +13,7 @@ pub(crate) struct Tally {
 
 impl Tally {
     /// Sums the passed and failed counts of every `test result:` line.
-    pub(crate) fn of(output: &str) -> Self {
+    pub(crate) fn parse(output: &str) -> Self {
         let mut sum = Self::default();
         let summaries =
             output.lines().filter_map(|line| line.strip_prefix("test result: ")?.split_once(". "));
@@ -62,7 +62,7 @@ mod tests {
     fn summaries_are_added_up() {
         let output = "test result: ok. 3 passed; 0 failed; 1 ignored; finished in 0.00s\n7 passed in prose\n\
                       test result: FAILED. 1 passed; 2 failed; 0 ignored; 7 filtered out";
-        assert_eq!(Tally::of(output), Tally { passed: 4, failed: 2, skipped: 0 });
+        assert_eq!(Tally::parse(output), Tally { passed: 4, failed: 2, skipped: 0 });
     }
 
     #[test]

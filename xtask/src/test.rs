@@ -15,13 +15,13 @@ use crate::stopwatch::Stopwatch;
 use crate::tally::Tally;
 use crate::workspace::Workspace;
 
-const MORE: &str = "\
+const HELP_FOOTER: &str = "\
 Parts run in the order above, and servers download in the background. Each logs to target/xtask/PART.log, and a failure shows the command that repeats it. \
 .config/tests.toml assigns tests to tiers; target/xtask/tests.times.tsv lists the ids of the last run.";
 
 /// Runs the tests.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = MORE)]
+#[command(after_long_help = HELP_FOOTER)]
 pub(crate) struct Args {
     /// Parts to run [default: all parts of the tier]
     #[arg(value_name = "PART", value_parser = names())]
@@ -44,7 +44,7 @@ pub(crate) struct Args {
     /// Lists the parts, each with its smallest tier, and runs none
     #[arg(long)]
     list: bool,
-    /// The most tests to run at once [default: five per processor]
+    /// Maximum number of parallel tests [default: five per processor]
     #[arg(long, value_name = "N")]
     test_threads: Option<usize>,
 }
@@ -106,14 +106,14 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         Ok(())
     })?;
     println!("{}", report.text(args.strict));
-    Ok(report.is_good(args.strict))
+    Ok(report.passed(args.strict))
 }
 
 fn run_part(part: &Part, context: &Context, report: &mut Report) -> Result<bool> {
     // The name appears before the result, since a part may take minutes.
     print!("{:<11} ", part.name);
     std::io::stdout().flush()?;
-    let watch = Stopwatch::start();
+    let stopwatch = Stopwatch::start();
     let mut session = Session::new(context, part.name)?;
     if let Err(error) = (part.run)(&mut session) {
         session.problems.push(format!("error: {error}"));
@@ -121,17 +121,17 @@ fn run_part(part: &Part, context: &Context, report: &mut Report) -> Result<bool>
     if interrupted() {
         return Err("interrupted".into());
     }
-    let took = watch.elapsed();
-    let Session { problems, notes, not_run, tally, .. } = session;
-    let verdict = match (problems.is_empty(), not_run.is_empty()) {
+    let elapsed = stopwatch.elapsed();
+    let Session { problems, notes, skipped, tally, .. } = session;
+    let verdict = match (problems.is_empty(), skipped.is_empty()) {
         (false, _) => "FAILED",
         (true, false) => "partial",
         (true, true) => "ok",
     };
     let counts = if tally == Tally::default() { String::new() } else { format!("   {tally}") };
-    println!("{verdict:<8}{:>5.1} min{counts}", took.as_secs_f64() / 60.0);
+    println!("{verdict:<8}{:>5.1} min{counts}", elapsed.as_secs_f64() / 60.0);
     notes.iter().for_each(|note| println!("  {note}"));
     problems.iter().for_each(|problem| println!("  | {}", problem.replace('\n', "\n  | ")));
-    report.add(part.name, took, !problems.is_empty(), tally, not_run);
+    report.add(part.name, elapsed, !problems.is_empty(), tally, skipped);
     Ok(problems.is_empty())
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::builder::PossibleValuesParser;
 use jiff::SignedDuration;
 
-use crate::prove::{Proof, conduct};
+use crate::prove::{Job, run_job};
 use crate::{Result, ledger};
 
 /// Injects every known fault into a store, and reports the results.
@@ -17,7 +17,7 @@ pub(crate) struct Args {
     store: Vec<String>,
     /// Duration per store
     #[arg(long = "for", value_name = "DUR", default_value = "10m")]
-    lasting: SignedDuration,
+    duration: SignedDuration,
     /// The random seed, to repeat a run
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
@@ -32,26 +32,26 @@ fn stores() -> impl Iterator<Item = &'static str> {
 }
 
 pub(crate) fn run(args: &Args) -> Result<bool> {
-    let lasting = Duration::try_from(args.lasting)?.as_secs().max(1);
-    let mut good = true;
+    let duration = Duration::try_from(args.duration)?.as_secs().max(1);
+    let mut all_passed = true;
     for store in &args.store {
-        let work = |proof: &mut Proof| {
-            let tools = proof.tools()?;
-            let program = proof.build("leasehold-harness", "leasehold-harness")?;
+        let work = |job: &mut Job| {
+            let tools = job.tools()?;
+            let program = job.build("leasehold-harness", "leasehold-harness")?;
             // The MySQL store has two servers, which share the time.
             let servers = if store == "mysql" { vec!["mariadb", "mysql"] } else { vec![store.as_str()] };
-            let seconds = lasting.div_ceil(servers.len() as u64).to_string();
+            let seconds = duration.div_ceil(servers.len() as u64).to_string();
             let mut passed = true;
             for server in servers {
                 let mut command = Command::new(&program);
-                tools.lend(&mut command)?;
-                command.args(["torture", server, "--seconds", &seconds, "--seed", &proof.seed.to_string()]);
-                passed &= proof.run(command.args(["--at-once", &args.at_once.to_string()]))?;
+                tools.add_to_path(&mut command)?;
+                command.args(["torture", server, "--seconds", &seconds, "--seed", &job.seed.to_string()]);
+                passed &= job.run(command.args(["--at-once", &args.at_once.to_string()]))?;
             }
             Ok(passed)
         };
-        let about = "Whatever is known to befall it, in turns, while clients fight for its locks";
-        good &= conduct(&format!("torture {store}"), about, (Some(lasting), args.seed, &[]), work)?;
+        let about = "Every known fault in turn, while clients contend for locks";
+        all_passed &= run_job(&format!("torture {store}"), about, (Some(duration), args.seed, &[]), work)?;
     }
-    Ok(good)
+    Ok(all_passed)
 }

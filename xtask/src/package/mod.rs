@@ -34,37 +34,37 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<bool> {
-    let packing = Packing::new(Workspace::load(true)?)?;
+    let packager = Packager::new(Workspace::load(true)?)?;
     for kind in &args.kinds {
         let built = match kind {
-            Kind::Static => archive::make(&packing),
-            Kind::Debian => debian::make(&packing),
-            Kind::Image => image(&packing),
+            Kind::Static => archive::build(&packager),
+            Kind::Debian => debian::build(&packager),
+            Kind::Image => image(&packager),
         };
         println!("built {}", built?);
     }
     Ok(true)
 }
 
-fn image(packing: &Packing) -> Result<String> {
+fn image(packager: &Packager) -> Result<String> {
     let is_installed = |engine: &&str| output(Command::new(engine).arg("--version")).is_ok();
     let engine = ["podman", "docker", "buildah"].into_iter().find(is_installed);
     let engine = engine.ok_or("install podman, docker or buildah")?;
-    let tag = format!("leasehold:{}", packing.version);
+    let tag = format!("leasehold:{}", packager.version);
     let build = ["build", "--file", "Containerfile", "--tag", &tag, "."];
-    shell::run(Command::new(engine).args(build).current_dir(packing.root()))?;
+    shell::run(Command::new(engine).args(build).current_dir(packager.root()))?;
     Ok(format!("{tag}, with {engine}"))
 }
 
 /// The inputs that all kinds of package share.
-struct Packing {
+struct Packager {
     workspace: Workspace,
     version: String,
     /// The Unix time that all files get, so that the same sources give the same package.
     date: String,
 }
 
-impl Packing {
+impl Packager {
     fn new(workspace: Workspace) -> Result<Self> {
         let version = workspace.member(PACKAGE).ok_or("the CLI package is missing")?.version.to_string();
         let date = std::env::var("SOURCE_DATE_EPOCH").or_else(|_| {
@@ -79,14 +79,14 @@ impl Packing {
     }
 
     /// Returns an empty staging directory, and the directory for finished packages.
-    fn folders(&self, kind: &str) -> Result<(PathBuf, PathBuf)> {
+    fn prepare_dirs(&self, kind: &str) -> Result<(PathBuf, PathBuf)> {
         let packages = self.workspace.target_directory.join("package");
-        let folder = packages.join(kind);
-        if folder.exists() {
-            std::fs::remove_dir_all(&folder)?;
+        let dir = packages.join(kind);
+        if dir.exists() {
+            std::fs::remove_dir_all(&dir)?;
         }
-        std::fs::create_dir_all(&folder)?;
-        Ok((folder, packages))
+        std::fs::create_dir_all(&dir)?;
+        Ok((dir, packages))
     }
 
     /// Builds the release binary and returns its path. With a target, it is linked statically.
@@ -102,13 +102,13 @@ impl Packing {
     }
 
     /// Returns a package's path and size, for display.
-    fn about(&self, package: &Path) -> Result<String> {
+    fn describe(&self, package: &Path) -> Result<String> {
         let size = std::fs::metadata(package)?.len() as f64 / f64::from(1 << 20);
         Ok(format!("{} ({size:.1} MiB)", self.workspace.short(package).display()))
     }
 }
 
 /// Runs a shell script in a directory, with `args` as `$1` and so on.
-fn sh(script: &str, folder: &Path, args: &[&OsStr]) -> Result<String> {
-    output(Command::new("sh").args(["-euc", script, "sh"]).args(args).current_dir(folder))
+fn sh(script: &str, dir: &Path, args: &[&OsStr]) -> Result<String> {
+    output(Command::new("sh").args(["-euc", script, "sh"]).args(args).current_dir(dir))
 }

@@ -3,41 +3,43 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::{PACKAGE, Packing};
+use super::{PACKAGE, Packager};
 use crate::Result;
 use crate::shell::{cargo, output};
 
 /// File name prefixes of licence files.
-const FILES: [&str; 6] = ["COPYING", "COPYRIGHT", "LICENCE", "LICENSE", "NOTICE", "UNLICENSE"];
+const FILE_PREFIXES: [&str; 6] = ["COPYING", "COPYRIGHT", "LICENCE", "LICENSE", "NOTICE", "UNLICENSE"];
 
-const OURS: &str = "\
+const OWN_NOTICE: &str = "\
 Leasehold is licensed under the MIT licence or the Apache License, version 2.0, at your option. The Apache License is in
 /usr/share/common-licenses/Apache-2.0 on Debian, and otherwise in LICENSE-APACHE beside this file. The MIT licence:
 ";
 
-const OTHERS: &str = "\
-The program contains the packages below, each under the terms that stand behind its name; where Apache-2.0 is one of them
+const THIRD_PARTY_HEADER: &str = "\
+The program contains the packages below, each under the terms that follow its name; where Apache-2.0 is one of them
 it is the text named above. It also contains the standard library of Rust, Copyright (c) The Rust Project Contributors,
 under the same two licences; and, if it is static, the GNU C library, under the GNU Lesser General Public License 2.1 or
 later: `cargo xtask package static` builds it with another version of that.
 ";
 
 /// Returns all notices as one text.
-pub(super) fn all(packing: &Packing) -> Result<String> {
-    let mut text =
-        format!("{OURS}\n{}\n{OTHERS}\n", std::fs::read_to_string(packing.root().join("LICENSE-MIT"))?);
+pub(super) fn all(packager: &Packager) -> Result<String> {
+    let mut text = format!(
+        "{OWN_NOTICE}\n{}\n{THIRD_PARTY_HEADER}\n",
+        std::fs::read_to_string(packager.root().join("LICENSE-MIT"))?
+    );
     let mut tree = cargo("tree --locked --edges normal --prefix none --format {p}");
-    let tree = output(tree.args(["--package", PACKAGE]).current_dir(packing.root()))?;
+    let tree = output(tree.args(["--package", PACKAGE]).current_dir(packager.root()))?;
     // Each line starts with `name v1.2.3`.
     let linked: BTreeSet<Vec<&str>> = tree.lines().map(|line| line.split(' ').take(2).collect()).collect();
     let mut notices: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for package in packing.workspace.packages.iter().filter(|package| package.source.is_some()) {
+    for package in packager.workspace.packages.iter().filter(|package| package.source.is_some()) {
         if linked.contains([package.name.as_str(), &format!("v{}", package.version)].as_slice()) {
-            let who = format!("{} {}", package.name, package.version);
-            let terms = package.license.as_deref().unwrap_or("its own terms");
-            text.push_str(&format!("  {who}: {terms}\n"));
-            for notice in of_folder(package.manifest_path.with_file_name("").as_std_path())? {
-                notices.entry(notice).or_default().insert(who.clone());
+            let label = format!("{} {}", package.name, package.version);
+            let license = package.license.as_deref().unwrap_or("its own terms");
+            text.push_str(&format!("  {label}: {license}\n"));
+            for notice in license_texts(package.manifest_path.with_file_name("").as_std_path())? {
+                notices.entry(notice).or_default().insert(label.clone());
             }
         }
     }
@@ -49,12 +51,12 @@ pub(super) fn all(packing: &Packing) -> Result<String> {
 }
 
 /// Returns the licence texts of one package, omitting text that is included elsewhere.
-fn of_folder(folder: &Path) -> Result<Vec<String>> {
+fn license_texts(dir: &Path) -> Result<Vec<String>> {
     let mut texts = Vec::new();
-    for entry in std::fs::read_dir(folder)? {
+    for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().to_uppercase();
-        if FILES.iter().any(|start| name.starts_with(start)) && entry.file_type()?.is_file() {
+        if FILE_PREFIXES.iter().any(|start| name.starts_with(start)) && entry.file_type()?.is_file() {
             let text = String::from_utf8_lossy(&std::fs::read(entry.path())?).trim().replace('\r', "");
             if !is_apache(&text) {
                 texts.push(text);
@@ -74,10 +76,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_notice_is_kept_and_the_apache_licence_is_not_repeated() {
+    fn license_texts_omit_the_apache_license() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         assert!(is_apache(&std::fs::read_to_string(root.join("LICENSE-APACHE")).unwrap()));
-        let texts = of_folder(root).unwrap();
+        let texts = license_texts(root).unwrap();
         assert!(texts.len() == 1 && texts[0].contains("Permission is hereby granted"), "{texts:?}");
     }
 }

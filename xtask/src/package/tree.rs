@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{Packing, notices, sh};
+use super::{Packager, notices, sh};
 use crate::Result;
 use crate::shell::output;
 
@@ -17,21 +17,21 @@ pub(super) enum Layout {
 
 /// A staging directory.
 pub(super) struct Tree<'a> {
-    packing: &'a Packing,
-    top: PathBuf,
+    packager: &'a Packager,
+    root: PathBuf,
 }
 
 impl<'a> Tree<'a> {
     /// Creates the tree with the binary and its documentation.
-    pub(super) fn new(packing: &'a Packing, top: &Path, layout: Layout, program: &Path) -> Result<Self> {
-        let tree = Self { packing, top: top.to_owned() };
-        let binary = tree.place("bin/leasehold")?;
+    pub(super) fn new(packager: &'a Packager, root: &Path, layout: Layout, program: &Path) -> Result<Self> {
+        let tree = Self { packager, root: root.to_owned() };
+        let binary = tree.prepare_path("bin/leasehold")?;
         std::fs::copy(program, &binary)?;
         output(Command::new("strip").args(["--strip-unneeded", "--remove-section=.comment"]).arg(&binary))?;
         std::fs::set_permissions(&binary, std::fs::Permissions::from_mode(0o755))?;
 
-        let manual = tree.place("share/man/man1/leasehold.1")?;
-        let manual = manual.parent().ok_or("no folder for the manual")?;
+        let manual = tree.prepare_path("share/man/man1/leasehold.1")?;
+        let manual = manual.parent().ok_or("the man page has no parent directory")?;
         output(Command::new(&binary).args(["man", "--quiet", "--dir"]).arg(manual))?;
         sh("gzip -9n *.1", manual, &[])?;
         let zsh = match layout {
@@ -49,25 +49,25 @@ impl<'a> Tree<'a> {
         tree.copy("README.md", "share/doc/leasehold/README.md")?;
         // Ship only an example: a file in /etc would select a store before the user chose one.
         tree.copy("crates/leasehold/src/config/example.toml", "share/doc/leasehold/examples/config.toml")?;
-        tree.write("share/doc/leasehold/copyright", &notices::all(packing)?)?;
+        tree.write("share/doc/leasehold/copyright", &notices::all(packager)?)?;
         Ok(tree)
     }
 
     /// Returns a path in the tree and creates its parent directories.
-    fn place(&self, path: &str) -> Result<PathBuf> {
-        let path = self.top.join(path);
-        std::fs::create_dir_all(path.parent().unwrap_or(&self.top))?;
+    fn prepare_path(&self, path: &str) -> Result<PathBuf> {
+        let path = self.root.join(path);
+        std::fs::create_dir_all(path.parent().unwrap_or(&self.root))?;
         Ok(path)
     }
 
     pub(super) fn write(&self, path: &str, text: &str) -> Result<()> {
-        let path = self.place(path)?;
+        let path = self.prepare_path(path)?;
         std::fs::write(&path, text)?;
         Ok(std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644))?)
     }
 
     /// Copies a repository file into the tree.
     pub(super) fn copy(&self, from: &str, path: &str) -> Result<()> {
-        self.write(path, &std::fs::read_to_string(self.packing.root().join(from))?)
+        self.write(path, &std::fs::read_to_string(self.packager.root().join(from))?)
     }
 }

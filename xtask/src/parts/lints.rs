@@ -1,11 +1,11 @@
 //! The parts that check the source without running it.
 
-use crate::command::Line;
+use crate::command::CommandLine;
 use crate::context::Session;
 use crate::{Result, deny, structure};
 
 pub(super) fn fmt(session: &mut Session<'_>) -> Result<()> {
-    session.must(&Line::cargo("fmt --all --check")).map(drop)
+    session.run_checked(&CommandLine::cargo("fmt --all --check")).map(drop)
 }
 
 pub(super) fn structure(session: &mut Session<'_>) -> Result<()> {
@@ -19,11 +19,12 @@ pub(super) fn deny(session: &mut Session<'_>) -> Result<()> {
 }
 
 pub(super) fn clippy(session: &mut Session<'_>) -> Result<()> {
-    let clippy = Line::cargo("clippy --workspace --all-targets --all-features --keep-going -- -D warnings");
-    session.must(&clippy).map(drop)
+    let clippy =
+        CommandLine::cargo("clippy --workspace --all-targets --all-features --keep-going -- -D warnings");
+    session.run_checked(&clippy).map(drop)
 }
 
 pub(super) fn docs(session: &mut Session<'_>) -> Result<()> {
-    let doc = Line::cargo("doc --no-deps --all-features --workspace --lib --keep-going");
-    session.must(&doc.env("RUSTDOCFLAGS", "-D warnings")).map(drop)
+    let doc = CommandLine::cargo("doc --no-deps --all-features --workspace --lib --keep-going");
+    session.run_checked(&doc.env("RUSTDOCFLAGS", "-D warnings")).map(drop)
 }

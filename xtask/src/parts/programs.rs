@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use crate::Result;
-use crate::command::Line;
+use crate::command::CommandLine;
 use crate::context::Session;
 
 /// Includes the build.
 const TIME_LIMIT: Duration = Duration::from_secs(1800);
 
 fn run(session: &mut Session<'_>, cargo: &str) -> Result<()> {
-    session.must(&Line::cargo(cargo).deadline(TIME_LIMIT)).map(drop)
+    session.run_checked(&CommandLine::cargo(cargo).timeout(TIME_LIMIT)).map(drop)
 }
 
 pub(super) fn doctests(session: &mut Session<'_>) -> Result<()> {

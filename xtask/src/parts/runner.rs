@@ -16,7 +16,7 @@ use rustix::fs::StatVfsMountFlags;
 use tempfile::TempDir;
 
 use crate::Result;
-use crate::command::Line;
+use crate::command::CommandLine;
 use crate::context::{Session, Tier};
 use crate::servers::{VERSIONS, provide_version};
 
@@ -29,7 +29,7 @@ pub(super) fn build(session: &mut Session<'_>) -> Result<()> {
 }
 
 pub(super) fn servers(session: &mut Session<'_>) -> Result<()> {
-    session.not_run.extend(session.context.tools().missing().iter().cloned());
+    session.skipped.extend(session.context.tools().missing().iter().cloned());
     Ok(())
 }
 
@@ -59,15 +59,15 @@ pub(super) fn versions(session: &mut Session<'_>) -> Result<()> {
     let wanted = |store: &str| context.store.as_deref().is_none_or(|wanted| wanted == store);
     let mut tests = Vec::new();
     for version in VERSIONS.iter().filter(|version| wanted(version.store)) {
-        let folder = match provide_version(version.name, context.target()) {
-            Ok(folder) => folder,
+        let dir = match provide_version(version.name, context.target()) {
+            Ok(dir) => dir,
             Err(error) => {
-                session.not_run.push(format!("{}: {error}", version.name));
+                session.skipped.push(format!("{}: {error}", version.name));
                 continue;
             }
         };
         for test in plan.select(all.clone(), Tier::Default, Some(version.store)) {
-            let test = test.env("LEASEHOLD_TEST_SERVERS", &folder.to_string_lossy());
+            let test = test.env("LEASEHOLD_TEST_SERVERS", &dir.to_string_lossy());
             tests.push(Test { version: Some(version.name), ..test });
         }
     }
@@ -77,7 +77,7 @@ pub(super) fn versions(session: &mut Session<'_>) -> Result<()> {
 /// The test executables of this tier; empty if the build failed.
 fn binaries(session: &mut Session<'_>) -> Result<Vec<TestBinary>> {
     // Always the whole workspace: another selection changes features and compiles dependencies again.
-    let mut cargo = Line::cargo("test --workspace --all-features --no-run");
+    let mut cargo = CommandLine::cargo("test --workspace --all-features --no-run");
     if session.context.tier == Tier::Quick {
         cargo = cargo.args(["--lib", "--test", "command", "--test", "conformance"]);
     }
@@ -87,8 +87,8 @@ fn binaries(session: &mut Session<'_>) -> Result<Vec<TestBinary>> {
 fn list(session: &mut Session<'_>, plan: &Plan) -> Result<Vec<Test>> {
     let mut tests = Vec::new();
     for binary in binaries(session)? {
-        for (id, line) in binary.tests(session)? {
-            tests.extend(plan.expand(id, line));
+        for (id, command) in binary.tests(session)? {
+            tests.extend(plan.expand(id, command));
         }
     }
     Ok(tests)
@@ -98,8 +98,9 @@ fn run(session: &mut Session<'_>, plan: &Plan, tests: Vec<Test>) -> Result<()> {
     let scratch = scratch_directory()?;
     let path = scratch.path().to_string_lossy();
     // `leasehold run` would otherwise create its socket directory in the user's state directory.
-    let isolate = |line: Line| line.unshown_env("TMPDIR", &path).unshown_env("XDG_RUNTIME_DIR", &path);
-    let tests = tests.into_iter().map(|test| Test { line: isolate(test.line), ..test });
+    let isolate =
+        |command: CommandLine| command.hidden_env("TMPDIR", &path).hidden_env("XDG_RUNTIME_DIR", &path);
+    let tests = tests.into_iter().map(|test| Test { command: isolate(test.command), ..test });
     let _cgroup = Cgroup::enter();
     pool::run(session, plan, tests.collect())
 }

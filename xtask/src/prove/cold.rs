@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use super::{Proof, own_settings};
+use super::{Job, leasehold_env_vars};
 use crate::Result;
-use crate::context::seconds;
+use crate::context::format_seconds;
 use crate::stopwatch::Stopwatch;
 
 /// The longest acceptable wait for a new user.
-const CEILING: Duration = Duration::from_secs(4 * 60);
+const MAX_DURATION: Duration = Duration::from_secs(4 * 60);
 /// The expected output of the first command.
-const GREETING: &str = "hi";
+const EXPECTED_OUTPUT: &str = "hi";
 /// Variables that could let the build reuse earlier artifacts.
-const SHORTCUTS: &[&str] = &[
+const CACHE_VARS: &[&str] = &[
     "CARGO_BUILD_TARGET_DIR",
     "CARGO_INCREMENTAL",
     "CARGO_TARGET_DIR",
@@ -25,50 +25,51 @@ const SHORTCUTS: &[&str] = &[
     "RUSTFLAGS",
 ];
 
-pub(super) fn run(proof: &mut Proof) -> Result<bool> {
-    let folder = tempfile::tempdir()?;
-    let (clone, cargo_home) = (folder.path().join("leasehold"), folder.path().join("cargo"));
-    let watch = Stopwatch::start();
+pub(super) fn run(job: &mut Job) -> Result<bool> {
+    let dir = tempfile::tempdir()?;
+    let (clone, cargo_home) = (dir.path().join("leasehold"), dir.path().join("cargo"));
+    let stopwatch = Stopwatch::start();
     let mut git = Command::new("git");
-    git.args(["clone", "--quiet", "--no-hardlinks"]).arg(proof.root()).arg(&clone);
+    git.args(["clone", "--quiet", "--no-hardlinks"]).arg(job.root()).arg(&clone);
     if !git.status()?.success() {
         return Err("git clone failed".into());
     }
     fs::create_dir(&cargo_home)?;
-    if let Some(settings) =
-        settings(std::env::var_os("CARGO_HOME").as_deref(), std::env::var_os("HOME").as_deref())
+    if let Some(config) =
+        cargo_config(std::env::var_os("CARGO_HOME").as_deref(), std::env::var_os("HOME").as_deref())
     {
         // Keep the registry configuration: it is specific to the machine and caches nothing.
-        fs::copy(&settings, cargo_home.join("config.toml"))?;
-        proof.say("settings   the cargo home's config.toml is kept, everything else in it is not")?;
+        fs::copy(&config, cargo_home.join("config.toml"))?;
+        job.log("config     only config.toml is copied from the cargo home")?;
     }
-    let cloned = watch.elapsed();
-    let mut first = Command::new("cargo");
-    first.args(["run", "--", "run", "demo", "--", "echo", GREETING]).current_dir(&clone);
-    first
-        .env("CARGO_HOME", &cargo_home)
-        .env("XDG_STATE_HOME", folder.path())
-        .env("XDG_CONFIG_HOME", folder.path());
+    let clone_time = stopwatch.elapsed();
+    let mut cargo = Command::new("cargo");
+    cargo.args(["run", "--", "run", "demo", "--", "echo", EXPECTED_OUTPUT]).current_dir(&clone);
+    cargo.env("CARGO_HOME", &cargo_home).env("XDG_STATE_HOME", dir.path()).env("XDG_CONFIG_HOME", dir.path());
     // As root, the default is the system-wide store, which a measurement must not touch.
-    let store = format!("sqlite:{}", folder.path().join("cold.db").display());
-    let shortcuts = SHORTCUTS.iter().map(OsString::from);
-    shortcuts.chain(own_settings()).for_each(|name| _ = first.env_remove(name));
-    first.env("LEASEHOLD_STORE", store);
-    let output = first.stdin(Stdio::null()).stderr(Stdio::inherit()).output()?;
-    let took = watch.elapsed();
-    let greeted = String::from_utf8_lossy(&output.stdout).lines().any(|line| line == GREETING);
-    if !output.status.success() || !greeted {
-        return Err(format!("the first command did not work: {}", output.status).into());
+    let store = format!("sqlite:{}", dir.path().join("cold.db").display());
+    let cache_vars = CACHE_VARS.iter().map(OsString::from);
+    cache_vars.chain(leasehold_env_vars()).for_each(|name| _ = cargo.env_remove(name));
+    cargo.env("LEASEHOLD_STORE", store);
+    let output = cargo.stdin(Stdio::null()).stderr(Stdio::inherit()).output()?;
+    let elapsed = stopwatch.elapsed();
+    let has_output = String::from_utf8_lossy(&output.stdout).lines().any(|line| line == EXPECTED_OUTPUT);
+    if !output.status.success() || !has_output {
+        return Err(format!("the first command failed: {}", output.status).into());
     }
-    proof.say(&format!("clone      {}", seconds(cloned)))?;
-    proof.say(&format!("success    {} after the start, {} are the most", seconds(took), seconds(CEILING)))?;
-    Ok(took <= CEILING)
+    job.log(&format!("clone      {}", format_seconds(clone_time)))?;
+    job.log(&format!(
+        "success    after {} (limit {})",
+        format_seconds(elapsed),
+        format_seconds(MAX_DURATION)
+    ))?;
+    Ok(elapsed <= MAX_DURATION)
 }
 
 /// Returns the path of the user's cargo configuration, if it exists.
-fn settings(cargo_home: Option<&OsStr>, home: Option<&OsStr>) -> Option<PathBuf> {
-    let folder = cargo_home.map(PathBuf::from).or_else(|| Some(Path::new(home?).join(".cargo")))?;
-    Some(folder.join("config.toml")).filter(|path| path.is_file())
+fn cargo_config(cargo_home: Option<&OsStr>, home: Option<&OsStr>) -> Option<PathBuf> {
+    let dir = cargo_home.map(PathBuf::from).or_else(|| Some(Path::new(home?).join(".cargo")))?;
+    Some(dir.join("config.toml")).filter(|path| path.is_file())
 }
 
 #[cfg(test)]
@@ -76,14 +77,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_settings_of_the_cargo_home_are_kept() {
+    fn finds_the_cargo_config() {
         let home = tempfile::tempdir().unwrap();
-        let own = home.path().join(".cargo");
-        assert_eq!(settings(None, Some(home.path().as_os_str())), None);
-        fs::create_dir(&own).unwrap();
-        fs::write(own.join("config.toml"), "").unwrap();
-        assert_eq!(settings(None, Some(home.path().as_os_str())), Some(own.join("config.toml")));
-        assert_eq!(settings(Some(own.as_os_str()), None), Some(own.join("config.toml")));
-        assert_eq!(settings(None, None), None);
+        let cargo_home = home.path().join(".cargo");
+        assert_eq!(cargo_config(None, Some(home.path().as_os_str())), None);
+        fs::create_dir(&cargo_home).unwrap();
+        fs::write(cargo_home.join("config.toml"), "").unwrap();
+        assert_eq!(cargo_config(None, Some(home.path().as_os_str())), Some(cargo_home.join("config.toml")));
+        assert_eq!(cargo_config(Some(cargo_home.as_os_str()), None), Some(cargo_home.join("config.toml")));
+        assert_eq!(cargo_config(None, None), None);
     }
 }

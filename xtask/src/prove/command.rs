@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use super::Proof;
+use super::Job;
 use crate::Result;
 
 /// The values of `LEASEHOLD_TEST_STORE`. Redlock is missing because these tests need a queue or markers.
@@ -14,17 +14,17 @@ const TESTS: [&str; 3] = [
     "any_store::clocks::check_19_five_hosts_that_fire_by_clocks_up_to_50_seconds_apart_run_it_once",
 ];
 
-pub(super) fn points(proof: &mut Proof) -> Result<bool> {
-    let mut good = true;
+pub(super) fn points(job: &mut Job) -> Result<bool> {
+    let mut passed = true;
     for (store, test) in STORES.into_iter().flat_map(|store| TESTS.map(|test| (store, test))) {
         let mut command = Command::new("cargo");
         command.args(["test", "--workspace", "--all-features", "--test", "command"]);
         // A passing test prints where its kills fell.
         command.args(["--", "--exact", test, "--nocapture"]);
         command.env("LEASEHOLD_TEST_STORE", store);
-        command.env("LEASEHOLD_PROVE", "1").env("LEASEHOLD_SEED", proof.seed.to_string());
-        proof.say(store)?;
-        good &= proof.run(&mut command)?;
+        command.env("LEASEHOLD_PROVE", "1").env("LEASEHOLD_SEED", job.seed.to_string());
+        job.log(store)?;
+        passed &= job.run(&mut command)?;
     }
-    Ok(good)
+    Ok(passed)
 }

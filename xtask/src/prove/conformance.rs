@@ -3,36 +3,36 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use super::Proof;
+use super::Job;
 use crate::Result;
 use crate::stopwatch::Stopwatch;
 use crate::tally::Tally;
 
 /// Number of batches, unless a duration is given.
-const GOES: u64 = 10;
+const BATCHES: u64 = 10;
 /// Rounds per batch. Kept small because the suite treats a case that runs for minutes as hung.
 const ROUNDS: u64 = 60;
 /// Name filter for the randomized cases.
-const RANDOM: &str = "random";
+const RANDOM_FILTER: &str = "random";
 
-pub(super) fn run(proof: &mut Proof) -> Result<bool> {
-    let watch = Stopwatch::start();
-    let mut go = 0;
-    while match proof.seconds {
-        Some(seconds) => go == 0 || watch.elapsed() < Duration::from_secs(seconds),
-        None => go < GOES,
+pub(super) fn run(job: &mut Job) -> Result<bool> {
+    let stopwatch = Stopwatch::start();
+    let mut batch = 0;
+    while match job.seconds {
+        Some(seconds) => batch == 0 || stopwatch.elapsed() < Duration::from_secs(seconds),
+        None => batch < BATCHES,
     } {
         // Round `n` of a batch uses the batch's seed plus `n`.
-        if !one_go(proof, &[RANDOM], ROUNDS, proof.seed.wrapping_add(go * ROUNDS))? {
+        if !run_batch(job, &[RANDOM_FILTER], ROUNDS, job.seed.wrapping_add(batch * ROUNDS))? {
             return Ok(false);
         }
-        go += 1;
+        batch += 1;
     }
-    proof.say(&format!("rounds     {} on each store", go * ROUNDS))?;
+    job.log(&format!("rounds     {} on each store", batch * ROUNDS))?;
     Ok(true)
 }
 
-fn one_go(proof: &mut Proof, cases: &[&str], rounds: u64, seed: u64) -> Result<bool> {
+fn run_batch(job: &mut Job, cases: &[&str], rounds: u64, seed: u64) -> Result<bool> {
     let mut command = Command::new("cargo");
     // Use `cargo test`, which shows the suite's output about its rounds.
     command.args([
@@ -44,17 +44,17 @@ fn one_go(proof: &mut Proof, cases: &[&str], rounds: u64, seed: u64) -> Result<b
         "--test",
         "conformance",
     ]);
-    proof.tools()?.lend(&mut command)?;
-    command.arg("--").args(cases).current_dir(proof.root()).stdin(Stdio::null());
+    job.tools()?.add_to_path(&mut command)?;
+    command.arg("--").args(cases).current_dir(job.root()).stdin(Stdio::null());
     command.env("LEASEHOLD_ROUNDS", rounds.to_string()).env("LEASEHOLD_SEED", seed.to_string());
     let output = command.output()?;
-    let said =
+    let text =
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    let tally = Tally::of(&said);
-    proof.say(&format!("from seed {seed}: {tally}"))?;
+    let tally = Tally::parse(&text);
+    job.log(&format!("from seed {seed}: {tally}"))?;
     if output.status.success() && tally.passed > 0 {
         return Ok(true);
     }
-    proof.say(&said)?;
+    job.log(&text)?;
     Ok(false)
 }

@@ -2,35 +2,36 @@
 
 use std::process::Command;
 
-use super::{Proof, own_settings};
+use super::{Job, leasehold_env_vars};
 use crate::Result;
-use crate::servers::{Need, Tools};
+use crate::servers::{Requirement, Tools};
 
 /// The programs needed to run the whole example.
-const NEEDS: &[Need] = &[
-    Need { tool: "cc", package: "gcc", uses: "compiles the clock of a host" },
-    Need { tool: "ip", package: "iproute2", uses: "makes the network" },
-    Need { tool: "postgres", package: "postgresql", uses: "keeps the locks of payments" },
-    Need { tool: "python3", package: "python3", uses: "runs the day" },
-    Need { tool: "redis-server", package: "redis-server", uses: "keeps all other locks" },
-    Need { tool: "unshare", package: "util-linux", uses: "makes the hosts" },
+const REQUIREMENTS: &[Requirement] = &[
+    Requirement { tool: "cc", package: "gcc", purpose: "compiles the fake clock" },
+    Requirement { tool: "ip", package: "iproute2", purpose: "sets up the network" },
+    Requirement { tool: "postgres", package: "postgresql", purpose: "stores the payment locks" },
+    Requirement { tool: "python3", package: "python3", purpose: "runs the example" },
+    Requirement { tool: "redis-server", package: "redis-server", purpose: "stores all other locks" },
+    Requirement { tool: "unshare", package: "util-linux", purpose: "creates the simulated hosts" },
 ];
 /// Builds like the tests that run the example, to reuse their artifacts. Nothing is timed here.
-const BUILD: [&str; 6] = ["test", "--quiet", "--workspace", "--all-features", "--test=command", "--no-run"];
+const BUILD_ARGS: [&str; 6] =
+    ["test", "--quiet", "--workspace", "--all-features", "--test=command", "--no-run"];
 
-pub(super) fn run(proof: &mut Proof) -> Result<bool> {
-    let tools = Tools::these(NEEDS, &proof.workspace.target_directory);
+pub(super) fn run(job: &mut Job) -> Result<bool> {
+    let tools = Tools::provide_only(REQUIREMENTS, &job.workspace.target_directory);
     for missing in tools.missing() {
-        proof.say(&format!("NOT RUN    what needs {missing}"))?;
+        job.log(&format!("missing    {missing}"))?;
     }
-    if !proof.run(Command::new("cargo").args(BUILD))? {
+    if !job.run(Command::new("cargo").args(BUILD_ARGS))? {
         return Err("leasehold does not build".into());
     }
     let mut day = Command::new("python3");
-    day.arg("examples/day/day.py").arg(proof.workspace.target_directory.join("debug").join("leasehold"));
-    for name in own_settings() {
+    day.arg("examples/day/day.py").arg(job.workspace.target_directory.join("debug").join("leasehold"));
+    for name in leasehold_env_vars() {
         day.env_remove(name);
     }
-    tools.lend(&mut day)?;
-    Ok(proof.run(&mut day)? && tools.missing().is_empty())
+    tools.add_to_path(&mut day)?;
+    Ok(job.run(&mut day)? && tools.missing().is_empty())
 }

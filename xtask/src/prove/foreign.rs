@@ -3,38 +3,33 @@
 
 use std::process::Command;
 
-use super::Proof;
+use super::Job;
 use crate::Result;
 
-const SECONDS: u64 = 30;
+const DEFAULT_SECONDS: u64 = 30;
 /// The server setups: one server of each type, and a five-node quorum.
-const GROUNDS: &[&str] = &["redis", "quorum", "zookeeper", "etcd"];
+const SETUPS: &[&str] = &["redis", "quorum", "zookeeper", "etcd"];
 
-pub(super) fn run(proof: &mut Proof) -> Result<bool> {
-    let tools = proof.tools()?;
-    for (tool, words) in [("python3", "--version"), ("node", "--version"), ("java", "--version")] {
-        let output = Command::new(tool).arg(words).output();
-        let said = output.map_or_else(
+pub(super) fn run(job: &mut Job) -> Result<bool> {
+    let tools = job.tools()?;
+    for tool in ["python3", "node", "java"] {
+        let output = Command::new(tool).arg("--version").output();
+        let version = output.map_or_else(
             |error| error.to_string(),
             |output| String::from_utf8_lossy(&output.stdout).trim().to_owned(),
         );
-        proof.say(&format!("{tool:<10} {said}"))?;
+        job.log(&format!("{tool:<10} {version}"))?;
     }
-    proof.build("leasehold-cli", "leasehold")?;
-    let program = proof.build("leasehold-harness", "leasehold-harness")?;
-    let seconds = proof.seconds.unwrap_or(SECONDS).to_string();
-    let mut command = Command::new(program);
-    command.args(["foreign", "--seconds", &seconds]);
-    tools.lend(&mut command)?;
+    job.build("leasehold-cli", "leasehold")?;
+    let program = job.build("leasehold-harness", "leasehold-harness")?;
+    let seconds = job.seconds.unwrap_or(DEFAULT_SECONDS).to_string();
     // An unavailable client counts as a failure, because nothing was verified.
-    let mut all = true;
-    for ground in GROUNDS {
-        let mut on_it = Command::new(command.get_program());
-        on_it.args(command.get_args()).args(["--on", ground]);
-        for (name, value) in command.get_envs() {
-            on_it.env(name, value.unwrap_or_default());
-        }
-        all &= proof.run(&mut on_it)?;
+    let mut passed = true;
+    for setup in SETUPS {
+        let mut command = Command::new(&program);
+        command.args(["foreign", "--seconds", &seconds, "--on", setup]);
+        tools.add_to_path(&mut command)?;
+        passed &= job.run(&mut command)?;
     }
-    Ok(all)
+    Ok(passed)
 }

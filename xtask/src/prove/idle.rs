@@ -8,37 +8,37 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::overhead::Bench;
-use super::{Proof, machine};
+use super::{Job, machine};
 use crate::Result;
 
 /// Maximum Pss of an idle run, including its guard, in KiB.
-const MOST_MEMORY: u64 = 8 * 1024;
+const MAX_PSS_KIB: u64 = 8 * 1024;
 /// Time for an idle run to reach a steady state.
-const SETTLED: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// How long wake-ups are counted.
 const WINDOW: Duration = Duration::from_secs(60);
 /// A TTL whose renewal interval is much longer than `WINDOW`.
-const LONG: &str = "1h";
+const LONG_TTL: &str = "1h";
 /// Maximum wake-ups per renewal across all threads: the engine, the store thread, `run` and the guard,
 /// including their waits for each other.
-const MOST_FOR_RENEWAL: u64 = 10;
+const MAX_WAKEUPS_PER_RENEWAL: u64 = 10;
 
 /// A run whose command sleeps.
-struct Idle {
+struct IdleRun {
     child: Child,
     /// `run`, and its guard.
     pids: Vec<u32>,
 }
 
-impl Idle {
+impl IdleRun {
     fn start(bench: &Bench, name: &str, flags: &[&str]) -> Result<Self> {
-        let mut idle = bench.leased(name, flags, &["sleep", "600"]);
+        let mut idle = bench.run_command(name, flags, &["sleep", "600"]);
         let child = idle.stderr(Stdio::null()).spawn()?;
-        std::thread::sleep(SETTLED);
+        std::thread::sleep(SETTLE_TIME);
         let pids = processes_of(&child, &bench.program);
         let mut idle = Self { child, pids: pids.unwrap_or_default() };
         if idle.pids.is_empty() {
-            idle.end()?;
+            idle.stop()?;
             return Err("the idle run ended before it could be measured".into());
         }
         Ok(idle)
@@ -52,7 +52,7 @@ impl Idle {
         self.pids.iter().try_fold(Switches::default(), |sum, pid| Ok(sum + switches(*pid)?))
     }
 
-    fn end(&mut self) -> Result<()> {
+    fn stop(&mut self) -> Result<()> {
         if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw)
             && self.child.try_wait()?.is_none()
         {
@@ -63,44 +63,42 @@ impl Idle {
     }
 }
 
-impl Drop for Idle {
+impl Drop for IdleRun {
     fn drop(&mut self) {
         // Best effort: the command eventually exits by itself.
-        let _ = self.end();
+        let _ = self.stop();
     }
 }
 
-pub(super) fn run(proof: &mut Proof, bench: &Bench) -> Result<bool> {
+pub(super) fn run(job: &mut Job, bench: &Bench) -> Result<bool> {
     if !Path::new("/proc/self/smaps_rollup").exists() {
-        proof.say("idle       not measured: there is no /proc/PID/smaps_rollup here")?;
+        job.log("idle       not measured: /proc/PID/smaps_rollup is not available")?;
         return Ok(true);
     }
-    let usual = Idle::start(bench, "idle", &[])?;
+    let default_ttl = IdleRun::start(bench, "idle", &[])?;
     // Measure before starting a second run, because Pss divides shared pages between processes.
-    let kib = usual.pss()?;
-    proof.say(&format!(
-        "memory     {kib} KiB of Pss while idle (processes: {}), {MOST_MEMORY} are the most",
-        usual.pids.len()
+    let kib = default_ttl.pss()?;
+    job.log(&format!(
+        "memory     {kib} KiB of Pss while idle ({} processes; limit {MAX_PSS_KIB} KiB)",
+        default_ttl.pids.len()
     ))?;
-    let rare = Idle::start(&bench.beside("long.db"), "idle", &["--ttl", LONG])?;
+    let long_ttl = IdleRun::start(&bench.with_sqlite_file("long.db"), "idle", &["--ttl", LONG_TTL])?;
     let renewed = renewals(bench)?;
-    let before = (usual.switches()?, rare.switches()?);
+    let before = (default_ttl.switches()?, long_ttl.switches()?);
     std::thread::sleep(WINDOW);
-    let after = (usual.switches()?, rare.switches()?);
+    let after = (default_ttl.switches()?, long_ttl.switches()?);
     let renewed = renewals(bench)? - renewed;
-    let most = renewed * MOST_FOR_RENEWAL;
-    let often = after.0.woken - before.0.woken;
-    let seldom = after.1.woken - before.1.woken;
-    let displaced = after.0.displaced - before.0.displaced;
-    proof.say(&format!(
-        "wake-ups   {often} in {} s with the usual ttl, all threads together, for {renewed} renewals ({most} are the \
-         most); and {displaced} times off the processor for others",
+    let limit = renewed * MAX_WAKEUPS_PER_RENEWAL;
+    let wakeups = after.0.voluntary - before.0.voluntary;
+    let long_ttl_wakeups = after.1.voluntary - before.1.voluntary;
+    let involuntary = after.0.involuntary - before.0.involuntary;
+    job.log(&format!(
+        "wake-ups   {wakeups} in {} s across all threads, with the default TTL and {renewed} renewals \
+         (limit {limit}); {involuntary} involuntary context switches",
         WINDOW.as_secs()
     ))?;
-    proof.say(&format!(
-        "           {seldom} in that time with a ttl of {LONG}, without a renewal (0 are the most)"
-    ))?;
-    Ok(kib <= MOST_MEMORY && (1..=most).contains(&often) && seldom == 0)
+    job.log(&format!("           {long_ttl_wakeups} with a TTL of {LONG_TTL} and no renewal (limit 0)"))?;
+    Ok(kib <= MAX_PSS_KIB && (1..=limit).contains(&wakeups) && long_ttl_wakeups == 0)
 }
 
 /// Returns the lease's renewal count.
@@ -123,37 +121,40 @@ fn processes_of(child: &Child, program: &Path) -> Result<Vec<u32>> {
             parents.push((pid, parent));
         }
     }
-    let mut family = vec![child.id()];
+    let mut tree = vec![child.id()];
     let mut next = 0;
-    while let Some(parent) = family.get(next).copied() {
-        family.extend(parents.iter().filter(|(_, of)| *of == parent).map(|(pid, _)| *pid));
+    while let Some(parent) = tree.get(next).copied() {
+        tree.extend(parents.iter().filter(|(_, ppid)| *ppid == parent).map(|(pid, _)| *pid));
         next += 1;
     }
     let is_ours = |pid: &u32| fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|exe| exe == program);
-    Ok(family.into_iter().filter(is_ours).collect())
+    Ok(tree.into_iter().filter(is_ours).collect())
 }
 
 /// Returns a process's proportional set size (Pss), in KiB.
 fn pss(pid: u32) -> Result<u64> {
     let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
-    let words = machine::field(&rollup, "Pss").split_whitespace().next().unwrap_or_default();
-    Ok(words.parse()?)
+    let kib = machine::field(&rollup, "Pss").split_whitespace().next().unwrap_or_default();
+    Ok(kib.parse()?)
 }
 
 /// Context switch counts.
 #[derive(Debug, Clone, Copy, Default)]
 struct Switches {
     /// Voluntary switches: one per wake-up.
-    woken: u64,
+    voluntary: u64,
     /// Involuntary switches, which depend on system load.
-    displaced: u64,
+    involuntary: u64,
 }
 
 impl std::ops::Add for Switches {
     type Output = Self;
 
-    fn add(self, more: Self) -> Self {
-        Self { woken: self.woken + more.woken, displaced: self.displaced + more.displaced }
+    fn add(self, other: Self) -> Self {
+        Self {
+            voluntary: self.voluntary + other.voluntary,
+            involuntary: self.involuntary + other.involuntary,
+        }
     }
 }
 
@@ -162,8 +163,9 @@ fn switches(pid: u32) -> Result<Switches> {
     for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
         let status = fs::read_to_string(thread?.path().join("status"))?;
         let read = |name| machine::field(&status, name).parse::<u64>();
-        let (woken, displaced) = (read("voluntary_ctxt_switches")?, read("nonvoluntary_ctxt_switches")?);
-        sum = sum + Switches { woken, displaced };
+        let (voluntary, involuntary) =
+            (read("voluntary_ctxt_switches")?, read("nonvoluntary_ctxt_switches")?);
+        sum = sum + Switches { voluntary, involuntary };
     }
     Ok(sum)
 }
@@ -175,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn family_memory_and_switches_of_a_process_are_found() {
+    fn reads_process_tree_memory_and_context_switches() {
         let child = Command::new("sleep").arg("60").spawn().unwrap();
         let exe = format!("/proc/{}/exe", child.id());
         // Wait until the child has executed `sleep`.
@@ -186,10 +188,10 @@ mod tests {
             }
         };
         assert_eq!(processes_of(&child, &program).unwrap(), [child.id()]);
-        let mut idle = Idle { pids: vec![child.id()], child };
+        let mut idle = IdleRun { pids: vec![child.id()], child };
         assert!(idle.pss().unwrap() > 0);
-        let Switches { woken, displaced } = idle.switches().unwrap();
-        assert!(woken + displaced > 0);
-        idle.end().unwrap();
+        let Switches { voluntary, involuntary } = idle.switches().unwrap();
+        assert!(voluntary + involuntary > 0);
+        idle.stop().unwrap();
     }
 }

@@ -1,33 +1,33 @@
-//! `prove museum`: the known-bug suite. Reproduces bugs of other systems, in the real program or in a model
+//! `prove known-bugs`: the known-bug suite. Reproduces bugs of other systems, in the real program or in a model
 //! with the same defect, and verifies that our checkers detect them.
 
 use std::process::{Command, Stdio};
 
-use super::{Proof, wrappers};
+use super::{Job, wrappers};
 use crate::Result;
 use crate::servers::Tools;
 
 /// Duration of one fault injection run against a real server, in seconds.
-const STRIKES: u64 = 20;
+const CHAOS_SECONDS: u64 = 20;
 /// Maximum attempts, each with a new seed, because some bugs depend on chance.
-const TRIES: u64 = 24;
+const MAX_ATTEMPTS: u64 = 24;
 /// Number of attempts that run in parallel.
-const AT_ONCE: usize = 4;
+const PARALLEL_ATTEMPTS: usize = 4;
 
 /// One bug.
-struct Exhibit {
+struct KnownBug {
     name: &'static str,
     /// A description of the bug.
-    about: &'static str,
+    description: &'static str,
     /// Where the bug is documented.
-    told: &'static str,
-    shown: Shown,
+    url: &'static str,
+    detector: Detector,
 }
 
 /// How the bug is detected.
-enum Shown {
+enum Detector {
     /// A chaos test with this fault finds two holders when checking a guarantee that the store does not give.
-    Campaign(&'static str),
+    Chaos(&'static str),
     /// The model checker finds a violation in this broken variant of this model.
     Model(&'static str, &'static str),
     /// A case of the comparison fails under this wrapper.
@@ -36,160 +36,168 @@ enum Shown {
     Client(&'static str),
 }
 
-const EXHIBITS: &[Exhibit] = &[
-    Exhibit {
+const KNOWN_BUGS: &[KnownBug] = &[
+    KnownBug {
         name: "etcd-woken-leader",
-        about: "A leader of etcd that stood still ends leases that its successor has kept alive",
-        told: "https://github.com/etcd-io/etcd/issues/15247",
-        shown: Shown::Campaign("etcd_leader_stopped"),
+        description: "A paused etcd leader revokes leases that its successor has renewed",
+        url: "https://github.com/etcd-io/etcd/issues/15247",
+        detector: Detector::Chaos("etcd_leader_stopped"),
     },
-    Exhibit {
+    KnownBug {
         name: "etcdctl-frozen",
-        about: "`etcdctl lock` that stands still: its command works on beside the next one",
-        told: "https://etcd.io/docs/v3.5/dev-guide/interacting_v3/",
-        shown: Shown::Wrapper("etcdctl lock", 1),
+        description: "The command of a paused `etcdctl lock` overlaps with the next holder's",
+        url: "https://etcd.io/docs/v3.5/dev-guide/interacting_v3/",
+        detector: Detector::Wrapper("etcdctl lock", 1),
     },
-    Exhibit {
+    KnownBug {
         name: "etcd-lock-unchecked",
-        about: "etcd gave a lock to who had waited, and did not look whether its lease was still there",
-        told: "https://github.com/etcd-io/etcd/issues/11456",
-        shown: Shown::Model("etcd", "ConfirmsByRead"),
+        description: "etcd granted a lock to a waiter without checking that its lease still existed",
+        url: "https://github.com/etcd-io/etcd/issues/11456",
+        detector: Detector::Model("etcd", "ConfirmsByRead"),
     },
-    Exhibit {
+    KnownBug {
         name: "reply-of-another",
-        about: "A client that gave up on a request read its answer as that to the next one",
-        told: "https://github.com/redis/redis-py/issues/2624",
-        shown: Shown::Model("table", "CountsForLast"),
+        description: "A client read the reply to a cancelled request as the reply to the next one",
+        url: "https://github.com/redis/redis-py/issues/2624",
+        detector: Detector::Model("table", "CountsForLast"),
     },
-    Exhibit {
+    KnownBug {
         name: "redis-restarted",
-        about: "A Redis that keeps nothing starts again, and gives away what is held",
-        told: "https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/",
-        shown: Shown::Campaign("forgotten"),
+        description: "A Redis without persistence restarts and grants locks that are still held",
+        url: "https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/",
+        detector: Detector::Chaos("forgotten"),
     },
-    Exhibit {
+    KnownBug {
         name: "redis-evicts-locks",
-        about: "A Redis short of memory drops keys that have an end, which in many databases are the locks",
-        told: "https://redis.io/docs/latest/develop/reference/eviction/",
-        shown: Shown::Campaign("evicted"),
+        description: "A Redis that is low on memory evicts keys with a TTL, including locks",
+        url: "https://redis.io/docs/latest/develop/reference/eviction/",
+        detector: Detector::Chaos("evicted"),
     },
-    Exhibit {
+    KnownBug {
         name: "replica-behind",
-        about: "A replica takes over that has not heard of the latest lock",
-        told: "https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/",
-        shown: Shown::Campaign("failover_behind"),
+        description: "A lagging replica is promoted without the latest lock",
+        url: "https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/",
+        detector: Detector::Chaos("failover_behind"),
     },
-    Exhibit {
+    KnownBug {
         name: "redlock-restarted-node",
-        about: "Redlock counts a node that has just lost its data",
-        told: "https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html",
-        shown: Shown::Model("quorum", "RestartedVotes"),
+        description: "Redlock counts a node that has just lost its data",
+        url: "https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html",
+        detector: Detector::Model("quorum", "RestartedVotes"),
     },
-    Exhibit {
+    KnownBug {
         name: "redlock-counters",
-        about: "Fencing tokens from a counter on each node of a Redlock, the highest of which is taken",
-        told: "https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html",
-        shown: Shown::Model("quorum", "HighestOfCounters"),
+        description: "Redlock fencing tokens are taken as the maximum of per-node counters",
+        url: "https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html",
+        detector: Detector::Model("quorum", "HighestOfCounters"),
     },
-    Exhibit {
+    KnownBug {
         name: "session-counted-anew",
-        about: "A client of ZooKeeper gives its session a whole time-out from when it noticed that it was cut off",
-        told: "https://cwiki.apache.org/confluence/display/CURATOR/TN14",
-        shown: Shown::Model("zookeeper", "CountsFromReply"),
+        description: "A ZooKeeper client counts its session timeout from when it notices the disconnect",
+        url: "https://cwiki.apache.org/confluence/display/CURATOR/TN14",
+        detector: Detector::Model("zookeeper", "CountsFromReply"),
     },
-    Exhibit {
+    KnownBug {
         name: "clocks-of-clients",
-        about: "A table of locks with an end that each client reads by its own clock",
-        told: "https://github.com/lukas-krecan/ShedLock#readme",
-        shown: Shown::Model("table", "ClientsClock"),
+        description: "Each client compares the expiry in a lock table with its own clock",
+        url: "https://github.com/lukas-krecan/ShedLock#readme",
+        detector: Detector::Model("table", "ClientsClock"),
     },
-    Exhibit {
+    KnownBug {
         name: "blind-delete",
-        about: "Five lines of SET NX and DEL, as in many tutorials: whoever is late deletes the lock of the next",
-        told: "https://redis.io/docs/latest/commands/set/",
-        shown: Shown::Client("five-lines-deletes"),
+        description: "With plain SET NX and DEL, an expired holder deletes the next holder's lock",
+        url: "https://redis.io/docs/latest/commands/set/",
+        detector: Detector::Client("five-lines-deletes"),
     },
 ];
 
-pub(super) fn run(proof: &mut Proof) -> Result<bool> {
-    let only = proof.only.clone();
-    let wanted = |exhibit: &&Exhibit| only.is_empty() || only.iter().any(|name| name == exhibit.name);
-    let chosen: Vec<&Exhibit> = EXHIBITS.iter().filter(wanted).collect();
-    if chosen.is_empty() {
-        let names: Vec<&str> = EXHIBITS.iter().map(|exhibit| exhibit.name).collect();
-        return Err(format!("there are {}", names.join(", ")).into());
+pub(super) fn run(job: &mut Job) -> Result<bool> {
+    let only = job.only.clone();
+    let wanted = |bug: &&KnownBug| only.is_empty() || only.iter().any(|name| name == bug.name);
+    let selected: Vec<&KnownBug> = KNOWN_BUGS.iter().filter(wanted).collect();
+    if selected.is_empty() {
+        let names: Vec<&str> = KNOWN_BUGS.iter().map(|bug| bug.name).collect();
+        return Err(format!("unknown bug; choose from {}", names.join(", ")).into());
     }
-    let tools = proof.tools()?;
-    let mut seen = 0;
-    for Exhibit { name, about, told, shown } in &chosen {
-        proof.say(&format!("{name}: {about}\n  told in {told}"))?;
-        let found = match shown {
-            Shown::Campaign(fault) => in_campaign(proof, &tools, fault)?,
-            Shown::Model(model, mutant) => in_model(proof, model, mutant)?,
-            Shown::Wrapper(wrapper, case) => {
-                let verdict = wrappers::verdict(proof, wrapper, *case)?;
-                (verdict.word == "fails").then_some(verdict.seen)
+    let tools = job.tools()?;
+    let mut detected = 0;
+    for KnownBug { name, description, url, detector } in &selected {
+        job.log(&format!("{name}: {description}\n  see {url}"))?;
+        let evidence = match detector {
+            Detector::Chaos(fault) => detect_by_chaos_test(job, &tools, fault)?,
+            Detector::Model(model, mutant) => detect_by_model(job, model, mutant)?,
+            Detector::Wrapper(wrapper, case) => {
+                let verdict = wrappers::verdict(job, wrapper, *case)?;
+                (verdict.status == "fail").then_some(verdict.detail)
             }
-            Shown::Client(client) => of_client(proof, &tools, client)?,
+            Detector::Client(client) => detect_by_client(job, &tools, client)?,
         };
-        seen += usize::from(found.is_some());
-        let found = found.map_or_else(|| "  NOT SEEN".to_owned(), |found| format!("  seen: {found}"));
-        proof.say(&found)?;
+        detected += usize::from(evidence.is_some());
+        let evidence = evidence
+            .map_or_else(|| "  NOT DETECTED".to_owned(), |evidence| format!("  detected: {evidence}"));
+        job.log(&evidence)?;
     }
-    proof.say(&format!("in all: {seen} of {} known bugs of other systems were seen", chosen.len()))?;
-    Ok(seen == chosen.len())
+    job.log(&format!("in all: {detected} of {} known bugs of other systems were detected", selected.len()))?;
+    Ok(detected == selected.len())
 }
 
 /// Returns a command's stdout and stderr, regardless of its exit status.
-fn said(command: &mut Command) -> Result<String> {
+fn combined_output(command: &mut Command) -> Result<String> {
     let output = command.stdin(Stdio::null()).output()?;
-    Ok([output.stdout, output.stderr].map(|said| String::from_utf8_lossy(&said).into_owned()).concat())
+    Ok([output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat())
 }
 
-/// Returns the first line that contains `having`, truncated.
-fn line(said: &str, having: &str) -> Option<String> {
-    let line = said.lines().find(|line| line.contains(having))?.trim();
+/// Returns the first line that contains `pattern`, truncated.
+fn find_line(text: &str, pattern: &str) -> Option<String> {
+    let line = text.lines().find(|line| line.contains(pattern))?.trim();
     Some(line.chars().take(160).collect())
 }
 
-fn in_campaign(proof: &Proof, tools: &Tools, fault: &str) -> Result<Option<String>> {
-    let program = proof.build("leasehold-harness", "leasehold-harness")?;
-    let seeds: Vec<u64> = (0..TRIES).map(|turn| proof.seed.wrapping_add(turn)).collect();
-    for some in seeds.chunks(AT_ONCE) {
-        let mut started = Vec::new();
-        for seed in some {
+fn detect_by_chaos_test(job: &Job, tools: &Tools, fault: &str) -> Result<Option<String>> {
+    let program = job.build("leasehold-harness", "leasehold-harness")?;
+    let seeds: Vec<u64> = (0..MAX_ATTEMPTS).map(|attempt| job.seed.wrapping_add(attempt)).collect();
+    for batch in seeds.chunks(PARALLEL_ATTEMPTS) {
+        let mut children = Vec::new();
+        for seed in batch {
             let mut command = Command::new(&program);
-            tools.lend(&mut command)?;
-            command.args(["faults", "--fault", fault, "--demanding", "--seconds", &STRIKES.to_string()]);
+            tools.add_to_path(&mut command)?;
+            command.args([
+                "faults",
+                "--fault",
+                fault,
+                "--demanding",
+                "--seconds",
+                &CHAOS_SECONDS.to_string(),
+            ]);
             command.args(["--seed", &seed.to_string()]).stdin(Stdio::null());
-            started.push(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?);
+            children.push(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?);
         }
-        let mut found = None;
-        for one in started {
-            let output = one.wait_with_output()?;
-            found = found.or_else(|| line(&String::from_utf8_lossy(&output.stdout), "Overlap"));
+        let mut evidence = None;
+        for child in children {
+            let output = child.wait_with_output()?;
+            evidence = evidence.or_else(|| find_line(&String::from_utf8_lossy(&output.stdout), "Overlap"));
         }
-        if found.is_some() {
-            return Ok(found);
+        if evidence.is_some() {
+            return Ok(evidence);
         }
     }
     Ok(None)
 }
 
-fn in_model(proof: &Proof, model: &str, mutant: &str) -> Result<Option<String>> {
-    let program = proof.build("leasehold-models", "leasehold-models")?;
+fn detect_by_model(job: &Job, model: &str, mutant: &str) -> Result<Option<String>> {
+    let program = job.build("leasehold-models", "leasehold-models")?;
     let mut command = Command::new(program);
-    command.args([model, "--mutant", mutant, "--seed", &proof.seed.to_string()]);
-    Ok(line(&said(&mut command)?, ": found after"))
+    command.args([model, "--mutant", mutant, "--seed", &job.seed.to_string()]);
+    Ok(find_line(&combined_output(&mut command)?, ": found after"))
 }
 
-fn of_client(proof: &Proof, tools: &Tools, client: &str) -> Result<Option<String>> {
-    proof.build("leasehold-cli", "leasehold")?;
-    let program = proof.build("leasehold-harness", "leasehold-harness")?;
+fn detect_by_client(job: &Job, tools: &Tools, client: &str) -> Result<Option<String>> {
+    job.build("leasehold-cli", "leasehold")?;
+    let program = job.build("leasehold-harness", "leasehold-harness")?;
     let mut command = Command::new(program);
-    tools.lend(&mut command)?;
+    tools.add_to_path(&mut command)?;
     command.args(["foreign", "--client", client, "--seconds", "10"]);
-    Ok(line(&said(&mut command)?, "trouble: "))
+    Ok(find_line(&combined_output(&mut command)?, "trouble: "))
 }
 
 #[cfg(test)]
@@ -197,12 +205,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_has_a_name_of_its_own_and_tells_where_it_is_from() {
-        let mut names: Vec<_> = EXHIBITS.iter().map(|exhibit| exhibit.name).collect();
+    fn bugs_have_unique_names_and_urls() {
+        let mut names: Vec<_> = KNOWN_BUGS.iter().map(|bug| bug.name).collect();
         names.sort_unstable();
         names.dedup();
-        assert_eq!(names.len(), EXHIBITS.len());
-        assert!(EXHIBITS.iter().all(|exhibit| exhibit.told.starts_with("https://")));
-        assert_eq!(line("a\n  b: found after 7\n", ": found after").as_deref(), Some("b: found after 7"));
+        assert_eq!(names.len(), KNOWN_BUGS.len());
+        assert!(KNOWN_BUGS.iter().all(|bug| bug.url.starts_with("https://")));
+        assert_eq!(
+            find_line("a\n  b: found after 7\n", ": found after").as_deref(),
+            Some("b: found after 7")
+        );
     }
 }

@@ -5,16 +5,16 @@ use std::process::Command;
 
 /// Returns one line per condition.
 pub(super) fn describe(root: &Path, seed: u64) -> Vec<String> {
-    let commit = said(root, "git", &["rev-parse", "HEAD"]);
-    let changed = said(root, "git", &["status", "--porcelain"]).lines().count();
-    let state = if changed == 0 { "clean".to_owned() } else { format!("{changed} files changed since") };
+    let commit = stdout_of(root, "git", &["rev-parse", "HEAD"]);
+    let changed = stdout_of(root, "git", &["status", "--porcelain"]).lines().count();
+    let state = if changed == 0 { "clean".to_owned() } else { format!("{changed} files changed") };
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     vec![
         format!("commit     {commit} ({state})"),
-        format!("date       {}", said(root, "date", &["-u", "+%Y-%m-%dT%H:%M:%SZ"])),
+        format!("date       {}", stdout_of(root, "date", &["-u", "+%Y-%m-%dT%H:%M:%SZ"])),
         format!("seed       {seed}"),
-        format!("system     {}", said(root, "uname", &["-srm"])),
+        format!("system     {}", stdout_of(root, "uname", &["-srm"])),
         format!("processor  {cores} cores, {}", field(&read("/proc/cpuinfo"), "model name")),
         format!("memory     {}", field(&read("/proc/meminfo"), "MemTotal")),
         format!("load       {}", read("/proc/loadavg").trim()),
@@ -22,22 +22,21 @@ pub(super) fn describe(root: &Path, seed: u64) -> Vec<String> {
 }
 
 /// Condenses the output of `describe` to one line.
-pub(super) fn in_short(described: &[String]) -> String {
-    let fact =
-        |name: &str| described.iter().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim();
-    let commit = fact("commit");
+pub(super) fn summarize(lines: &[String]) -> String {
+    let value = |name: &str| lines.iter().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim();
+    let commit = value("commit");
     let changed = if commit.ends_with("(clean)") { "" } else { " and changes" };
-    let date = fact("date").split('T').next().unwrap_or_default();
+    let date = value("date").split('T').next().unwrap_or_default();
     format!(
         "{}{changed}, {date}, seed {}, {}",
         commit.get(..7).unwrap_or_default(),
-        fact("seed"),
-        fact("processor")
+        value("seed"),
+        value("processor")
     )
 }
 
-fn said(folder: &Path, program: &str, args: &[&str]) -> String {
-    let output = Command::new(program).args(args).current_dir(folder).output();
+fn stdout_of(dir: &Path, program: &str, args: &[&str]) -> String {
+    let output = Command::new(program).args(args).current_dir(dir).output();
     output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default()
 }
 
@@ -53,13 +52,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_line_says_something() {
+    fn describes_and_summarizes_the_conditions() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         assert!(describe(root, 7).contains(&"seed       7".to_owned()));
         assert_eq!(field("a : 1\nmodel name\t: X 3000\n", "model name"), "X 3000");
         assert_eq!(field("", "model name"), "unknown");
-        let told = ["commit     0123456789 (clean)", "date       2026-01-02T03:04:05Z", "seed       7"];
-        let told = [told.as_slice(), &["processor  2 cores, X"]].concat().into_iter().map(str::to_owned);
-        assert_eq!(in_short(&told.collect::<Vec<_>>()), "0123456, 2026-01-02, seed 7, 2 cores, X");
+        let lines = ["commit     0123456789 (clean)", "date       2026-01-02T03:04:05Z", "seed       7"];
+        let lines = [lines.as_slice(), &["processor  2 cores, X"]].concat().into_iter().map(str::to_owned);
+        assert_eq!(summarize(&lines.collect::<Vec<_>>()), "0123456, 2026-01-02, seed 7, 2 cores, X");
     }
 }

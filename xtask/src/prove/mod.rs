@@ -22,9 +22,9 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser as _};
+use clap::builder::{PossibleValue, PossibleValuesParser};
 
-use crate::command::told_by_cargo;
+use crate::command::cargo_package_vars;
 use crate::ledger::{self, Row};
 use crate::servers::Tools;
 use crate::stopwatch::Stopwatch;
@@ -32,7 +32,7 @@ use crate::workspace::Workspace;
 use crate::{Result, shell, sources};
 
 /// The footer of the help text.
-const MORE: &str = "\
+const HELP_FOOTER: &str = "\
 A run prints its commit, date, seed and machine, and appends its output to target/xtask/prove-PART.txt. It fails if a \
 result is out of bounds. Measurements need an otherwise idle machine.";
 
@@ -40,13 +40,13 @@ result is out of bounds. Measurements need an otherwise idle machine.";
 struct Part {
     name: &'static str,
     about: &'static str,
-    run: fn(&mut Proof) -> Result<bool>,
+    run: fn(&mut Job) -> Result<bool>,
 }
 
 /// A part that runs harness subcommands, with their default duration in seconds if they take one.
 macro_rules! harness {
     ($name:literal, $lines:expr, $seconds:expr, $about:literal) => {
-        Part { name: $name, about: $about, run: |proof| harness::run(proof, &$lines, $seconds) }
+        Part { name: $name, about: $about, run: |job| harness::run(job, &$lines, $seconds) }
     };
 }
 
@@ -56,8 +56,8 @@ const PARTS: &[Part] = &[
     Part { name: "models", run: harness::models,
         about: "Two million states and a hundred million random steps of each model" },
     Part { name: "simulation", run: harness::simulation, about: "10,000 simulated fault scenarios" },
-    Part { name: "planted", run: harness::mutants, about: "Every mutant fails its test" },
-    Part { name: "museum", run: known_bugs::run, about: "Our checks detect known bugs of other systems" },
+    Part { name: "mutants", run: harness::mutants, about: "Every mutant fails its test" },
+    Part { name: "known-bugs", run: known_bugs::run, about: "Our checks detect known bugs of other systems" },
     Part { name: "foreign", run: foreign::run, about: "Third-party clients and ours contend for one lock" },
     Part { name: "overhead", run: overhead::run,
         about: "The time, memory and wake-ups that `leasehold run` adds" },
@@ -103,10 +103,10 @@ const PARTS: &[Part] = &[
 
 /// Runs an extended test or a measurement, and records the result.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = MORE)]
+#[command(after_long_help = HELP_FOOTER)]
 pub(crate) struct Args {
-    /// What to prove
-    #[arg(value_name = "PART", value_parser = names().map(|name| name))]
+    /// The test or measurement to run
+    #[arg(value_name = "PART", value_parser = part_parser())]
     part: String,
     /// Duration, for parts that accept one
     #[arg(long, value_name = "N")]
@@ -114,100 +114,115 @@ pub(crate) struct Args {
     /// The random seed, to repeat a run
     #[arg(long, value_name = "S")]
     seed: Option<u64>,
-    /// Runs only this `fuzz` target or `museum` bug. The result is published only if it fails
+    /// Runs only this `fuzz` target or known bug. The result is published only if it fails
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
 }
 
-fn names() -> PossibleValuesParser {
-    PARTS.iter().map(|part| PossibleValue::new(part.name).help(part.about)).collect::<Vec<_>>().into()
+/// The current and the former name of each renamed part. The former name is a hidden alias.
+const ALIASES: [(&str, &str); 2] = [("mutants", "planted"), ("known-bugs", "museum")];
+
+impl Part {
+    fn possible_value(&self) -> PossibleValue {
+        let aliases = ALIASES.iter().filter(|(name, _)| *name == self.name).map(|(_, alias)| *alias);
+        PossibleValue::new(self.name).help(self.about).aliases(aliases)
+    }
+
+    /// Finds a part by its name or an alias.
+    fn find(name: &str) -> Option<&'static Self> {
+        PARTS.iter().find(|part| part.possible_value().matches(name, false))
+    }
+}
+
+fn part_parser() -> PossibleValuesParser {
+    PossibleValuesParser::new(PARTS.iter().map(Part::possible_value))
 }
 
 pub(crate) fn run(args: &Args) -> Result<bool> {
     let Args { part, seconds, seed, only } = args;
-    let part = PARTS.iter().find(|one| one.name == part).ok_or("there is no such proof")?;
-    conduct(part.name, part.about, (*seconds, *seed, only), part.run)
+    let part = Part::find(part).ok_or_else(|| format!("unknown part {part}"))?;
+    run_job(part.name, part.about, (*seconds, *seed, only), part.run)
 }
 
 /// The duration in seconds, the seed and the `--only` filters.
-type Measure<'a> = (Option<u64>, Option<u64>, &'a [String]);
+type Options<'a> = (Option<u64>, Option<u64>, &'a [String]);
 
-/// Runs a proof and logs its output. Updates its row in `docs/proof.md`, if it has one.
-pub(crate) fn conduct(
+/// Runs a job and logs its output. Updates its row in `docs/proof.md`, if it has one.
+pub(crate) fn run_job(
     name: &str,
     about: &str,
-    (seconds, seed, only): Measure<'_>,
-    work: impl FnOnce(&mut Proof) -> Result<bool>,
+    (seconds, seed, only): Options<'_>,
+    work: impl FnOnce(&mut Job) -> Result<bool>,
 ) -> Result<bool> {
     let workspace = Workspace::load(false)?;
-    let folder = workspace.target_directory.join("xtask");
-    std::fs::create_dir_all(&folder)?;
-    let path = folder.join(format!("prove-{}.txt", name.replace(' ', "-")));
+    let dir = workspace.target_directory.join("xtask");
+    std::fs::create_dir_all(&dir)?;
+    let path = dir.join(format!("prove-{}.txt", name.replace(' ', "-")));
     let file = File::options().create(true).append(true).open(&path)?;
     // The default seed varies, so that repeated runs cover new cases.
     let seed = seed.unwrap_or_else(|| u64::from(std::process::id()));
     let machine = machine::describe(&workspace.workspace_root, seed);
     // Hash the code before the run, so that later edits are not recorded as tested.
     let proven = ledger::PROVEN.iter().find(|proven| proven.name == name);
-    let code = proven
+    let digest = proven
         .map(|proven| ledger::digest(proven.code, &sources::read(&workspace.workspace_root)?))
         .transpose()?;
-    let about_it = machine::in_short(&machine);
-    let mut proof =
-        Proof { workspace, file, seconds, seed, only: only.to_vec(), about: about_it, told: Vec::new() };
-    proof.say(&format!("== {name}: {about}"))?;
-    machine.iter().try_for_each(|line| proof.say(line))?;
-    let watch = Stopwatch::start();
-    let good = match work(&mut proof) {
-        Ok(good) => good,
+    let conditions = machine::summarize(&machine);
+    let mut job =
+        Job { workspace, file, seconds, seed, only: only.to_vec(), conditions, summary: Vec::new() };
+    job.log(&format!("== {name}: {about}"))?;
+    machine.iter().try_for_each(|line| job.log(line))?;
+    let stopwatch = Stopwatch::start();
+    let passed = match work(&mut job) {
+        Ok(passed) => passed,
         Err(error) => {
-            proof.say(&format!("error: {error}"))?;
+            job.log(&format!("error: {error}"))?;
             false
         }
     };
-    proof.say(if good { "result     good\n" } else { "result     BAD\n" })?;
-    println!("written to {}", proof.workspace.short(&path).display());
-    if let Some(code) = code.filter(|_| !good || only.is_empty()) {
-        proof.publish(name, code, watch.elapsed().as_secs(), good)?;
+    job.log(if passed { "result     passed\n" } else { "result     FAILED\n" })?;
+    println!("written to {}", job.workspace.short(&path).display());
+    if let Some(digest) = digest.filter(|_| !passed || only.is_empty()) {
+        job.publish(name, digest, stopwatch.elapsed().as_secs(), passed)?;
     }
-    Ok(good)
+    Ok(passed)
 }
 
-/// A running proof.
-pub(crate) struct Proof {
+/// A running test or measurement.
+pub(crate) struct Job {
     workspace: Workspace,
     file: File,
     pub(crate) seconds: Option<u64>,
     pub(crate) seed: u64,
     only: Vec<String>,
     /// Commit, date, seed and machine.
-    pub(crate) about: String,
+    pub(crate) conditions: String,
     /// Summary and failure lines, for the row in `docs/proof.md`.
-    told: Vec<String>,
+    summary: Vec<String>,
 }
 
-impl Proof {
+impl Job {
     /// Prints and logs a line.
-    pub(crate) fn say(&mut self, line: &str) -> Result<()> {
+    pub(crate) fn log(&mut self, line: &str) -> Result<()> {
         println!("{line}");
-        self.told.extend(line.split_once("in all: ").map(|(_, told)| told.to_owned()));
+        self.summary.extend(line.split_once("in all: ").map(|(_, summary)| summary.to_owned()));
         if ["BROKEN ", "BAD ", "error: "].iter().any(|start| line.starts_with(start)) {
-            self.told.push(line.chars().take(200).collect());
+            self.summary.push(line.chars().take(200).collect());
         }
         Ok(writeln!(self.file, "{line}")?)
     }
 
     /// Writes this run's row in `docs/proof.md`.
-    fn publish(&self, name: &str, code: String, took: u64, good: bool) -> Result<()> {
+    fn publish(&self, name: &str, digest: String, elapsed: u64, passed: bool) -> Result<()> {
         // Other runs may be updating the page concurrently.
         let lock = File::create(self.workspace.target_directory.join("xtask/ledger.lock"))?;
         lock.lock()?;
         let path = self.root().join(ledger::PAGE);
         let page = std::fs::read_to_string(&path)?;
-        let (summary, about) = (self.told.join("; "), self.about.clone());
-        let row = Row { proof: name.to_owned(), summary, seconds: took, about, digest: code };
-        let page = ledger::record(&page, &row, good)
-            .ok_or_else(|| format!("{} has lost its tables", ledger::PAGE))?;
+        let (summary, conditions) = (self.summary.join("; "), self.conditions.clone());
+        let row = Row { name: name.to_owned(), summary, seconds: elapsed, conditions, digest };
+        let page = ledger::record(&page, &row, passed)
+            .ok_or_else(|| format!("{} has no result tables", ledger::PAGE))?;
         Ok(std::fs::write(&path, page)?)
     }
 
@@ -215,10 +230,10 @@ impl Proof {
     pub(crate) fn tools(&mut self) -> Result<Tools> {
         let tools = Tools::provide(self.root(), &self.workspace.target_directory);
         for note in tools.notes() {
-            self.say(&format!("note       {note}"))?;
+            self.log(&format!("note       {note}"))?;
         }
         for missing in tools.missing() {
-            self.say(&format!("NOT RUN    what needs {missing}"))?;
+            self.log(&format!("missing    {missing}"))?;
         }
         Ok(tools)
     }
@@ -229,12 +244,12 @@ impl Proof {
 
     /// Runs a command and includes its standard output in the result.
     pub(crate) fn run(&mut self, command: &mut Command) -> Result<bool> {
-        told_by_cargo().for_each(|name| _ = command.env_remove(name));
+        cargo_package_vars().for_each(|name| _ = command.env_remove(name));
         let mut child =
             command.current_dir(self.root()).stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
         if let Some(output) = child.stdout.take() {
             for line in BufReader::new(output).lines() {
-                self.say(&line?)?;
+                self.log(&line?)?;
             }
         }
         Ok(child.wait()?.success())
@@ -242,15 +257,15 @@ impl Proof {
 
     /// Builds a package's binaries with the `quick` profile and returns the path of `program`.
     pub(crate) fn build(&self, package: &str, program: &str) -> Result<PathBuf> {
-        self.build_as("quick", package, program)
+        self.build_with_profile("quick", package, program)
     }
 
     /// Builds a program with the release profile.
-    fn release(&self, package: &str, program: &str) -> Result<PathBuf> {
-        self.build_as("release", package, program)
+    fn build_release(&self, package: &str, program: &str) -> Result<PathBuf> {
+        self.build_with_profile("release", package, program)
     }
 
-    fn build_as(&self, profile: &str, package: &str, program: &str) -> Result<PathBuf> {
+    fn build_with_profile(&self, profile: &str, package: &str, program: &str) -> Result<PathBuf> {
         let mut cargo = shell::cargo(&format!("build --quiet --profile {profile} -p {package} --bins"));
         shell::run(cargo.current_dir(self.root()))?;
         Ok(self.workspace.target_directory.join(profile).join(program))
@@ -258,7 +273,7 @@ impl Proof {
 }
 
 /// Returns the names of the user's `LEASEHOLD_*` variables, which must not affect a run.
-fn own_settings() -> impl Iterator<Item = OsString> {
+fn leasehold_env_vars() -> impl Iterator<Item = OsString> {
     let names = std::env::vars_os().map(|(name, _)| name);
     names.filter(|name| name.to_string_lossy().starts_with("LEASEHOLD_"))
 }
@@ -268,23 +283,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_command_says_is_written_down() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("x.txt");
+    fn former_part_names_are_aliases() {
+        for (name, alias) in ALIASES {
+            for arg in [name, alias] {
+                <crate::Cli as clap::Parser>::try_parse_from(["cargo xtask", "prove", arg]).unwrap();
+                assert_eq!(Part::find(arg).unwrap().name, name);
+            }
+        }
+    }
+
+    #[test]
+    fn command_output_is_logged_and_summarized() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x.txt");
         let file = File::create(&path).unwrap();
         let workspace = Workspace::load(false).unwrap();
-        let mut proof = Proof {
+        let mut job = Job {
             workspace,
             file,
             seconds: None,
             seed: 1,
             only: Vec::new(),
-            about: String::new(),
-            told: Vec::new(),
+            conditions: String::new(),
+            summary: Vec::new(),
         };
-        assert!(proof.run(Command::new("sh").args(["-c", "echo one; echo in all: two"])).unwrap());
-        assert!(!proof.run(&mut Command::new("false")).unwrap());
+        assert!(job.run(Command::new("sh").args(["-c", "echo one; echo in all: two"])).unwrap());
+        assert!(!job.run(&mut Command::new("false")).unwrap());
         assert_eq!(std::fs::read_to_string(path).unwrap(), "one\nin all: two\n");
-        assert_eq!(proof.told, ["two"]);
+        assert_eq!(job.summary, ["two"]);
     }
 }

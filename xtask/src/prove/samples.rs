@@ -9,8 +9,8 @@ pub(super) struct Samples(Vec<Duration>);
 
 impl Samples {
     pub(super) fn add(&mut self, sample: Duration) {
-        let at = self.0.partition_point(|one| *one <= sample);
-        self.0.insert(at, sample);
+        let index = self.0.partition_point(|other| *other <= sample);
+        self.0.insert(index, sample);
     }
 
     pub(super) fn len(&self) -> usize {
@@ -18,25 +18,25 @@ impl Samples {
     }
 
     /// Returns the nearest-rank percentile.
-    fn percent(&self, percent: usize) -> Duration {
+    fn percentile(&self, percent: usize) -> Duration {
         let rank = (self.0.len() * percent).div_ceil(100).max(1);
         self.0.get(rank - 1).copied().unwrap_or_default()
     }
 
     pub(super) fn median(&self) -> Duration {
-        self.percent(50)
+        self.percentile(50)
     }
 }
 
 impl fmt::Display for Samples {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [least, median, p90, most] = [0, 50, 90, 100].map(|percent| milliseconds(self.percent(percent)));
-        write!(f, "min {least}   median {median}   p90 {p90}   max {most} ms")
+        let [min, median, p90, max] = [0, 50, 90, 100].map(|percent| format_millis(self.percentile(percent)));
+        write!(f, "min {min}   median {median}   p90 {p90}   max {max} ms")
     }
 }
 
 /// Formats a duration in milliseconds.
-pub(super) fn milliseconds(duration: Duration) -> String {
+pub(super) fn format_millis(duration: Duration) -> String {
     format!("{:.2}", duration.as_secs_f64() * 1000.0)
 }
 
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranks_are_those_of_the_sorted_samples() {
+    fn percentiles_use_the_nearest_rank() {
         let mut samples = Samples::default();
         assert_eq!(samples.median(), Duration::ZERO);
         for millis in [5, 1, 4, 2, 3] {

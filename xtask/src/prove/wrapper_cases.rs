@@ -12,99 +12,99 @@ use crate::Result;
 use crate::stopwatch::Stopwatch;
 
 /// Timeout per case.
-const LONGEST: Duration = Duration::from_secs(6);
+const CASE_TIMEOUT: Duration = Duration::from_secs(6);
 /// Poll interval for a running script.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The prelude of all scripts. Each wrapper defines three functions: `hold` waits for the lock and runs a
 /// command, `attempt` gives up quickly, and `limited` is `hold` with the wrapper's own command timeout, if
 /// any.
-const COMMON: &str = r#"
-say() { echo "$*" >&3; exit 0; }
+const PRELUDE: &str = r#"
+report() { echo "$*" >&3; exit 0; }
 alive() { grep -qs ') [^ZX] ' "/proc/$1/stat"; }
-seen() { # FILE TENTHS: waits until something is in the file
+wait_for() { # FILE TENTHS: waits until the file is not empty
     tenths=$2
     until [ -s "$1" ]; do
         [ "$tenths" -gt 0 ] || return 1
         tenths=$((tenths - 1)); sleep 0.1
     done
 }
-started() { seen pid 15 || say 'fails the command did not start'; }
-# The second: when it gets in, it looks whether the first command is still running.
-second() { hold sh -c 'if grep -qs ") [^ZX] " "/proc/$(cat pid)/stat"; then echo overlap; else echo after; fi >second'; }
-# Whether the second gets in beside what is in `pid`; if not, it must get in after the end of that.
-judge() {
-    if ! seen second 34 && alive "$(cat pid)"; then
+wait_started() { wait_for pid 15 || report 'fail the command did not start'; }
+# Acquires the lock, and writes to `second` whether the first command is still running.
+contender() { hold sh -c 'if grep -qs ") [^ZX] " "/proc/$(cat pid)/stat"; then echo overlap; else echo after; fi >second'; }
+# The contender must not overlap with the process in `pid`, and must acquire the lock once that has exited.
+check_exclusion() {
+    if ! wait_for second 34 && alive "$(cat pid)"; then
         kill -CONT "$first" 2>/dev/null
         kill -KILL "$(cat pid)"
-        seen second 10 && [ "$(cat second)" = after ] && say "holds locked as long as $1 lived"
-        say "fails nobody got in when $1 had ended"
+        wait_for second 10 && [ "$(cat second)" = after ] && report "pass the lock was held until $1 exited"
+        report "fail the lock stayed held after $1 exited"
     fi
     case $(cat second) in
-        after) say "holds $1 was dead before the second got in" ;;
-        overlap) say "fails the second got in beside $1" ;;
-        *) say "fails $1 was dead, and the second did not get in" ;;
+        after) report "pass $1 exited before the contender acquired the lock" ;;
+        overlap) report "fail the contender overlapped with $1" ;;
+        *) report "fail $1 exited, but the contender did not acquire the lock" ;;
     esac
 }
 "#;
 
 /// One test case.
 pub(super) struct Case {
-    pub(super) question: &'static str,
+    pub(super) description: &'static str,
     script: &'static str,
 }
 
-/// All cases. The ttl, where there is one, is 2 s.
+/// All cases. The TTL, where there is one, is 2 s.
 pub(super) const CASES: &[Case] = &[
     Case {
-        question: "SIGKILL of the wrapper: nobody gets in beside the command",
+        description: "SIGKILL of the wrapper: no other holder overlaps with the command",
         script: "hold sh -c 'echo $$ >pid; exec sleep 30' & first=$!
-            started; second & kill -KILL $first; judge 'the command'",
+            wait_started; contender & kill -KILL $first; check_exclusion 'the command'",
     },
     Case {
-        question: "SIGSTOP of the wrapper beyond the ttl: nobody gets in beside the command",
+        description: "SIGSTOP of the wrapper beyond the TTL: no other holder overlaps with the command",
         script: "hold sh -c 'echo $$ >pid; exec sleep 30' & first=$!
-            started; second & kill -STOP $first; judge 'the command'",
+            wait_started; contender & kill -STOP $first; check_exclusion 'the command'",
     },
     Case {
-        question: "SIGTERM to the wrapper: the command gets it, and the lock is free only after its end",
+        description: "SIGTERM to the wrapper: it is forwarded, and the lock is held until the command exits",
         script: r#"hold sh -c 'trap "echo got >term; sleep 0.5; exit 0" TERM; echo $$ >pid; while :; do sleep 0.1; done' &
             first=$!
-            started; second & kill -TERM $first; seen second 34
+            wait_started; contender & kill -TERM $first; wait_for second 34
             got=$(cat term 2>/dev/null); in=$(cat second 2>/dev/null)
             case $got-$in in
-                got-after) say 'holds the command cleaned up, then the second got in' ;;
-                got-overlap) say 'fails the command got it, and the second came in while it cleaned up' ;;
-                -overlap) say 'fails the command did not get it, and the second came in beside it' ;;
-                -) say 'fails the command did not get it; it went on, and the lock with it' ;;
-                *) say 'fails the command ended without a chance to clean up' ;;
+                got-after) report 'pass the command cleaned up, then the contender acquired the lock' ;;
+                got-overlap) report 'fail forwarded, but the contender acquired the lock during cleanup' ;;
+                -overlap) report 'fail not forwarded, and the contender overlapped with the command' ;;
+                -) report 'fail not forwarded; the command kept running and holding the lock' ;;
+                *) report 'fail the command exited without a chance to clean up' ;;
             esac"#,
     },
     Case {
-        question: "A background child outlives the command: nobody gets in beside it",
+        description: "A background child outlives the command: no other holder overlaps with it",
         script: "hold sh -c 'setsid sleep 30 </dev/null >/dev/null 2>&1 & echo $! >pid; sleep 0.2' & first=$!
-            started; second & judge 'the child'",
+            wait_started; contender & check_exclusion 'the child'",
     },
     Case {
-        question: "The command's exit code 7 comes through",
+        description: "The command's exit code 7 is propagated",
         script: "(hold sh -c 'exit 7'); code=$?
-            [ $code = 7 ] && say 'holds exit code 7'; say \"fails exit code $code\"",
+            [ $code = 7 ] && report 'pass exit code 7'; report \"fail exit code $code\"",
     },
     Case {
-        question: "A killed command gives 137",
+        description: "A killed command gives exit code 137",
         script: "(hold sh -c 'kill -KILL $$'); code=$?
-            [ $code = 137 ] && say 'holds exit code 137'; say \"fails exit code $code\"",
+            [ $code = 137 ] && report 'pass exit code 137'; report \"fail exit code $code\"",
     },
     Case {
-        question: "Busy: the second says who has it",
+        description: "A busy lock is reported with its holder",
         script: r#"hold sh -c 'echo $$ >pid; exec sleep 30' & first=$!
-            started; attempt true >said 2>&1
-            grep -qwE "$first|$(cat pid)" said && say 'holds it names the process that has it'
-            [ -s said ] && say "fails it says: $(tail -n 1 said)"
-            say 'fails it says nothing'"#,
+            wait_started; attempt true >output 2>&1
+            grep -qwE "$first|$(cat pid)" output && report 'pass it names the holding process'
+            [ -s output ] && report "fail it prints: $(tail -n 1 output)"
+            report 'fail it prints nothing'"#,
     },
     Case {
-        question: "The command sees a fencing token that rises",
+        description: "The command sees an increasing fencing token",
         script: r#"env >env0
             for turn in 1 2 3; do (hold env >"env$turn"); done
             given=$(awk -F= '
@@ -115,65 +115,65 @@ pub(super) const CASES: &[Case] = &[
                 END { for (name in rises) if (rises[name] == 3) { print name; exit } if (added) print "-" }
             ' env0 env1 env2 env3)
             case $given in
-                '') say 'not applicable it gives the command no variable' ;;
-                -) say 'fails it gives variables, none of which rises' ;;
-                *) say "holds $given" ;;
+                '') report 'n/a it sets no variables' ;;
+                -) report 'fail it sets variables, but none increases' ;;
+                *) report "pass $given" ;;
             esac"#,
     },
     Case {
-        question: "A hung command is ended by a limit of the wrapper",
+        description: "A hung command is stopped by the wrapper's timeout",
         script: "limited sh -c 'echo $$ >pid; exec sleep 30' & first=$!
-            started; second & seen second 30 && judge 'the command'
-            say 'fails it had no end within 3 s'",
+            wait_started; contender & wait_for second 30 && check_exclusion 'the command'
+            report 'fail the command was still running after 3 s'",
     },
 ];
 
 /// A script's result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Verdict {
-    pub(super) word: &'static str,
-    pub(super) seen: String,
+    pub(super) status: &'static str,
+    pub(super) detail: String,
 }
 
 impl Verdict {
-    fn of(said: &str) -> Self {
-        let words = ["holds", "fails", "not applicable"];
-        let found = words.iter().find_map(|word| Some((*word, said.strip_prefix(word)?.trim())));
-        let (word, seen) = found.unwrap_or(("fails", "the script came to no end"));
-        Self { word, seen: seen.to_owned() }
+    fn parse(text: &str) -> Self {
+        let statuses = ["pass", "fail", "n/a"];
+        let found = statuses.iter().find_map(|status| Some((*status, text.strip_prefix(status)?.trim())));
+        let (status, detail) = found.unwrap_or(("fail", "the script reported no verdict"));
+        Self { status, detail: detail.to_owned() }
     }
 }
 
 impl Case {
     /// Runs the case in its own directory and kills any leftover processes.
-    pub(super) fn run(&self, wrapper: &str, mut shell: Command, folder: &Path) -> Result<Verdict> {
-        fs::create_dir_all(folder)?;
-        let folder = fs::canonicalize(folder)?;
-        let verdict = folder.join("verdict");
-        let script = format!("exec 3>verdict\n{COMMON}\n{wrapper}\n{}\n", self.script);
-        shell.args(["-c", &script]).current_dir(&folder).process_group(0);
-        shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(folder.join("stderr"))?);
+    pub(super) fn run(&self, wrapper: &str, mut shell: Command, dir: &Path) -> Result<Verdict> {
+        fs::create_dir_all(dir)?;
+        let dir = fs::canonicalize(dir)?;
+        let verdict = dir.join("verdict");
+        let script = format!("exec 3>verdict\n{PRELUDE}\n{wrapper}\n{}\n", self.script);
+        shell.args(["-c", &script]).current_dir(&dir).process_group(0);
+        shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(dir.join("stderr"))?);
         let mut child = shell.spawn()?;
-        let watch = Stopwatch::start();
-        while child.try_wait()?.is_none() && watch.elapsed() < LONGEST {
-            std::thread::sleep(LOOK_EVERY);
+        let stopwatch = Stopwatch::start();
+        while child.try_wait()?.is_none() && stopwatch.elapsed() < CASE_TIMEOUT {
+            std::thread::sleep(POLL_INTERVAL);
         }
-        end_all_in(&folder)?;
+        kill_all_in(&dir)?;
         child.wait()?;
-        Ok(Verdict::of(fs::read_to_string(verdict)?.trim()))
+        Ok(Verdict::parse(fs::read_to_string(verdict)?.trim()))
     }
 }
 
-/// Kills processes whose working directory is `folder`, by pid, until none remain.
-fn end_all_in(folder: &Path) -> Result<()> {
-    let watch = Stopwatch::start();
-    while watch.elapsed() < LONGEST {
+/// Kills processes whose working directory is `dir`, by pid, until none remain.
+fn kill_all_in(dir: &Path) -> Result<()> {
+    let stopwatch = Stopwatch::start();
+    while stopwatch.elapsed() < CASE_TIMEOUT {
         let mut found = false;
         for entry in fs::read_dir("/proc")? {
             let entry = entry?;
             let pid = entry.file_name().to_str().and_then(|name| name.parse::<i32>().ok());
             let Some(pid) = pid.and_then(Pid::from_raw) else { continue };
-            if fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd.starts_with(folder)) {
+            if fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd.starts_with(dir)) {
                 found = true;
                 // Ignore errors: the process may have exited already.
                 _ = kill_process(pid, Signal::KILL);
@@ -182,38 +182,41 @@ fn end_all_in(folder: &Path) -> Result<()> {
         if !found {
             return Ok(());
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
-    Err(format!("processes in {} do not end", folder.display()).into())
+    Err(format!("processes in {} survive SIGKILL", dir.display()).into())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn without_a_lock(index: usize) -> Verdict {
-        let folder = tempfile::tempdir().unwrap();
-        let none = "hold() { exec \"$@\"; }\nattempt() { hold \"$@\"; }";
-        CASES[index].run(none, Command::new("sh"), folder.path()).unwrap()
+    fn run_without_lock(index: usize) -> Verdict {
+        let dir = tempfile::tempdir().unwrap();
+        let no_lock = "hold() { exec \"$@\"; }\nattempt() { hold \"$@\"; }";
+        CASES[index].run(no_lock, Command::new("sh"), dir.path()).unwrap()
     }
 
     #[test]
-    fn what_locks_nothing_is_found_out() {
-        let stopped = without_a_lock(1);
-        assert_eq!((stopped.word, stopped.seen.as_str()), ("fails", "the second got in beside the command"));
-        assert_eq!(without_a_lock(3).seen, "the second got in beside the child");
-        assert_eq!(without_a_lock(4).word, "holds");
-        assert_eq!(without_a_lock(7).word, "not applicable");
+    fn wrapper_without_a_lock_fails() {
+        let stopped = run_without_lock(1);
+        assert_eq!(
+            (stopped.status, stopped.detail.as_str()),
+            ("fail", "the contender overlapped with the command")
+        );
+        assert_eq!(run_without_lock(3).detail, "the contender overlapped with the child");
+        assert_eq!(run_without_lock(4).status, "pass");
+        assert_eq!(run_without_lock(7).status, "n/a");
     }
 
     #[test]
-    fn nothing_is_left_in_the_folder_and_a_silent_script_fails() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut left = Command::new("sleep").arg("60").current_dir(folder.path()).spawn().unwrap();
+    fn leftovers_are_killed_and_a_missing_verdict_fails() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut leftover = Command::new("sleep").arg("60").current_dir(dir.path()).spawn().unwrap();
         // An exited process has no working directory, even before it is reaped.
-        end_all_in(&fs::canonicalize(folder.path()).unwrap()).unwrap();
-        assert!(!left.wait().unwrap().success());
-        assert_eq!(Verdict::of("").word, "fails");
-        assert_eq!(Verdict::of("not applicable none").seen, "none");
+        kill_all_in(&fs::canonicalize(dir.path()).unwrap()).unwrap();
+        assert!(!leftover.wait().unwrap().success());
+        assert_eq!(Verdict::parse("").status, "fail");
+        assert_eq!(Verdict::parse("n/a none").detail, "none");
     }
 }

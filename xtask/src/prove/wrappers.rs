@@ -6,18 +6,18 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use super::wrapper_cases::{CASES, Verdict};
-use super::{Proof, own_settings};
+use super::{Job, leasehold_env_vars};
 use crate::Result;
-use crate::servers::{Need, Server, Tools};
+use crate::servers::{Requirement, Server, Tools};
 
 /// Startup timeout for etcd.
-const READY_WITHIN: Duration = Duration::from_secs(20);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A program that holds a lock while a command runs.
 struct Wrapper {
     name: &'static str,
     /// Required programs.
-    needs: &'static [Need],
+    requires: &'static [Requirement],
     /// Waits for the lock; the command follows.
     hold: &'static str,
     /// Gives up if the lock is held, immediately or after one second.
@@ -28,68 +28,68 @@ struct Wrapper {
     note: &'static str,
 }
 
-const FLOCK: &[Need] = &[Need { tool: "flock", package: "util-linux", uses: "is compared" }];
+const FLOCK: &[Requirement] = &[Requirement { tool: "flock", package: "util-linux", purpose: "is compared" }];
 
 const WRAPPERS: &[Wrapper] = &[
     Wrapper {
         name: "flock",
-        needs: FLOCK,
+        requires: FLOCK,
         hold: "flock lock",
         attempt: "flock -n lock",
         limited: None,
-        note: "By design the lock belongs to an open file that the command and its children inherit: the kernel keeps \
-               it as long as one of them lives, on this host. By design it is silent, and passes no signal on.",
+        note: "By design, the command and its children inherit the locked file, and the kernel keeps the lock \
+               while any of them lives. It is limited to one host, prints nothing and forwards no signals.",
     },
     Wrapper {
         name: "flock -o",
-        needs: FLOCK,
+        requires: FLOCK,
         hold: "flock -o lock",
         attempt: "flock -n -o lock",
         limited: None,
-        note: "By design the command does not inherit the lock, so that a background child does not keep it; then the \
-               lock lives and dies with the wrapper.",
+        note: "By design, the command does not inherit the lock, so a background child cannot keep it. The \
+               lock is released when the wrapper exits.",
     },
     Wrapper {
         name: "lckdo",
-        needs: &[Need { tool: "lckdo", package: "moreutils", uses: "is compared" }],
+        requires: &[Requirement { tool: "lckdo", package: "moreutils", purpose: "is compared" }],
         hold: "lckdo -w lock",
         attempt: "lckdo lock",
         limited: None,
-        note: "Run as it is by default; with `-e` it becomes the command, as setlock does.",
+        note: "Default options. With `-e` it execs the command, like setlock.",
     },
     Wrapper {
         name: "setlock",
-        needs: &[Need { tool: "setlock", package: "daemontools", uses: "is compared" }],
+        requires: &[Requirement { tool: "setlock", package: "daemontools", purpose: "is compared" }],
         hold: "setlock lock",
         attempt: "setlock -n lock",
         limited: None,
-        note: "By design it becomes the command, which holds the lock itself: a signal to the one is a signal to the \
-               other.",
+        note: "By design, it execs the command, which then holds the lock and receives signals \
+               directly.",
     },
     Wrapper {
         name: "runlock",
-        needs: &[Need { tool: "runlock", package: "cronutils", uses: "is compared" }],
+        requires: &[Requirement { tool: "runlock", package: "cronutils", purpose: "is compared" }],
         hold: "runlock -t 10 -f lock",
         attempt: "runlock -d -t 1 -f lock",
         limited: None,
-        note: "Made for cron, where the log is the system's; its companion `runalarm` is the time limit.",
+        note: "Made for cron, so it logs to syslog. Its companion `runalarm` provides the timeout.",
     },
     Wrapper {
         name: "etcdctl lock",
-        needs: &[
-            Need { tool: "etcdctl", package: "etcd-client", uses: "is compared" },
-            Need { tool: "etcd", package: "etcd-server", uses: "serves etcdctl" },
+        requires: &[
+            Requirement { tool: "etcdctl", package: "etcd-client", purpose: "is compared" },
+            Requirement { tool: "etcd", package: "etcd-server", purpose: "serves etcdctl" },
         ],
         hold: "etcdctl --endpoints=$ETCD lock --ttl=2 -- name",
         attempt: "timeout 1 etcdctl --endpoints=$ETCD lock --ttl=2 -- name",
         limited: None,
-        note: "The only other one here that locks for more than one host. It has no way to give up when it is busy: \
-               the second was ended after 1 s. By design the lock ends with its session; the revision is there for the \
-               resource to check.",
+        note: "The only other wrapper that locks across hosts. It has no non-blocking mode, so \
+               the contender is killed after 1 s. By design, the lock expires with its session, and the \
+               resource must check the revision.",
     },
     Wrapper {
         name: "leasehold run",
-        needs: &[],
+        requires: &[],
         hold: "\"$LEASEHOLD\" run name --store \"sqlite:$PWD/x.db\" --ttl 2s --wait 10s --",
         attempt: "\"$LEASEHOLD\" run name --store \"sqlite:$PWD/x.db\" --ttl 2s --busy fail --",
         limited: Some(
@@ -100,8 +100,8 @@ const WRAPPERS: &[Wrapper] = &[
 ];
 
 impl Wrapper {
-    fn is_ours(&self) -> bool {
-        self.needs.is_empty()
+    fn is_leasehold(&self) -> bool {
+        self.requires.is_empty()
     }
 
     /// Returns the shell functions that the scripts call.
@@ -114,63 +114,69 @@ impl Wrapper {
     }
 }
 
-pub(super) fn run(proof: &mut Proof) -> Result<bool> {
-    let program = proof.release("leasehold-cli", "leasehold")?;
-    let (present, columns) = try_out(proof, &program, |_| true)?;
-    for line in table(&present, &columns) {
-        proof.say(&line)?;
+pub(super) fn run(job: &mut Job) -> Result<bool> {
+    let program = job.build_release("leasehold-cli", "leasehold")?;
+    let (available, columns) = run_cases(job, &program, |_| true)?;
+    for line in table(&available, &columns) {
+        job.log(&line)?;
     }
-    let ours = present.iter().position(|wrapper| wrapper.is_ours()).and_then(|index| columns.get(index));
-    let ours = ours.ok_or("leasehold was not run")?;
-    Ok(ours.iter().all(|verdict| verdict.word == "holds"))
+    let leasehold =
+        available.iter().position(|wrapper| wrapper.is_leasehold()).and_then(|index| columns.get(index));
+    let leasehold = leasehold.ok_or("leasehold was not run")?;
+    Ok(leasehold.iter().all(|verdict| verdict.status == "pass"))
 }
 
 /// Returns the verdict of one case under one wrapper.
-pub(super) fn verdict(proof: &mut Proof, wrapper: &str, case: usize) -> Result<Verdict> {
-    let program = proof.build("leasehold-cli", "leasehold")?;
-    let (_, columns) = try_out(proof, &program, |one| one.name == wrapper)?;
+pub(super) fn verdict(job: &mut Job, wrapper: &str, case: usize) -> Result<Verdict> {
+    let program = job.build("leasehold-cli", "leasehold")?;
+    let (_, columns) = run_cases(job, &program, |candidate| candidate.name == wrapper)?;
     let verdict = columns.into_iter().next().and_then(|column| column.into_iter().nth(case));
     verdict.ok_or_else(|| format!("{wrapper} was not run").into())
 }
 
 /// The requested wrappers that are available, and their verdicts.
-type Tried = (Vec<&'static Wrapper>, Vec<Vec<Verdict>>);
+type Results = (Vec<&'static Wrapper>, Vec<Vec<Verdict>>);
 
-fn try_out(proof: &mut Proof, program: &Path, wanted: impl Fn(&Wrapper) -> bool) -> Result<Tried> {
-    let folder = tempfile::tempdir()?;
-    let target = proof.workspace.target_directory.clone();
-    let mut present = Vec::new();
+fn run_cases(job: &mut Job, program: &Path, wanted: impl Fn(&Wrapper) -> bool) -> Result<Results> {
+    let dir = tempfile::tempdir()?;
+    let target = job.workspace.target_directory.clone();
+    let mut available = Vec::new();
     let mut path = std::env::var_os("PATH").unwrap_or_default();
     for wrapper in WRAPPERS.iter().filter(|wrapper| wanted(wrapper)) {
-        let tools = Tools::these(wrapper.needs, &target);
+        let tools = Tools::provide_only(wrapper.requires, &target);
         for note in tools.notes() {
-            proof.say(&format!("note       {note}"))?;
+            job.log(&format!("note       {note}"))?;
         }
-        for need in wrapper.needs {
-            proof.say(&format!("version    {}: {} {}", need.tool, need.package, version(need.package)))?;
+        for requirement in wrapper.requires {
+            job.log(&format!(
+                "version    {}: {} {}",
+                requirement.tool,
+                requirement.package,
+                version(requirement.package)
+            ))?;
         }
         if tools.missing().is_empty() {
-            present.push(wrapper);
+            available.push(wrapper);
         }
         for missing in tools.missing() {
-            proof.say(&format!("not run    {}: {missing}", wrapper.name))?;
+            job.log(&format!("skipped    {}: {missing}", wrapper.name))?;
         }
-        if let Some(unpacked) = tools.folder()
-            && std::env::split_paths(&path).all(|folder| folder != unpacked)
+        if let Some(unpacked) = tools.bin_dir()
+            && std::env::split_paths(&path).all(|dir| dir != unpacked)
         {
-            let folders = std::env::split_paths(&path).chain([unpacked.to_owned()]);
-            path = std::env::join_paths(folders.collect::<Vec<_>>())?;
+            let dirs = std::env::split_paths(&path).chain([unpacked.to_owned()]);
+            path = std::env::join_paths(dirs.collect::<Vec<_>>())?;
         }
     }
-    let etcd_is_here = present.iter().any(|wrapper| wrapper.hold.starts_with("etcdctl"));
-    let etcd = if etcd_is_here { Some(etcd(folder.path(), &path)?) } else { None };
+    let needs_etcd = available.iter().any(|wrapper| wrapper.hold.starts_with("etcdctl"));
+    let etcd = if needs_etcd { Some(etcd(dir.path(), &path)?) } else { None };
     let port = etcd.as_ref().map(Server::port);
     let program = program.to_owned();
-    let bench = Bench {
-        folder: folder.path().to_owned(),
+    let runner = CaseRunner {
+        dir: dir.path().to_owned(),
         shell: Box::new(move || {
             let mut shell = Command::new("sh");
-            own_settings().for_each(|name| _ = shell.env_remove(name));
+            leasehold_env_vars().for_each(|name| _ = shell.env_remove(name));
             shell.env("PATH", &path).env("LEASEHOLD", &program).env("ETCDCTL_API", "3");
             if let Some(port) = port {
                 shell.env("ETCD", format!("127.0.0.1:{port}"));
@@ -178,11 +184,11 @@ fn try_out(proof: &mut Proof, program: &Path, wanted: impl Fn(&Wrapper) -> bool)
             shell
         }),
     };
-    let columns = bench.columns(&present)?;
+    let columns = runner.columns(&available)?;
     if let Some(mut etcd) = etcd {
         etcd.stop()?;
     }
-    Ok((present, columns))
+    Ok((available, columns))
 }
 
 /// Returns the installed version of a Debian package.
@@ -191,19 +197,19 @@ fn version(package: &str) -> String {
     let output = query.args(["--show", "--showformat", "${Version}", package]).output();
     let found = output.ok().filter(|output| output.status.success());
     found.map_or_else(
-        || "(of unknown version)".to_owned(),
+        || "(unknown version)".to_owned(),
         |output| String::from_utf8_lossy(&output.stdout).into_owned(),
     )
 }
 
 /// Starts a private etcd that is tuned to detect dead clients quickly.
-fn etcd(folder: &Path, path: &OsStr) -> Result<Server> {
+fn etcd(dir: &Path, path: &OsStr) -> Result<Server> {
     let url = |port| format!("http://127.0.0.1:{port}");
-    let command = |port, folder: &Path| {
+    let command = |port, dir: &Path| {
         let mut etcd = Command::new("etcd");
         etcd.env("PATH", path);
         etcd.args(["--heartbeat-interval", "50", "--election-timeout", "500", "--data-dir"]);
-        etcd.arg(folder.join("data"));
+        etcd.arg(dir.join("data"));
         etcd.args(["--listen-client-urls", &url(port), "--advertise-client-urls", &url(port)]);
         // There are no peers, so let the OS choose the port.
         etcd.args(["--listen-peer-urls", "http://127.0.0.1:0"]);
@@ -216,39 +222,39 @@ fn etcd(folder: &Path, path: &OsStr) -> Result<Server> {
         health.stdout(Stdio::null()).stderr(Stdio::null());
         health.status().is_ok_and(|status| status.success())
     };
-    Server::start("etcd", folder, command, ready, READY_WITHIN)
+    Server::start("etcd", dir, command, ready, STARTUP_TIMEOUT)
 }
 
 /// Where the scripts run, and with what settings.
-struct Bench {
-    folder: PathBuf,
+struct CaseRunner {
+    dir: PathBuf,
     shell: Box<dyn Fn() -> Command + Sync>,
 }
 
-impl Bench {
+impl CaseRunner {
     /// Returns each wrapper's verdicts. Wrappers run in parallel, and each runs its cases sequentially.
     fn columns(&self, wrappers: &[&Wrapper]) -> Result<Vec<Vec<Verdict>>> {
-        let column = |place: usize, wrapper: &Wrapper| {
+        let column = |position: usize, wrapper: &Wrapper| {
             let cases = CASES.iter().enumerate().map(|(number, case)| {
-                let folder = self.folder.join(format!("{place}-{number}"));
+                let dir = self.dir.join(format!("{position}-{number}"));
                 let mut shell = (self.shell)();
-                shell.env("XDG_STATE_HOME", &folder).env("XDG_CONFIG_HOME", &folder);
+                shell.env("XDG_STATE_HOME", &dir).env("XDG_CONFIG_HOME", &dir);
                 // etcd locks are not scoped to a directory, so each case needs its own lock name.
                 let functions = wrapper.functions().replace("name", &format!("case{number}"));
-                case.run(&functions, shell, &folder).map_err(|error| error.to_string())
+                case.run(&functions, shell, &dir).map_err(|error| error.to_string())
             });
             cases.collect::<std::result::Result<Vec<_>, String>>()
         };
         std::thread::scope(|scope| {
             let column = &column;
-            let each = wrappers.iter().enumerate();
+            let indexed = wrappers.iter().enumerate();
             let threads: Vec<_> =
-                each.map(|(place, wrapper)| scope.spawn(move || column(place, wrapper))).collect();
-            let ended = threads.into_iter().map(|thread| match thread.join() {
+                indexed.map(|(position, wrapper)| scope.spawn(move || column(position, wrapper))).collect();
+            let results = threads.into_iter().map(|thread| match thread.join() {
                 Ok(verdicts) => Ok(verdicts?),
-                Err(_) => Err("a thread of the proof panicked".into()),
+                Err(_) => Err("a wrapper's thread panicked".into()),
             });
-            ended.collect()
+            results.collect()
         })
     }
 }
@@ -262,15 +268,16 @@ fn table(wrappers: &[&Wrapper], columns: &[Vec<Verdict>]) -> Vec<String> {
         format!("|---|---|{}", "---|".repeat(names.len())),
     ];
     for (index, case) in CASES.iter().enumerate() {
-        let words: Vec<&str> =
-            columns.iter().filter_map(|column| column.get(index)).map(|it| it.word).collect();
-        lines.push(format!("| {} | {} | {} |", index + 1, case.question, words.join(" | ")));
+        let statuses: Vec<&str> =
+            columns.iter().filter_map(|column| column.get(index)).map(|verdict| verdict.status).collect();
+        lines.push(format!("| {} | {} | {} |", index + 1, case.description, statuses.join(" | ")));
     }
     lines.push(String::new());
     for (wrapper, column) in wrappers.iter().zip(columns) {
-        let seen = column.iter().enumerate().map(|(index, it)| format!("{} {}", index + 1, it.seen));
-        let seen = seen.collect::<Vec<_>>().join("; ");
-        lines.push(format!("- `{}`: {seen}. {}", wrapper.name, wrapper.note));
+        let detail =
+            column.iter().enumerate().map(|(index, verdict)| format!("{} {}", index + 1, verdict.detail));
+        let detail = detail.collect::<Vec<_>>().join("; ");
+        lines.push(format!("- `{}`: {detail}. {}", wrapper.name, wrapper.note));
     }
     lines.push(String::new());
     lines
@@ -281,15 +288,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ours_is_compared_and_the_table_has_a_row_for_each_case() {
+    fn table_includes_leasehold_and_every_case() {
         let wrappers: Vec<&Wrapper> = WRAPPERS.iter().collect();
-        assert_eq!(wrappers.iter().filter(|wrapper| wrapper.is_ours()).count(), 1);
+        assert_eq!(wrappers.iter().filter(|wrapper| wrapper.is_leasehold()).count(), 1);
         let columns: Vec<Vec<Verdict>> = wrappers
             .iter()
-            .map(|_| CASES.iter().map(|_| Verdict { word: "holds", seen: "it".to_owned() }).collect())
+            .map(|_| CASES.iter().map(|_| Verdict { status: "pass", detail: "it".to_owned() }).collect())
             .collect();
         let lines = table(&wrappers, &columns);
-        assert_eq!(lines.iter().filter(|line| line.ends_with("| holds |")).count(), CASES.len());
+        assert_eq!(lines.iter().filter(|line| line.ends_with("| pass |")).count(), CASES.len());
         assert_eq!(lines.iter().filter(|line| line.starts_with("- `")).count(), wrappers.len());
     }
 }

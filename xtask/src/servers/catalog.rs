@@ -2,10 +2,10 @@
 
 /// A program, its package, and what tests use it for.
 #[derive(Debug)]
-pub(crate) struct Need {
+pub(crate) struct Requirement {
     pub(crate) tool: &'static str,
     pub(crate) package: &'static str,
-    pub(crate) uses: &'static str,
+    pub(crate) purpose: &'static str,
 }
 
 /// Where a program comes from, and how its launcher starts it.

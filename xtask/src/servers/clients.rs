@@ -4,9 +4,9 @@ use std::path::Path;
 use std::process::Command;
 
 use super::catalog::{PYTHON, REDIS};
-use super::prepend_path;
 use super::system::run;
 use crate::Result;
+use crate::command::prepend_path;
 
 /// The directory of the client programs and version pins, relative to the workspace root.
 const SOURCES: &str = "testing/harness/foreign";
@@ -20,11 +20,11 @@ pub(super) struct Clients {
     /// The stores whose tests need them.
     pub(super) stores: &'static [&'static str],
     /// The subdirectory name, in both the source and the installation directory.
-    folder: &'static str,
+    dir: &'static str,
     /// The file that pins every version, digests included.
     pins: &'static str,
     /// Files to copy into the installation directory, including the pins.
-    copied: &'static [&'static str],
+    files: &'static [&'static str],
     /// The command that installs the pinned versions into its working directory.
     install: &'static [&'static str],
 }
@@ -34,9 +34,9 @@ pub(super) const CLIENTS: &[Clients] = &[
     Clients {
         names: "redis-py, python-redis-lock, kazoo",
         stores: PYTHON,
-        folder: "python",
+        dir: "python",
         pins: "requirements.txt",
-        copied: &["requirements.txt"],
+        files: &["requirements.txt"],
         install: &[
             "pip3",
             "install",
@@ -52,9 +52,9 @@ pub(super) const CLIENTS: &[Clients] = &[
     Clients {
         names: "ioredis, redlock",
         stores: REDIS,
-        folder: "node",
+        dir: "node",
         pins: "package-lock.json",
-        copied: &["package.json", "package-lock.json"],
+        files: &["package.json", "package-lock.json"],
         install: &[
             "npm",
             "ci",
@@ -68,10 +68,10 @@ pub(super) const CLIENTS: &[Clients] = &[
     Clients {
         names: "Curator",
         stores: &["zookeeper"],
-        folder: "java",
+        dir: "java",
         // The library is a Debian package. Only our test program is compiled here.
         pins: "WithCurator.java",
-        copied: &["WithCurator.java"],
+        files: &["WithCurator.java"],
         install: &[
             "curator-java",
             "org.eclipse.jdt.internal.compiler.batch.Main",
@@ -87,38 +87,38 @@ pub(super) const CLIENTS: &[Clients] = &[
 
 impl Clients {
     /// Installs the clients unless they are up to date. Returns a note if anything was installed.
-    pub(super) fn get(&self, root: &Path, servers: &Path) -> std::result::Result<Option<String>, String> {
-        let Self { names, folder, .. } = self;
-        match self.install(&root.join(SOURCES).join(folder), &servers.join("clients"), &servers.join("bin")) {
+    pub(super) fn provide(&self, root: &Path, servers: &Path) -> std::result::Result<Option<String>, String> {
+        let Self { names, dir, .. } = self;
+        match self.install(&root.join(SOURCES).join(dir), &servers.join("clients"), &servers.join("bin")) {
             Ok(false) => Ok(None),
             Ok(true) => Ok(Some(format!("installed under target: {names}"))),
-            Err(error) => Err(format!("{names} (contend with us for locks): {error}")),
+            Err(error) => Err(format!("{names} (third-party lock clients): {error}")),
         }
     }
 
     fn install(&self, source: &Path, installed: &Path, bin: &Path) -> Result<bool> {
-        let Self { names: _, stores: _, folder, pins, copied, install } = self;
+        let Self { names: _, stores: _, dir, pins, files, install } = self;
         let pins = std::fs::read(source.join(pins)).map_err(|error| format!("{pins}: {error}"))?;
-        let place = installed.join(folder);
-        if std::fs::read(place.join(STAMP)).is_ok_and(|before| before == pins) {
+        let destination = installed.join(dir);
+        if std::fs::read(destination.join(STAMP)).is_ok_and(|before| before == pins) {
             return Ok(false);
         }
         std::fs::create_dir_all(installed)?;
         // Install into a temporary directory and rename it, so that a partial installation never looks
         // complete.
-        let new = tempfile::Builder::new().prefix(folder).tempdir_in(installed)?;
-        for file in *copied {
+        let new = tempfile::Builder::new().prefix(dir).tempdir_in(installed)?;
+        for file in *files {
             std::fs::copy(source.join(file), new.path().join(file))?;
         }
-        let (program, words) = install.split_first().ok_or("no installer")?;
+        let (program, args) = install.split_first().ok_or("no installer")?;
         let mut command = Command::new(program);
         prepend_path(&mut command, bin)?;
-        run(command.args(words).current_dir(new.path()))?;
+        run(command.args(args).current_dir(new.path()))?;
         std::fs::write(new.path().join(STAMP), pins)?;
-        if place.exists() {
-            std::fs::remove_dir_all(&place)?;
+        if destination.exists() {
+            std::fs::remove_dir_all(&destination)?;
         }
-        std::fs::rename(new.keep(), &place)?;
+        std::fs::rename(new.keep(), &destination)?;
         Ok(true)
     }
 }
@@ -128,45 +128,45 @@ mod tests {
     use super::*;
 
     fn clients(install: &'static [&'static str]) -> Clients {
-        Clients { names: "x", stores: &[], folder: "tongue", pins: "pins", copied: &["pins"], install }
+        Clients { names: "x", stores: &[], dir: "language", pins: "pins", files: &["pins"], install }
     }
 
     #[test]
-    fn what_is_pinned_is_installed_once_and_again_when_the_pins_move() {
+    fn reinstalls_only_when_the_pins_change() {
         let (root, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let source = root.path().join(SOURCES).join("tongue");
+        let source = root.path().join(SOURCES).join("language");
         std::fs::create_dir_all(&source).unwrap();
-        let clients = clients(&["cp", "pins", "what-came"]);
-        let get = || clients.get(root.path(), &target.path().join("servers"));
-        assert!(get().unwrap_err().starts_with("x (contend"), "no pins");
-        let came = target.path().join("servers/clients/tongue/what-came");
-        for (pins, does) in [("1", true), ("1", false), ("2", true)] {
+        let clients = clients(&["cp", "pins", "copy"]);
+        let provide = || clients.provide(root.path(), &target.path().join("servers"));
+        assert!(provide().unwrap_err().starts_with("x (third-party"), "no pins");
+        let copy = target.path().join("servers/clients/language/copy");
+        for (pins, installs) in [("1", true), ("1", false), ("2", true)] {
             std::fs::write(source.join("pins"), pins).unwrap();
-            assert_eq!(get().unwrap().is_some(), does, "{pins}");
-            assert_eq!(std::fs::read_to_string(&came).unwrap(), pins);
+            assert_eq!(provide().unwrap().is_some(), installs, "{pins}");
+            assert_eq!(std::fs::read_to_string(&copy).unwrap(), pins);
         }
     }
 
     #[test]
-    fn what_cannot_be_installed_is_told_and_leaves_nothing_that_passes_for_it() {
+    fn failed_install_is_reported_and_leaves_no_files() {
         let (root, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let source = root.path().join(SOURCES).join("tongue");
+        let source = root.path().join(SOURCES).join("language");
         std::fs::create_dir_all(&source).unwrap();
         std::fs::write(source.join("pins"), "1").unwrap();
         for install in [&["sh", "-c", "echo no network >&2; exit 1"][..], &["no-such-installer"]] {
-            let error = clients(install).get(root.path(), &target.path().join("servers")).unwrap_err();
-            assert!(error.contains("x (contend"), "{error}");
+            let error = clients(install).provide(root.path(), &target.path().join("servers")).unwrap_err();
+            assert!(error.contains("x (third-party"), "{error}");
             assert_eq!(std::fs::read_dir(target.path().join("servers/clients")).unwrap().count(), 0);
         }
     }
 
     #[test]
-    fn every_version_is_pinned_by_its_digest_and_no_registry_is_named() {
+    fn pins_have_digests_and_no_registry_urls() {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(SOURCES);
         // The Java client is a Debian package, so it has no digests to pin.
-        for clients in CLIENTS.iter().filter(|clients| clients.folder != "java") {
-            let pins = std::fs::read_to_string(sources.join(clients.folder).join(clients.pins)).unwrap();
-            let (entries, digests) = match clients.folder {
+        for clients in CLIENTS.iter().filter(|clients| clients.dir != "java") {
+            let pins = std::fs::read_to_string(sources.join(clients.dir).join(clients.pins)).unwrap();
+            let (entries, digests) = match clients.dir {
                 "python" => (pins.matches("==").count(), pins.matches("--hash=sha256:").count()),
                 _ => (
                     pins.matches("\"node_modules/").count(),

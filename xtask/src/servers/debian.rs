@@ -47,7 +47,7 @@ impl Debian {
     }
 
     /// Unpacks one package without its dependencies.
-    pub(super) fn provide_alone(&self, package: &str) -> Result<()> {
+    pub(super) fn provide_without_dependencies(&self, package: &str) -> Result<()> {
         self.fetch(&[package], &["download"])
     }
 

@@ -38,8 +38,11 @@ pub(super) fn debian(root: &Path, name: &str) -> Result<String> {
 /// `root` is installed on the machine.
 pub(super) fn java(root: &Path, bin: &Path, jars: &[&str]) -> Result<String> {
     let locate = |jar: &&str| {
-        let places = [root, Path::new("/")].map(|root| root.join(format!("usr/share/java/{jar}.jar")));
-        places.into_iter().find(|file| file.is_file()).ok_or_else(|| format!("no package contains {jar}.jar"))
+        let candidates = [root, Path::new("/")].map(|root| root.join(format!("usr/share/java/{jar}.jar")));
+        candidates
+            .into_iter()
+            .find(|file| file.is_file())
+            .ok_or_else(|| format!("no package contains {jar}.jar"))
     };
     let jars = join(jars.iter().map(locate).collect::<std::result::Result<Vec<_>, _>>()?.into_iter());
     let bin = quote(bin);
@@ -88,7 +91,7 @@ fn join(paths: impl Iterator<Item = PathBuf>) -> String {
 }
 
 fn quote(path: &Path) -> String {
-    format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"))
+    shell_words::quote(&path.to_string_lossy()).into_owned()
 }
 
 #[cfg(test)]
@@ -98,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_launcher_keeps_its_pid_and_passes_arguments_and_libraries() {
+    fn launcher_execs_with_arguments_and_library_path() {
         let root = tempfile::Builder::new().prefix("it's a root").tempdir().unwrap();
         let (root, libraries) = (root.path(), root.path().join("usr/lib/x86_64-linux-gnu"));
         fs::create_dir_all(&libraries).unwrap();

@@ -20,19 +20,20 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-pub(crate) use catalog::{Need, VERSIONS};
 use catalog::{Origin, PROGRAMS, RELEASE, Source};
+pub(crate) use catalog::{Requirement, VERSIONS};
 use clients::CLIENTS;
 use debian::Debian;
 pub(crate) use supervisor::Server;
 pub(crate) use system::on_path;
 
 use crate::Result;
+use crate::command::prepend_path;
 
 /// The result of providing programs for tests.
 #[derive(Debug, Default)]
 pub(crate) struct Tools {
-    folder: Option<PathBuf>,
+    bin_dir: Option<PathBuf>,
     missing: Vec<String>,
     notes: Vec<String>,
 }
@@ -47,7 +48,7 @@ struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    fn of(program: &'a catalog::Program) -> Self {
+    fn from_program(program: &'a catalog::Program) -> Self {
         let packages = match program.source {
             Source::Debian(packages) | Source::Java { packages, .. } => packages,
             Source::Conda(_) | Source::Path => &[],
@@ -70,61 +71,62 @@ impl Tools {
     }
 
     /// Provides these programs. One that is not in the catalog comes from the named Debian package.
-    pub(crate) fn these(needs: &[Need], target: &Path) -> Self {
-        Self::locked(target, |tools, servers| {
-            for need in needs {
-                let known = PROGRAMS.iter().find(|program| program.name == need.tool);
+    pub(crate) fn provide_only(requirements: &[Requirement], target: &Path) -> Self {
+        Self::with_lock(target, |tools, servers| {
+            for requirement in requirements {
+                let known = PROGRAMS.iter().find(|program| program.name == requirement.tool);
                 let requests = match known {
                     // With the other programs of its packages, such as `initdb` for `postgres`.
                     Some(known) if known.pinned => {
-                        let all = PROGRAMS.iter().map(Request::of);
-                        let packages = Request::of(known).packages;
-                        all.filter(|it| {
-                            it.name == need.tool || (!packages.is_empty() && it.packages == packages)
+                        let all = PROGRAMS.iter().map(Request::from_program);
+                        let packages = Request::from_program(known).packages;
+                        all.filter(|request| {
+                            request.name == requirement.tool
+                                || (!packages.is_empty() && request.packages == packages)
                         })
                         .collect()
                     }
-                    Some(known) => vec![Request::of(known)],
+                    Some(known) => vec![Request::from_program(known)],
                     None => {
-                        let packages = std::slice::from_ref(&need.package);
-                        vec![Request { name: need.tool, source: None, packages, pinned: false }]
+                        let packages = std::slice::from_ref(&requirement.package);
+                        vec![Request { name: requirement.tool, source: None, packages, pinned: false }]
                     }
                 };
                 let before = tools.missing.len();
-                tools.obtain(servers, &requests);
+                tools.provide_all(servers, &requests);
                 for missing in &mut tools.missing[before..] {
-                    *missing = format!("{missing} ({} {})", need.tool, need.uses);
+                    *missing = format!("{missing} ({} {})", requirement.tool, requirement.purpose);
                 }
             }
         })
     }
 
     fn for_stores(root: &Path, target: &Path, wanted: impl Fn(&[&str]) -> bool) -> Self {
-        Self::locked(target, |tools, servers| {
+        Self::with_lock(target, |tools, servers| {
             let programs = PROGRAMS.iter().filter(|program| wanted(program.stores));
-            tools.obtain(servers, &programs.map(Request::of).collect::<Vec<_>>());
+            tools.provide_all(servers, &programs.map(Request::from_program).collect::<Vec<_>>());
             for clients in CLIENTS.iter().filter(|clients| wanted(clients.stores)) {
-                match clients.get(root, servers) {
+                match clients.provide(root, servers) {
                     Ok(note) => tools.notes.extend(note),
-                    Err(why) => tools.missing.push(why),
+                    Err(reason) => tools.missing.push(reason),
                 }
             }
         })
     }
 
-    fn locked(target: &Path, work: impl FnOnce(&mut Self, &Path)) -> Self {
+    fn with_lock(target: &Path, work: impl FnOnce(&mut Self, &Path)) -> Self {
         let mut tools = Self::default();
         match lock(target) {
             Ok((servers, _lock)) => {
                 work(&mut tools, &servers);
-                tools.folder = Some(servers.join("bin"));
+                tools.bin_dir = Some(servers.join("bin"));
             }
             Err(error) => tools.missing.push(format!("all servers: {}: {error}", target.display())),
         }
         tools
     }
 
-    fn obtain(&mut self, servers: &Path, requests: &[Request<'_>]) {
+    fn provide_all(&mut self, servers: &Path, requests: &[Request<'_>]) {
         let bin = servers.join("bin");
         // A launcher from an earlier run is kept up to date, since it may be the reason that the program is on PATH.
         let needed = |request: &&Request<'_>| {
@@ -164,13 +166,13 @@ impl Tools {
     }
 
     /// The directory of the launchers.
-    pub(crate) fn folder(&self) -> Option<&Path> {
-        self.folder.as_deref()
+    pub(crate) fn bin_dir(&self) -> Option<&Path> {
+        self.bin_dir.as_deref()
     }
 
     /// Puts the launchers first on a command's `PATH`.
-    pub(crate) fn lend(&self, command: &mut Command) -> Result<()> {
-        self.folder().map_or(Ok(()), |bin| prepend_path(command, bin))
+    pub(crate) fn add_to_path(&self, command: &mut Command) -> Result<()> {
+        self.bin_dir().map_or(Ok(()), |bin| prepend_path(command, bin))
     }
 
     /// What could not be provided, each with the reason and what to install.
@@ -193,8 +195,9 @@ pub(crate) fn provide_version(name: &str, target: &Path) -> Result<PathBuf> {
     let (servers, _lock) = lock(target)?;
     let programs = match version.origin {
         Origin::Conda(packages) => conda::provide(&servers, packages),
-        Origin::Debian { release, package } => Debian::new(&servers, release)
-            .and_then(|debian| debian.provide_alone(package).map(|()| debian.root().join("usr/bin"))),
+        Origin::Debian { release, package } => Debian::new(&servers, release).and_then(|debian| {
+            debian.provide_without_dependencies(package).map(|()| debian.root().join("usr/bin"))
+        }),
     };
     let programs = programs.map_err(|error| format!("{name}, for the {} tests: {error}", version.store))?;
     let directory = servers.join("versions").join(name);
@@ -212,13 +215,6 @@ fn lock(target: &Path) -> Result<(PathBuf, File)> {
     let lock = File::create(servers.join("lock"))?;
     lock.lock()?;
     Ok((servers.canonicalize()?, lock))
-}
-
-fn prepend_path(command: &mut Command, bin: &Path) -> Result<()> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    command
-        .env("PATH", std::env::join_paths([bin.to_owned()].into_iter().chain(std::env::split_paths(&path)))?);
-    Ok(())
 }
 
 #[cfg(test)]

@@ -12,48 +12,52 @@ use crate::Result;
 use crate::stopwatch::Stopwatch;
 
 /// Poll interval while a server starts or stops.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Grace period after SIGTERM.
-const STOP_WITHIN: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A server process, which is stopped on drop.
 #[derive(Debug)]
 pub(crate) struct Server {
     name: String,
     child: Child,
-    folder: PathBuf,
+    dir: PathBuf,
     port: u16,
 }
 
 impl Server {
-    /// Starts `command` with a free port and a new directory under `runs`, and waits until `ready` returns
+    /// Starts `command` with a free port and a new directory under `parent`, and waits until `ready` returns
     /// true.
     pub(crate) fn start(
         name: &str,
-        runs: &Path,
+        parent: &Path,
         command: impl FnOnce(u16, &Path) -> Command,
         mut ready: impl FnMut(&Self) -> bool,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Self> {
-        fs::create_dir_all(runs)?;
+        fs::create_dir_all(parent)?;
         let prefix = format!("run-{name}-");
-        let folder = tempfile::Builder::new().prefix(&prefix).tempdir_in(runs)?.keep();
+        let dir = tempfile::Builder::new().prefix(&prefix).tempdir_in(parent)?.keep();
         let port = free_port()?;
-        let log = File::create(folder.join("log"))?;
-        let mut command = command(port, &folder);
-        command.current_dir(&folder).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let log = File::create(dir.join("log"))?;
+        let mut command = command(port, &dir);
+        command.current_dir(&dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = command.spawn().map_err(|error| format!("{name}: {error}"))?;
         // From here on, dropping `server` stops the process, even if it never becomes ready.
-        let mut server = Self { name: name.to_owned(), child, folder, port };
-        let watch = Stopwatch::start();
+        let mut server = Self { name: name.to_owned(), child, dir, port };
+        let stopwatch = Stopwatch::start();
         while !ready(&server) {
             if let Some(status) = server.child.try_wait()? {
-                return Err(format!("{name} ended at its start ({status}): {}", server.last_words()).into());
+                return Err(
+                    format!("{name} exited during startup ({status}): {}", server.last_log_line()).into()
+                );
             }
-            if watch.elapsed() > within {
-                return Err(format!("{name} was not ready after {within:?}: {}", server.last_words()).into());
+            if stopwatch.elapsed() > timeout {
+                return Err(
+                    format!("{name} was not ready after {timeout:?}: {}", server.last_log_line()).into()
+                );
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(server)
     }
@@ -62,30 +66,22 @@ impl Server {
         self.port
     }
 
-    #[cfg_attr(
-        not(test),
-        expect(dead_code, reason = "no store needs a server yet; the next one starts here")
-    )]
-    pub(crate) fn folder(&self) -> &Path {
-        &self.folder
-    }
-
     /// Returns the server's log.
     pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.folder.join("log")).unwrap_or_default()
+        fs::read_to_string(self.dir.join("log")).unwrap_or_default()
     }
 
-    fn last_words(&self) -> String {
+    fn last_log_line(&self) -> String {
         let log = self.log();
-        log.lines().last().unwrap_or("it said nothing").to_owned()
+        log.lines().last().unwrap_or("no output").to_owned()
     }
 
     /// Sends SIGTERM, then kills the server if it does not exit in time.
     pub(crate) fn stop(&mut self) -> Result<()> {
-        self.stop_within(STOP_WITHIN)
+        self.stop_within(STOP_TIMEOUT)
     }
 
-    fn stop_within(&mut self, patience: Duration) -> Result<()> {
+    fn stop_within(&mut self, timeout: Duration) -> Result<()> {
         if self.child.try_wait()?.is_some() {
             return Ok(());
         }
@@ -93,12 +89,12 @@ impl Server {
         if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) {
             kill_process(pid, Signal::TERM)?;
         }
-        let watch = Stopwatch::start();
-        while watch.elapsed() < patience {
+        let stopwatch = Stopwatch::start();
+        while stopwatch.elapsed() < timeout {
             if self.child.try_wait()?.is_some() {
                 return Ok(());
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         self.child.kill()?;
         self.child.wait()?;
@@ -109,7 +105,7 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         if let Err(error) = self.stop() {
-            eprintln!("{} was not stopped: {error}", self.name);
+            eprintln!("cannot stop {}: {error}", self.name);
         }
     }
 }
@@ -124,55 +120,57 @@ fn free_port() -> Result<u16> {
 mod tests {
     use super::*;
 
-    const SOON: Duration = Duration::from_secs(20);
+    const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 
-    fn shell(words: &str) -> Command {
+    fn shell(script: &str) -> Command {
         let mut shell = Command::new("sh");
-        shell.args(["-c", words]);
+        shell.args(["-c", script]);
         shell
     }
 
     #[test]
-    fn a_server_lives_in_its_folder_until_it_is_stopped() {
-        let runs = tempfile::tempdir().unwrap();
+    fn server_runs_in_its_directory_until_stopped() {
+        let parent = tempfile::tempdir().unwrap();
         let command = |port, _: &Path| shell(&format!("pwd; echo on {port}; exec sleep 60"));
         let ready = |server: &Server| server.log().contains("on ");
-        let mut server = Server::start("sleep", runs.path(), command, ready, SOON).unwrap();
+        let mut server = Server::start("sleep", parent.path(), command, ready, STARTUP_TIMEOUT).unwrap();
         assert!(server.log().contains(&format!("on {}", server.port())));
-        assert!(server.log().contains(&server.folder().file_name().unwrap().to_string_lossy().into_owned()));
+        assert!(server.log().contains(&server.dir.file_name().unwrap().to_string_lossy().into_owned()));
         server.stop().unwrap();
         assert!(server.child.try_wait().unwrap().is_some());
         server.stop().unwrap();
     }
 
     #[test]
-    fn one_that_never_gets_ready_is_an_error_and_ends() {
-        let runs = tempfile::tempdir().unwrap();
+    fn startup_timeout_stops_the_server() {
+        let parent = tempfile::tempdir().unwrap();
         let mut pid = None;
         let ready = |server: &Server| {
             pid = Pid::from_raw(i32::try_from(server.child.id()).unwrap());
             false
         };
-        let waits = |_, _: &Path| shell("exec sleep 60");
-        let error = Server::start("slow", runs.path(), waits, ready, Duration::from_millis(100)).unwrap_err();
+        let hanging = |_, _: &Path| shell("exec sleep 60");
+        let error =
+            Server::start("slow", parent.path(), hanging, ready, Duration::from_millis(100)).unwrap_err();
         assert!(error.to_string().starts_with("slow was not ready"), "{error}");
         assert!(rustix::process::test_kill_process(pid.unwrap()).is_err(), "it must not outlive the test");
     }
 
     #[test]
-    fn one_that_ends_at_its_start_is_quoted() {
-        let runs = tempfile::tempdir().unwrap();
-        let fails = |_, _: &Path| shell("echo no data folder >&2; exit 3");
-        let error = Server::start("bad", runs.path(), fails, |_| false, SOON).unwrap_err();
+    fn startup_failure_includes_the_log() {
+        let parent = tempfile::tempdir().unwrap();
+        let failing = |_, _: &Path| shell("echo no data folder >&2; exit 3");
+        let error = Server::start("bad", parent.path(), failing, |_| false, STARTUP_TIMEOUT).unwrap_err();
         assert!(error.to_string().contains("no data folder"), "{error}");
     }
 
     #[test]
-    fn one_that_ignores_the_wish_is_killed_all_the_same() {
-        let runs = tempfile::tempdir().unwrap();
-        let stubborn = |_, _: &Path| shell("trap '' TERM; echo up; while :; do sleep 1; done");
+    fn server_that_ignores_sigterm_is_killed() {
+        let parent = tempfile::tempdir().unwrap();
+        let ignores_sigterm = |_, _: &Path| shell("trap '' TERM; echo up; while :; do sleep 1; done");
         let ready = |server: &Server| server.log().contains("up");
-        let mut server = Server::start("stubborn", runs.path(), stubborn, ready, SOON).unwrap();
+        let mut server =
+            Server::start("stubborn", parent.path(), ignores_sigterm, ready, STARTUP_TIMEOUT).unwrap();
         server.stop_within(Duration::from_millis(100)).unwrap();
         assert!(server.child.try_wait().unwrap().is_some());
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use cargo_metadata::{Message, Target};
 
 use crate::Result;
-use crate::command::{Ended, Line};
-use crate::context::{Session, alone};
+use crate::command::{CommandLine, Exit};
+use crate::context::{Session, run_captured};
 
 /// Listing a conformance suite may start a server.
 const LIST_TIME_LIMIT: Duration = Duration::from_secs(120);
@@ -23,9 +23,9 @@ pub(crate) struct TestBinary {
 
 impl TestBinary {
     /// Runs a `cargo test --no-run` command and returns what it built. `None` if the build failed.
-    pub(crate) fn build(session: &mut Session<'_>, cargo: &Line) -> Result<Option<Vec<Self>>> {
+    pub(crate) fn build(session: &mut Session<'_>, cargo: &CommandLine) -> Result<Option<Vec<Self>>> {
         let cargo = cargo.clone().args(["--message-format", "json-render-diagnostics"]);
-        let Some(path) = session.keep(&cargo, "artifacts.json")? else { return Ok(None) };
+        let Some(path) = session.save_stdout(&cargo, "artifacts.json")? else { return Ok(None) };
         let mut binaries = Vec::new();
         for message in Message::parse_stream(std::fs::read(path)?.as_slice()) {
             if let Message::CompilerArtifact(built) = message?
@@ -45,26 +45,26 @@ impl TestBinary {
     }
 
     /// The executable, with the working directory and variables that cargo would give it.
-    pub(crate) fn command(&self) -> Line {
-        let line = Line::new(&self.executable.to_string_lossy()).folder(self.package());
-        line.unshown_env("CARGO_MANIFEST_DIR", &self.package().to_string_lossy())
+    pub(crate) fn command(&self) -> CommandLine {
+        let command = CommandLine::new(&self.executable.to_string_lossy()).current_dir(self.package());
+        command.hidden_env("CARGO_MANIFEST_DIR", &self.package().to_string_lossy())
     }
 
     /// The id and command of each test that is not ignored. An example counts as one test.
-    pub(super) fn tests(&self, session: &mut Session<'_>) -> Result<Vec<(String, Line)>> {
+    pub(super) fn tests(&self, session: &mut Session<'_>) -> Result<Vec<(String, CommandLine)>> {
         let package = self.package().file_name().unwrap_or_default().to_string_lossy();
         if self.target.is_example() {
             return Ok(vec![(format!("{package}/example::{}", self.target.name), self.command())]);
         }
         // The variable tells the conformance suite that each test has its own process.
-        let base = self.command().env("NEXTEST", "1").path(session.context.tools().folder());
-        let mut names = |more: &[&str]| -> Result<BTreeSet<String>> {
-            let list = base.clone().args(["--list", "--format", "terse"]).args(more.iter().copied());
-            let listed = alone(&list.clone().deadline(LIST_TIME_LIMIT), session.context.root())?;
-            if listed.ended != Ended::Well {
+        let base = self.command().env("NEXTEST", "1").prepend_path(session.context.tools().bin_dir());
+        let mut names = |extra_args: &[&str]| -> Result<BTreeSet<String>> {
+            let list = base.clone().args(["--list", "--format", "terse"]).args(extra_args.iter().copied());
+            let listed = run_captured(&list.clone().timeout(LIST_TIME_LIMIT), session.context.root())?;
+            if listed.exit != Exit::Success {
                 session.fail(&list, "cannot list the tests\n", &listed.output);
             }
-            let names = listed.output.lines().filter_map(|line| line.strip_suffix(": test"));
+            let names = listed.output.lines().filter_map(|command| command.strip_suffix(": test"));
             Ok(names.map(str::to_owned).collect())
         };
         let (all, ignored) = (names(&[])?, names(&["--ignored"])?);

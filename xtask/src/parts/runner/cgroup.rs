@@ -29,9 +29,9 @@ impl Cgroup {
     }
 
     /// Moves the processes of a subtree to the parent cgroup and removes the subtree.
-    fn dissolve(&self, path: &Path) {
+    fn remove_tree(&self, path: &Path) {
         let children = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
-        children.filter(|child| child.is_dir()).for_each(|child| self.dissolve(&child));
+        children.filter(|child| child.is_dir()).for_each(|child| self.remove_tree(&child));
         for pid in fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default().lines() {
             let _ = fs::write(self.parent.join("cgroup.procs"), pid);
         }
@@ -41,6 +41,6 @@ impl Cgroup {
 
 impl Drop for Cgroup {
     fn drop(&mut self) {
-        self.dissolve(&self.path);
+        self.remove_tree(&self.path);
     }
 }

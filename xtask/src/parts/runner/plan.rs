@@ -6,7 +6,7 @@ use serde::Deserialize;
 use wildmatch::WildMatch;
 
 use crate::Result;
-use crate::command::Line;
+use crate::command::CommandLine;
 use crate::context::Tier;
 
 const FILE: &str = ".config/tests.toml";
@@ -20,12 +20,12 @@ pub(super) struct Test {
     pub(super) id: String,
     /// The server version, if it is not the default.
     pub(super) version: Option<&'static str>,
-    pub(super) line: Line,
+    pub(super) command: CommandLine,
 }
 
 impl Test {
     pub(super) fn env(self, name: &str, value: &str) -> Self {
-        Self { line: self.line.env(name, value), ..self }
+        Self { command: self.command.env(name, value), ..self }
     }
 
     /// The parameter decides, else the stores that the name mentions, else the crate.
@@ -81,15 +81,15 @@ impl Plan {
     }
 
     /// The test itself, or one run for each store.
-    pub(super) fn expand(&self, id: String, line: Line) -> Vec<Test> {
-        let test = Test { id, version: None, line };
+    pub(super) fn expand(&self, id: String, command: CommandLine) -> Vec<Test> {
+        let test = Test { id, version: None, command };
         if !self.per_store.contains(&test.id) {
             return vec![test];
         }
-        let on = |store| {
+        let for_store = |store| {
             Test { id: format!("{}@{store}", test.id), ..test.clone() }.env("LEASEHOLD_TEST_STORE", store)
         };
-        STORES.map(on).into()
+        STORES.map(for_store).into()
     }
 
     pub(super) fn select(&self, mut tests: Vec<Test>, tier: Tier, store: Option<&str>) -> Vec<Test> {
@@ -128,7 +128,7 @@ mod tests {
     fn all(plan: &Plan) -> Vec<Test> {
         let ids =
             ["cli/c::any::core", "cli/c::any::rare", "mysql/lib::a", "mysql/i::mariadb::b", "h/i::on_etcd"];
-        ids.into_iter().flat_map(|id| plan.expand(id.to_owned(), Line::new("true"))).collect()
+        ids.into_iter().flat_map(|id| plan.expand(id.to_owned(), CommandLine::new("true"))).collect()
     }
 
     #[test]

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::plan::{Plan, Test};
 use crate::Result;
-use crate::command::{Ended, interrupted};
-use crate::context::{Outcome, Session, Tier, alone};
+use crate::command::{Exit, interrupted};
+use crate::context::{Outcome, Session, Tier, run_captured};
 use crate::stopwatch::Stopwatch;
 use crate::tally::{self, Tally};
 
@@ -23,19 +23,19 @@ pub(super) fn run(session: &mut Session<'_>, plan: &Plan, mut tests: Vec<Test>) 
     tests.sort_by_key(|test| !plan.first.contains(&test.id));
     let (exclusive, shared) = tests.into_iter().partition(|test| plan.exclusive.contains(&test.id));
     let cpus = std::thread::available_parallelism()?.get();
-    let most = session.context.threads.unwrap_or(cpus * MAX_TESTS_PER_CPU).max(1);
+    let max_parallel = session.context.threads.unwrap_or(cpus * MAX_TESTS_PER_CPU).max(1);
     let mut times = String::new();
-    for (tests, most) in [(shared, most), (exclusive, 1)] {
-        run_batch(session, plan, tests, (cpus, most), &mut times)?;
+    for (tests, max_parallel) in [(shared, max_parallel), (exclusive, 1)] {
+        run_batch(session, plan, tests, (cpus, max_parallel), &mut times)?;
     }
-    Ok(std::fs::write(session.beside_log("times.tsv"), times)?)
+    Ok(std::fs::write(session.log_path_with_extension("times.tsv"), times)?)
 }
 
 fn run_batch(
     session: &mut Session<'_>,
     plan: &Plan,
     tests: Vec<Test>,
-    (cpus, most): (usize, usize),
+    (cpus, max_parallel): (usize, usize),
     times: &mut String,
 ) -> Result<()> {
     let root = session.context.root();
@@ -49,30 +49,30 @@ fn run_batch(
     std::thread::scope(|scope| {
         while !(running.is_empty() && (queue.is_empty() || interrupted())) {
             load += SAMPLE_WEIGHT * (runnable_threads() - load);
-            let has_room = running.len() < most && (running.len() <= cpus || load < capacity);
+            let has_room = running.len() < max_parallel && (running.len() <= cpus || load < capacity);
             let next = queue.iter().position(|(group, _)| group.is_none() || !running.contains(group));
             if let Some(next) = next.filter(|_| has_room && !interrupted()) {
                 let ((group, test), sender) = (queue.remove(next), sender.clone());
                 running.push(group);
                 scope.spawn(move || {
-                    let watch = Stopwatch::start();
-                    let outcome = alone(&test.line.clone().deadline(limit), root);
+                    let stopwatch = Stopwatch::start();
+                    let outcome = run_captured(&test.command.clone().timeout(limit), root);
                     drop(sender.send((
                         group,
                         test,
-                        watch.elapsed(),
+                        stopwatch.elapsed(),
                         outcome.map_err(|error| error.to_string()),
                     )));
                 });
             }
             let first = finished.recv_timeout(SAMPLE_INTERVAL);
-            for (group, test, took, outcome) in first.into_iter().chain(finished.try_iter()) {
-                if let Some(at) = running.iter().position(|other| *other == group) {
-                    running.swap_remove(at);
+            for (group, test, elapsed, outcome) in first.into_iter().chain(finished.try_iter()) {
+                if let Some(index) = running.iter().position(|other| *other == group) {
+                    running.swap_remove(index);
                 }
                 let verdict = record(session, &test, &outcome?)?;
                 let version = test.version.unwrap_or_default();
-                writeln!(times, "{}\t{:.2}\t{verdict}\t{version}", test.id, took.as_secs_f64())?;
+                writeln!(times, "{}\t{:.2}\t{verdict}\t{version}", test.id, elapsed.as_secs_f64())?;
             }
         }
         Ok(())
@@ -87,23 +87,23 @@ fn runnable_threads() -> f64 {
 }
 
 fn record(session: &mut Session<'_>, test: &Test, outcome: &Outcome) -> Result<&'static str> {
-    session.log(&test.line, &outcome.output)?;
+    session.log(&test.command, &outcome.output)?;
     let reasons = tally::skipped(&outcome.output);
-    let why = match outcome.ended {
-        Ended::Late => "exceeded its time limit",
-        Ended::Badly => "failed",
-        Ended::Well if !reasons.is_empty() => {
+    let problem = match outcome.exit {
+        Exit::TimedOut => "exceeded its time limit",
+        Exit::Failure => "failed",
+        Exit::Success if !reasons.is_empty() => {
             session.tally.skipped += 1;
-            session.not_run.extend(reasons);
+            session.skipped.extend(reasons);
             return Ok("skipped");
         }
-        Ended::Well if Tally::of(&outcome.output).passed > 0 || test.id.contains("/example::") => {
+        Exit::Success if Tally::parse(&outcome.output).passed > 0 || test.id.contains("/example::") => {
             session.tally.passed += 1;
             return Ok("passed");
         }
-        Ended::Well => "exited without a result",
+        Exit::Success => "exited without a result",
     };
     session.tally.failed += 1;
-    session.fail(&test.line, &format!("{} {why}\n", test.id), &outcome.output);
+    session.fail(&test.command, &format!("{} {problem}\n", test.id), &outcome.output);
     Ok("failed")
 }
