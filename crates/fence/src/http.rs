@@ -38,7 +38,7 @@
 mod headers;
 mod keeper;
 mod layer;
-mod refusal;
+mod rejection;
 
 pub use headers::{BadHeaders, LEASE_NAME, LEASE_TOKEN, LeaseHeaders};
 pub use keeper::{Keeper, KeeperError, MemoryKeeper};

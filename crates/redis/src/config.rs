@@ -5,11 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
-
-use crate::dial::Dialer;
-use crate::members::Members;
-use crate::nodes::Peers;
-use crate::trust;
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 
 /// The maximum TTL of a lease.
 pub(crate) const LONGEST_TTL: Duration = Duration::from_secs(24 * 60 * 60);
@@ -35,13 +33,8 @@ pub(crate) struct Settings {
     /// How long after a server starts the client makes no claims on it, because the server may have lost
     /// active leases.
     pub(crate) restart_delay: Duration,
-    /// The identities of all nodes, if this server is part of a quorum.
-    pub(crate) peers: Peers,
-    /// The quorum's node list, if this server is part of one.
-    pub(crate) members: Option<Members>,
     /// The name of the store in error messages.
     pub(crate) label: String,
-    pub(crate) dialer: Dialer,
 }
 
 /// How the server is discovered.
@@ -143,7 +136,7 @@ impl Settings {
                 help,
             ));
         }
-        if let Some((path, why)) = options.get("ca").zip(ca.as_deref().and_then(trust::wrong_with)) {
+        if let Some((path, why)) = options.get("ca").zip(ca.as_deref().and_then(wrong_with)) {
             let help = "use a file of certificates in PEM format, such as ca=/etc/ssl/our-ca.pem";
             return Err(UrlError::new(format!("invalid CA file ca={path}: {why}"), help));
         }
@@ -203,21 +196,8 @@ impl Settings {
             text.parse().map_err(|_| UrlError::new(format!("min_replicas={text:?} is not a number"), help))
         })?;
         let label = label(*scheme, &site, database);
-        let (user, peers) = (user.clone(), Peers::default());
-        Ok(Self {
-            site,
-            user,
-            password,
-            database,
-            prefix,
-            timeout,
-            min_replicas,
-            restart_delay,
-            peers,
-            members: None,
-            label,
-            dialer: Dialer::default(),
-        })
+        let user = user.clone();
+        Ok(Self { site, user, password, database, prefix, timeout, min_replicas, restart_delay, label })
     }
 }
 
@@ -278,6 +258,19 @@ fn database(path: &str, example: &str) -> Result<i64, UrlError> {
             format!("for example {example}"),
         )
     })
+}
+
+/// Returns the reason why a CA file is unusable, if it is. Without this check, a file with no certificates
+/// would go unnoticed until a server was rejected.
+fn wrong_with(ca: &[u8]) -> Option<String> {
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(ca) {
+        let added = certificate.map_err(|error| error.to_string());
+        if let Err(why) = added.and_then(|one| roots.add(one).map_err(|error| error.to_string())) {
+            return Some(why);
+        }
+    }
+    roots.is_empty().then(|| "the file contains no certificate".to_owned())
 }
 
 #[cfg(test)]

@@ -1,20 +1,22 @@
-//! The `Doctor` implementation: checks the server's version, eviction policy, persistence, failover and
-//! encryption.
+//! Health checks: version, permissions, eviction policy, persistence, failover and encryption.
+
+mod foreign_keys;
+mod permissions;
+mod sentinels;
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures_util::StreamExt as _;
-use leasehold_core::{Check, Code, Doctor, Health, LockName, Op, Result, ServerTime, StoreErrorKind};
+use leasehold_core::{Check, Code, Health, LockName, Op, Result, ServerTime, StoreErrorKind};
 
 use crate::config::{Place, Site};
-use crate::events::channel_of;
-use crate::fail::{self, Fail};
-use crate::members::Members;
-use crate::script::{Answer, text};
-use crate::servers::Node;
-use crate::store::RedisStore;
+use crate::conn::commands::{Eviction, config, info};
+use crate::conn::quorum::Quorum;
+use crate::conn::router::Node;
+use crate::error::{self, Fail};
+use crate::ops::Context;
+use crate::watch::keyspace::{self, channel_of};
 
 /// How long to wait for the keyspace event of a deleted key.
 const EVENT: Duration = Duration::from_millis(500);
@@ -23,10 +25,9 @@ const BARE_TTL: &str = "10000";
 
 const NOT_TOLD: &str = "cannot check: this user has no permission for INFO or CONFIG";
 
-#[async_trait]
-impl Doctor for RedisStore {
-    async fn greet(&self) -> Result<String> {
-        let nodes = self.servers().all().await.map_err(self.failed(Op::Check, None))?;
+impl Context {
+    pub(crate) async fn greet(&self) -> Result<String> {
+        let nodes = self.servers.all().await.map_err(self.failed(Op::Check, None))?;
         let (mut roles, mut places) = (Vec::new(), Vec::new());
         for node in &nodes {
             let (role, place) = greet(node).await.map_err(self.failed(Op::Check, None))?;
@@ -43,36 +44,35 @@ impl Doctor for RedisStore {
             (None, Some(version)) => format!("Redis {version}"),
             (None, None) => "Redis (version unknown)".to_owned(),
         };
-        let role = match (self.servers().is_cluster(), roles.first()) {
+        let role = match (self.servers.is_cluster(), roles.first()) {
             (true, _) => format!("a cluster of {} masters", nodes.len()),
             (false, role) => role.copied().unwrap_or_default().to_owned(),
         };
-        let user = self.0.settings.user.as_deref().unwrap_or("default");
-        let tls = match &self.0.settings.site {
+        let user = self.settings.user.as_deref().unwrap_or("default");
+        let tls = match &self.settings.site {
             Site::Fixed(Place::Unix(_)) => "over a Unix socket",
             site if site.is_encrypted() => "TLS on",
             _ => "TLS off",
         };
-        let at = match &self.0.settings.site {
+        let at = match &self.settings.site {
             Site::Watched(_) => format!(" at {}", places.join(", ")),
             Site::Fixed(_) | Site::Cluster(_) => String::new(),
         };
         Ok(format!("{what}, {role}{at}, {tls}, as user {user:?}"))
     }
 
-    async fn ping(&self) -> Result<Option<ServerTime>> {
+    pub(crate) async fn ping(&self) -> Result<Option<ServerTime>> {
         let time = async {
             let keys = self.probe_keys()?;
-            let mut time = Answer::new(self.servers().call(keys.plain(), &redis::cmd("TIME")).await?)?;
-            Ok(ServerTime::from_micros(time.natural()? * 1_000_000 + time.natural()?))
+            self.server_micros(keys.plain()).await.map(ServerTime::from_micros)
         };
-        let time: fail::Result<_> = time.await;
+        let time: error::Result<_> = time.await;
         time.map(Some).map_err(self.failed(Op::Check, None))
     }
 
-    async fn checkup(&self) -> Vec<Check> {
+    pub(crate) async fn checkup(&self) -> Vec<Check> {
         let mut checks = vec![self.check_rights().await];
-        match self.servers().all().await {
+        match self.servers.all().await {
             Ok(nodes) => {
                 let (mut eviction, mut persistence, mut failover) = (Vec::new(), Vec::new(), Vec::new());
                 for node in &nodes {
@@ -84,32 +84,30 @@ impl Doctor for RedisStore {
                 checks.extend(self.check_slots());
                 for node in &nodes {
                     if let Some(lookout) = node.link.lookout() {
-                        checks.push(lookout.check().await);
+                        checks.push(sentinels::check(lookout).await);
                         checks.push(self.check_old_master(node).await);
                     }
                 }
             }
             Err(fail) => checks.push(Check::untold("nodes", &self.failed(Op::Check, None)(fail))),
         }
-        checks.push(check_cleartext(&self.0.settings.site, self.0.settings.password.is_some()));
+        checks.push(check_cleartext(&self.settings.site, self.settings.password.is_some()));
         checks.push(self.check_events().await);
         checks.push(self.check_strangers().await);
-        checks.extend(self.0.settings.members.as_ref().map(Members::check));
+        checks.extend(self.quorum.as_ref().map(Quorum::check));
         checks
     }
 
-    async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {
+    pub(crate) async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {
         let key = self.keys(name)?.plain().to_owned();
         self.set_and_delete(&key).await.map_err(self.failed(Op::Check, Some(name)))?;
         Ok(Some("SET NX PX and DEL"))
     }
-}
 
-impl RedisStore {
     /// Checks that every cluster slot has a master.
     fn check_slots(&self) -> Option<Check> {
         const NAME: &str = "slots";
-        let uncovered = self.servers().uncovered()?;
+        let uncovered = self.servers.uncovered()?;
         if uncovered.is_empty() {
             return Some(Check::ok(NAME, "each slot of the cluster has a master"));
         }
@@ -126,7 +124,7 @@ impl RedisStore {
 
     fn check_failover(&self, told: Option<&HashMap<String, String>>) -> Check {
         const NAME: &str = "failover";
-        let wanted = self.0.settings.min_replicas;
+        let wanted = self.settings.min_replicas;
         let Some(told) = told else {
             return Check::unknown(
                 NAME,
@@ -172,7 +170,7 @@ impl RedisStore {
     /// it.
     async fn check_old_master(&self, node: &Node) -> Check {
         const NAME: &str = "old_master";
-        let wanted = self.0.settings.min_replicas;
+        let wanted = self.settings.min_replicas;
         if wanted > 0 {
             let says = format!("min_replicas={wanted}: a replaced master cannot grant locks");
             return Check::ok(NAME, says);
@@ -212,27 +210,27 @@ impl RedisStore {
 
     /// Sets and deletes a key, as a minimal lock client would. Fails without changing the key if it already
     /// exists.
-    async fn set_and_delete(&self, key: &str) -> fail::Result<()> {
+    async fn set_and_delete(&self, key: &str) -> error::Result<()> {
         let mut set = redis::cmd("SET");
         set.arg(key).arg("leasehold").arg("NX").arg("PX").arg(BARE_TTL);
-        if self.servers().call(key, &set).await? == redis::Value::Nil {
+        if self.servers.call(key, &set).await? == redis::Value::Nil {
             let message = format!("the key {key} is in use");
             return Err(Fail::new(StoreErrorKind::Unavailable, message).help("try again in ten seconds"));
         }
-        self.servers().call(key, redis::cmd("DEL").arg(key)).await?;
+        self.servers.call(key, redis::cmd("DEL").arg(key)).await?;
         Ok(())
     }
 
-    async fn hears_events(&self) -> fail::Result<bool> {
+    async fn hears_events(&self) -> error::Result<bool> {
         let key = self.probe_keys()?.plain().to_owned();
-        let channel = channel_of(self.0.settings.database, &key);
+        let channel = channel_of(self.settings.database, &key);
         // Keyspace events are published only on the node that stores the key.
-        let node = self.servers().node_of(&key).await?;
+        let node = self.servers.node_of(&key).await?;
         let (_sink, mut events) = node.link.subscribe(&channel).await?;
         self.set_and_delete(&key).await?;
         let gone = async {
             while let Some(message) = events.next().await {
-                if message.get_payload::<String>().is_ok_and(|event| crate::events::is_end(&event)) {
+                if message.get_payload::<String>().is_ok_and(|event| keyspace::is_end(&event)) {
                     return true;
                 }
             }
@@ -243,7 +241,7 @@ impl RedisStore {
 }
 
 /// Pings a server and returns its role and address.
-async fn greet(node: &Node) -> fail::Result<(&'static str, String)> {
+async fn greet(node: &Node) -> error::Result<(&'static str, String)> {
     let live = node.link.live().await?;
     match node.link.call_on(&live, &redis::cmd("PING")).await {
         // The permissions check reports missing permissions.
@@ -256,23 +254,6 @@ async fn greet(node: &Node) -> fail::Result<(&'static str, String)> {
         Err(_) => "role unknown",
     };
     Ok((role, live.place().to_string()))
-}
-
-/// Returns a section of `INFO`, or `None` if the request fails, for example for lack of permission.
-async fn info(node: &Node, section: &str) -> Option<HashMap<String, String>> {
-    let told = text(node.link.call(redis::cmd("INFO").arg(section)).await.ok()?).ok()?;
-    let pair = |line: &str| {
-        let (key, value) = line.trim().split_once(':')?;
-        Some((key.to_owned(), value.to_owned()))
-    };
-    Some(told.lines().filter_map(pair).collect())
-}
-
-/// Returns a configuration value, or `None` if the request fails, for example for lack of permission.
-async fn config(node: &Node, setting: &str) -> Option<String> {
-    let mut get = redis::cmd("CONFIG");
-    get.arg("GET").arg(setting);
-    Answer::new(node.link.call(&get).await.ok()?).ok()?.texts().ok()?.into_iter().nth(1)
 }
 
 /// Prefixes the message of a check that did not pass with the address of the cluster node.
@@ -292,29 +273,6 @@ impl At for Check {
 /// Returns the most severe of the checks.
 fn worst(checks: Vec<Check>) -> Option<Check> {
     checks.into_iter().reduce(|worst, check| if check.health > worst.health { check } else { worst })
-}
-
-/// A server's eviction settings.
-pub(crate) struct Eviction {
-    pub(crate) policy: String,
-    /// Whether `maxmemory` is known to be 0.
-    unlimited: bool,
-}
-
-impl Eviction {
-    /// Returns `None` if this user may use neither `INFO` nor `CONFIG`.
-    pub(crate) async fn of(node: &Node) -> Option<Self> {
-        let mut memory = info(node, "memory").await.unwrap_or_default();
-        let (policy, limit) = match memory.remove("maxmemory_policy") {
-            Some(policy) => (policy, memory.remove("maxmemory")),
-            None => (config(node, "maxmemory-policy").await?, config(node, "maxmemory").await),
-        };
-        Some(Self { policy, unlimited: limit.is_some_and(|limit| limit == "0") })
-    }
-
-    pub(crate) fn may_evict(&self) -> bool {
-        self.policy != "noeviction" && !self.unlimited
-    }
 }
 
 async fn check_eviction(node: &Node) -> Check {

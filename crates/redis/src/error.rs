@@ -1,5 +1,7 @@
 //! The crate's internal error type, and the classification of Redis errors.
 
+mod tls;
+
 use std::error::Error as StdError;
 use std::io;
 use std::sync::Arc;
@@ -7,8 +9,6 @@ use std::time::Duration;
 
 use leasehold_core::{Code, Effect, Error, LockName, Op, StoreError, StoreErrorKind};
 use redis::{ErrorKind, RedisError};
-
-use crate::trust;
 
 /// A store error without the operation, lock name and store label, which the caller adds.
 #[derive(Debug, Clone)]
@@ -187,7 +187,7 @@ impl Fail {
             |said: &&Said| CODE_BY_TEXT.iter().any(|(text, code)| *code == said.word && told.contains(text));
         let said =
             SAID.iter().find(by_word).or_else(|| SAID.iter().find(|said| inner(said) || by_text(said)));
-        if let Some(trust::Said { kind, message, help }) = trust::said(error) {
+        if let Some(tls::Said { kind, message, help }) = tls::said(error) {
             // A TLS error can surface after a request was written, so the outcome is reported as unknown.
             return Self {
                 source: Some(Arc::new(error.clone())),
@@ -326,7 +326,7 @@ impl Fail {
 
     /// Returns the kind of the underlying I/O error, if there is one.
     pub(crate) fn io_kind(&self) -> Option<io::ErrorKind> {
-        let cause = trust::cause(self.source.as_ref()?.downcast_ref()?)?;
+        let cause = tls::cause(self.source.as_ref()?.downcast_ref()?)?;
         cause.downcast_ref().map(io::Error::kind)
     }
 

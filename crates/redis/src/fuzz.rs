@@ -8,11 +8,10 @@ use std::time::Duration;
 use leasehold_core::{Claim, ClaimId, LockDelay, LockMode, LockName, MarkerKind, Note, QueuePolicy, State};
 use redis::Value;
 
-use crate::cluster::slots::{Address, Slots};
-use crate::keys::{Keys, plain_of, slot};
-use crate::line::Looked;
-use crate::stated::Stated;
-use crate::strangers::is_ours;
+use crate::conn::cluster::slots::{Address, Slots};
+use crate::schema::claim::Stated;
+use crate::schema::keys::{Keys, is_ours, plain_of, slot};
+use crate::state::Looked;
 
 /// The key prefixes to test: the default, an empty one, and two with braces.
 const PREFIXES: [&str; 4] = ["lock:", "", "{app}:", "a}"];

@@ -1,34 +1,28 @@
-//! The `Ledger` implementation: markers and history records.
+//! Markers and history records.
 
 mod records;
 
 use std::slice;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures_util::future::join_all;
 use leasehold_core::{
-    Code, Error, Ledger, LockName, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId,
-    Result, StoreErrorKind,
+    Code, Error, LockName, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId, Result,
+    StoreErrorKind,
 };
 
-use crate::doctor::Eviction;
-use crate::fail::{self, Fail};
-use crate::script::{Answer, MARK, UNMARK, number};
-use crate::store::RedisStore;
+use crate::conn::commands::Eviction;
+use crate::error::{self, Fail};
+use crate::ops::Context;
+use crate::schema::reply::{self, Answer, number};
+use crate::schema::script::{MARK, UNMARK};
 
-/// The error code for a marker that this version cannot read, as in markers.lua.
+/// The error code for a marker that this version cannot read, as in marker_format.lua.
 const UNKNOWN_FORMAT: &str = "MARKERFORMAT";
 /// The field separator in a record. Lock names and record kinds cannot contain it.
 const MARK_OFF: char = '\u{1f}';
 
-impl RedisStore {
-    /// Returns the time on the server that stores `key`, in microseconds.
-    async fn now(&self, key: &str) -> fail::Result<u64> {
-        let mut time = Answer::new(self.servers().call(key, &redis::cmd("TIME")).await?)?;
-        Ok(time.natural()? * 1_000_000 + time.natural()?)
-    }
-
+impl Context {
     /// Converts a failure of a marker operation. An unreadable marker is reported with its key.
     fn marker_failed(&self, name: &LockName, key: &str) -> impl Fn(Fail) -> Error {
         move |fail| {
@@ -43,11 +37,8 @@ impl RedisStore {
             self.failed(Op::Ledger, Some(name))(fail)
         }
     }
-}
 
-#[async_trait]
-impl Ledger for RedisStore {
-    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
+    pub(crate) async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
         let Marker { kind, name, key, by, text, lasting, age: _ } = mark;
         let marks = self.keys(name)?.marks(kind.word());
         let fails = self.marker_failed(name, &marks);
@@ -55,52 +46,52 @@ impl Ledger for RedisStore {
         let by = by.replace(['|', MARK_OFF], " ");
         let args = [key.clone(), lasting, by, text.clone()].map(String::into_bytes);
         let made = async {
-            let (visit, value) = self.servers().visit(&MARK, slice::from_ref(&marks), &args).await?;
+            let (visit, value) = self.servers.visit(&MARK, slice::from_ref(&marks), &args).await?;
             self.await_replicas(&visit).await?;
             let mut answer = Answer::new(value)?;
             let now = answer.natural()?;
             match answer.next() {
-                Ok(standing) => mark_of(*kind, name, key, &crate::script::text(standing)?, now),
+                Ok(standing) => mark_of(*kind, name, key, &reply::text(standing)?, now),
                 Err(_) => Ok(None),
             }
         };
-        let standing: fail::Result<Option<Marker>> = made.await;
+        let standing: error::Result<Option<Marker>> = made.await;
         Ok(standing
             .map_err(fails)?
             .map_or(MarkerOutcome::Made, |mark| MarkerOutcome::Already(Box::new(mark))))
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+    pub(crate) async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let marks = self.keys(name)?.marks(kind.word());
         let found = async {
-            let now = self.now(&marks).await?;
-            let all = self.servers().call(&marks, redis::cmd("HGETALL").arg(&marks)).await?;
+            let now = self.server_micros(&marks).await?;
+            let all = self.servers.call(&marks, redis::cmd("HGETALL").arg(&marks)).await?;
             let all = Answer::new(all)?.texts()?;
             let marks = all.chunks_exact(2).map(|pair| mark_of(kind, name, &pair[0], &pair[1], now));
-            let mut marks: Vec<Marker> = marks.filter_map(Result::transpose).collect::<fail::Result<_>>()?;
+            let mut marks: Vec<Marker> = marks.filter_map(Result::transpose).collect::<error::Result<_>>()?;
             marks.sort_by(|a, b| (a.age, &a.key).cmp(&(b.age, &b.key)));
             Ok::<_, Fail>(marks)
         };
         found.await.map_err(self.marker_failed(name, &marks))
     }
 
-    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
+    pub(crate) async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
         let marks = self.keys(name)?.marks(kind.word());
         // Check and remove in one script. Otherwise a marker set in between would be removed without being
         // reported.
         let taken = async {
             let taken =
-                self.servers().run(&UNMARK, slice::from_ref(&marks), &[key.as_bytes().to_vec()]).await?;
+                self.servers.run(&UNMARK, slice::from_ref(&marks), &[key.as_bytes().to_vec()]).await?;
             Ok::<_, Fail>(number(&taken)? == 1)
         };
         taken.await.map_err(self.marker_failed(name, &marks))
     }
 
-    async fn record(&self, record: &Record) -> Result<RecordId> {
+    pub(crate) async fn record(&self, record: &Record) -> Result<RecordId> {
         self.write_record(record).await.map_err(self.failed(Op::Ledger, Some(&record.name)))
     }
 
-    async fn records(
+    pub(crate) async fn records(
         &self,
         name: Option<&LockName>,
         after: RecordId,
@@ -109,8 +100,8 @@ impl Ledger for RedisStore {
         self.read_records(name, after, most).await.map_err(self.failed(Op::Ledger, name))
     }
 
-    async fn eviction_policy(&self) -> Option<String> {
-        let nodes = self.servers().all().await.ok()?;
+    pub(crate) async fn eviction_policy(&self) -> Option<String> {
+        let nodes = self.servers.all().await.ok()?;
         let settings = join_all(nodes.iter().map(|node| Eviction::of(node))).await;
         let evicting = settings.into_iter().flatten().find(Eviction::may_evict)?;
         Some(format!("maxmemory-policy {}", evicting.policy))
@@ -124,7 +115,7 @@ fn mark_of(
     key: &str,
     written: &str,
     now: u64,
-) -> fail::Result<Option<Marker>> {
+) -> error::Result<Option<Marker>> {
     let mut parts = written.splitn(4, '|');
     let mut number = || parts.next()?.parse::<u64>().ok();
     let (Some(made), Some(till), Some(by), Some(text)) = (number(), number(), parts.next(), parts.next())

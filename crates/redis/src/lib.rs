@@ -49,40 +49,21 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 
-mod batch;
-mod claims;
-mod cluster;
 mod config;
-mod dial;
+mod conn;
 mod doctor;
-mod events;
-mod fail;
+mod error;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzz;
-mod handed;
-mod hearing;
-mod keys;
 mod ledger;
-mod line;
-mod link;
-mod list;
-mod members;
-mod nodes;
-mod pack;
-mod renewals;
-mod rights;
-mod script;
-mod sentinel;
-mod servers;
-mod stated;
+mod ops;
+mod redlock;
+mod schema;
+mod state;
 mod store;
-mod strangers;
-mod transport;
-mod trust;
-mod waits;
-mod wake;
+mod watch;
 
-pub use dial::{Dial, Wire};
-pub use nodes::RedisNodes;
+pub use conn::dial::{Dial, Wire};
+pub use redlock::RedisNodes;
 pub use store::RedisStore;

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use leasehold_core::{Clock, Result, Scheme, StoreErrorKind, StoreUrl, UrlError, fault};
+use leasehold_core::{Clock, Result, Scheme, StoreUrl, UrlError};
 
 use crate::config::{LONGEST_TTL, PORT, Settings};
-use crate::fail::{self, Fail};
-use crate::members::Members;
+use crate::conn::dial::Dialer;
+use crate::conn::quorum::Quorum;
 use crate::store::RedisStore;
 
 /// The default request timeout for each node.
@@ -72,48 +71,23 @@ impl RedisNodes {
             let help = "write a number that increases whenever the node list changes, such as epoch=2";
             text.parse().map_err(|_| UrlError::new(format!("epoch={text:?} is not a number"), help))
         })?;
-        let mut members = None;
+        let mut quorum = None;
         // Each node gets only the single-server options. The quorum options are for the caller.
         let mut of_each = options.clone();
         of_each.retain(|option, _| one.options().contains(&&**option));
         let millis = |span: Duration| format!("{}ms", span.as_millis());
         of_each.insert("timeout".to_owned(), millis(node_timeout));
         of_each.entry("restart_delay".to_owned()).or_insert_with(|| millis(longest_ttl));
-        let peers = Peers::default();
         let mut open = |host: &leasehold_core::Endpoint| {
             let (user, password, path) = (user.clone(), password.clone(), path.clone());
             let (hosts, options) = (vec![host.clone()], of_each.clone());
-            let mut settings =
-                Settings::parse(&StoreUrl { scheme: one, user, password, hosts, path, options })?;
-            settings.peers = peers.clone();
-            let members = members.get_or_insert_with(|| Members::new(&url.hosts, &settings.prefix, epoch));
-            settings.members = Some(members.clone());
-            RedisStore::with(settings, clock.clone())
+            let settings = Settings::parse(&StoreUrl { scheme: one, user, password, hosts, path, options })?;
+            let quorum = quorum.get_or_insert_with(|| Quorum::new(&url.hosts, &settings.prefix, epoch));
+            RedisStore::new(settings, &Dialer::default(), Some(quorum.clone()), clock.clone())
         };
         let stores = hosts.iter().map(&mut open).collect::<Result<Vec<_>>>()?;
         let plain = StoreUrl { user: None, password: None, options: BTreeMap::new(), ..url.clone() };
         Ok(Self { stores, node_timeout, longest_ttl, label: plain.to_string() })
-    }
-}
-
-/// The `run_id` of each node in a quorum, used to detect one server under two names.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Peers(Arc<Mutex<Vec<(String, String)>>>);
-
-impl Peers {
-    /// Records a node's `run_id`. Fails if another node has the same one.
-    pub(crate) fn meet(&self, label: &str, run_id: &str) -> fail::Result<()> {
-        let mut met = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let twin =
-            met.iter().find(|(other, id)| other != label && id == run_id).map(|(other, _)| other.clone());
-        if let Some(other) = twin.filter(|_| !fault!("redis_votes_twice")) {
-            let message = format!("this is the same server as {other}: it has only one vote");
-            return Err(Fail::new(StoreErrorKind::Unavailable, message)
-                .help("list servers that are independent of each other"));
-        }
-        met.retain(|(other, _)| other != label);
-        met.push((label.to_owned(), run_id.to_owned()));
-        Ok(())
     }
 }
 
@@ -166,15 +140,5 @@ mod tests {
             assert!(error.to_string().contains(says) && error.help().is_some(), "{bad}: {error}");
         }
         assert!("redlock+redis://a,b,c?timeout=1s".parse::<StoreUrl>().is_err());
-    }
-
-    #[test]
-    fn a_server_under_two_names_has_one_vote_and_a_new_process_is_a_new_server() {
-        let peers = Peers::default();
-        peers.meet("one", "x").unwrap();
-        peers.meet("one", "x").unwrap();
-        peers.meet("two", "x").unwrap_err();
-        peers.meet("one", "y").unwrap();
-        peers.meet("two", "x").unwrap();
     }
 }

@@ -6,19 +6,17 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, ClaimId, Cooldown, Cursor, Entry, Held, LockDelay, LockMode, LockName, Moment, Note, Owner,
-    Queue, QueueEntry, QueuePolicy, Readiness, SHORT_GRANT, ServerTime, Snapshot, StoredCooldown, Token,
-    WAITER_TTL, Watch,
+    BootTime, ClaimId, Cursor, Entry, Held, LockDelay, LockMode, LockName, Moment, Note, Owner, Queue,
+    QueueEntry, QueuePolicy, Readiness, SHORT_GRANT, ServerTime, Snapshot, StoredCooldown, Token, WAITER_TTL,
+    Watch,
 };
 use redis::Value;
 
-use crate::fail::{Fail, Result};
-use crate::keys::id_of;
-use crate::pack;
-use crate::script::{Answer, number, text};
+use crate::error::{Fail, Result};
+use crate::schema::keys::{OCCUPIED, id_of};
+use crate::schema::owner;
+use crate::schema::reply::{Answer, number, text};
 
-/// The placeholder value of a plain key whose holders are stored in the queue.
-pub(crate) const OCCUPIED: &str = "leasehold:occupied";
 /// The remaining time reported for a key without a TTL.
 const FOR_EVER: Duration = Duration::MAX;
 
@@ -144,7 +142,7 @@ fn leased(value: &str, now: u64, left: u64) -> Option<QueueEntry> {
     let mut number = || parts.next()?.parse::<u64>().ok();
     let (place, first, run) = (number()?, number()?, number()?);
     let (ttl, since, reshape) = (number()?, number()?, number()?);
-    let owner = pack::owner_of(parts.next()?);
+    let owner = owner::owner_of(parts.next()?);
     let token = parts.next()?.parse().ok()?;
     let tenure = parts.next()?.parse().ok()?;
     let note = Note::parse(parts.next()?).ok()?;
@@ -233,9 +231,9 @@ fn member(
     let until = boot(*ends.get(written)?);
     Some(QueueEntry {
         id: id_of(written)?,
-        owner: pack::owner_of(owner),
-        share: pack::share(hex(33)?, hex(41)?)?,
-        wanted: pack::share(hex(49)?, hex(57)?),
+        owner: owner::owner_of(owner),
+        share: owner::share(hex(33)?, hex(41)?)?,
+        wanted: owner::share(hex(49)?, hex(57)?),
         reshape: u32::try_from(hex(89)?).ok()?,
         turn: if text.get(32..33)? == "F" { QueuePolicy::Fifo } else { QueuePolicy::Any },
         ttl: millis(65)?,
@@ -255,15 +253,9 @@ fn shut(text: &str, now: u64) -> Option<StoredCooldown> {
     let mut parts = text.splitn(4, '|');
     let till: u64 = parts.next()?.parse().ok()?;
     let lasting: u64 = parts.next()?.parse().ok()?;
-    let by = pack::owner_of(parts.next()?);
+    let by = owner::owner_of(parts.next()?);
     let note = Note::parse(parts.next()?).ok()?;
     Some(StoredCooldown { until: boot(till.min(now.saturating_add(lasting))), by, note })
-}
-
-/// Builds a cooldown from the fields of a response.
-pub(crate) fn closure(left: u64, owner: &str, note: &str) -> Cooldown {
-    let note = Note::parse(note).unwrap_or_default();
-    Cooldown { left: Duration::from_micros(left), by: pack::owner_of(owner), note }
 }
 
 /// Builds the entry for a third-party holder. Only its value is known, which may be a secret and is therefore

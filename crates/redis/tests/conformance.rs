@@ -8,12 +8,14 @@ use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_core::Clock;
 use leasehold_redis::RedisStore;
 
-mod support;
+mod integration {
+    pub(crate) mod support;
+}
 
-use support::pool::{self, Borrowed};
-use support::server::missing;
-use support::synced::synced;
-use support::ways::Way;
+use integration::support::pool::{self, Borrowed};
+use integration::support::server::missing;
+use integration::support::setup::Way;
+use integration::support::synced::synced;
 
 fn main() -> ExitCode {
     let more = |name, prefix, way| suite(name, way).called(prefix).a_tenth();

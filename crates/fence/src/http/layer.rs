@@ -8,7 +8,7 @@ use http::{HeaderMap, Method, Request, Response};
 
 use super::headers::LeaseHeaders;
 use super::keeper::{Keeper, MemoryKeeper};
-use super::refusal::Refusal;
+use super::rejection::Refusal;
 
 /// A layer that rejects requests with stale tokens. It works with axum and any other tower service whose
 /// response body can be built from a `String`.

@@ -1,4 +1,4 @@
 //! Integration tests of the fences against real resources.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod late;
+mod stale_tokens;

@@ -17,11 +17,10 @@ use futures_util::stream::FuturesUnordered;
 use leasehold_core::{Clock, StoreErrorKind, SuspectedLoss, fault};
 
 use crate::config::{Place, Settings, Site, Tls};
-use crate::fail::{Fail, Result};
-use crate::link::{Doubts, Link};
-use crate::nodes::Peers;
-use crate::servers::Node;
-use crate::wake::Wakes;
+use crate::conn::dial::Dialer;
+use crate::conn::link::{Doubts, Link};
+use crate::conn::router::Node;
+use crate::error::{Fail, Result};
 
 use self::slots::{Address, Change, Slots};
 
@@ -29,6 +28,12 @@ use self::slots::{Address, Change, Slots};
 const NEXT_ONE: Duration = Duration::from_millis(100);
 /// The minimum interval between background refreshes of the slot map.
 const RELEARN: Duration = Duration::from_secs(1);
+
+/// Receives changes of a cluster's masters.
+pub(crate) trait NodeObserver: std::fmt::Debug + Send + Sync {
+    /// Called when the node with this id no longer owns any slot.
+    fn node_removed(&self, node: u64);
+}
 
 /// The client's view of one cluster.
 #[derive(Debug)]
@@ -38,7 +43,8 @@ pub(crate) struct Cluster {
     tls: Tls,
     clock: Clock,
     pub(crate) doubts: Arc<Doubts>,
-    wakes: Arc<Wakes>,
+    dialer: Dialer,
+    observer: Arc<dyn NodeObserver>,
     known: Mutex<Known>,
     learning: tokio::sync::Mutex<()>,
     attempts: AtomicU64,
@@ -54,7 +60,13 @@ struct Known {
 }
 
 impl Cluster {
-    pub(crate) fn new(settings: &Settings, seeds: &[Place], clock: &Clock, wakes: &Arc<Wakes>) -> Arc<Self> {
+    pub(crate) fn new(
+        settings: &Settings,
+        seeds: &[Place],
+        dialer: &Dialer,
+        clock: &Clock,
+        observer: Arc<dyn NodeObserver>,
+    ) -> Arc<Self> {
         let tls = match seeds.first() {
             Some(Place::Tcp { tls, .. }) => tls.clone(),
             _ => None,
@@ -65,7 +77,8 @@ impl Cluster {
             seeds: seeds.iter().filter_map(Address::of).collect(),
             clock: clock.clone(),
             doubts: Arc::default(),
-            wakes: wakes.clone(),
+            dialer: dialer.clone(),
+            observer,
             known: Mutex::new(Known { slots: Slots::nobodys(), nodes: HashMap::new(), failed: None }),
             learning: tokio::sync::Mutex::default(),
             attempts: AtomicU64::new(0),
@@ -94,10 +107,8 @@ impl Cluster {
     fn link(&self, address: &Address) -> Result<Link> {
         let Address { host, port } = address.clone();
         let site = Site::Fixed(Place::Tcp { host, port, tls: self.tls.clone() });
-        // A cluster is not a quorum, so one node may have two addresses.
-        let settings =
-            Settings { label: address.to_string(), site, peers: Peers::default(), ..self.settings.clone() };
-        Ok(Link::new(&settings, self.clock.clone())?.doubting(&self.doubts))
+        let settings = Settings { label: address.to_string(), site, ..self.settings.clone() };
+        Ok(Link::new(&settings, &self.dialer, None, self.clock.clone())?.doubting(&self.doubts))
     }
 
     /// Returns the owner of a slot, according to the cached slot map.
@@ -182,7 +193,7 @@ impl Cluster {
         (known.slots, known.failed) = (slots, None);
         drop(known);
         for node in gone {
-            self.wakes.leave(node);
+            self.observer.node_removed(node);
         }
         match change {
             _ if fault!("cluster_doubts_nothing") => {}

@@ -11,15 +11,15 @@ use redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, ProtocolVersion,
     PushInfo, RedisConnectionInfo, RedisResult, TlsCertificates, Value,
 };
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 use crate::config::Place;
-use crate::dial::{Dialer, Wire, keepalive};
-use crate::fail::{Fail, Result};
-use crate::trust;
+use crate::conn::dial::{Dialer, Wire, keepalive};
+use crate::error::{Fail, Result};
 
 /// The capacity of the outgoing request buffer. The library's default of 50 is less than the client's thread
 /// can produce in one scheduler turn, and each request beyond it would cost an extra wake-up.
@@ -123,7 +123,7 @@ impl Door {
             return None;
         }
         let dialer = if tls.is_some() { Dialer::default() } else { self.dialer.clone() };
-        let probe = async { trust::speaks_tls(dialer.0.dial(host, *port).await.ok()?).await };
+        let probe = async { speaks_tls(dialer.0.dial(host, *port).await.ok()?).await };
         // A connection attempt may take twice the timeout, and the failure may already have used half of
         // that.
         match (tls.is_some(), timeout(self.limit * 3 / 4, probe).await.ok()??) {
@@ -242,5 +242,23 @@ fn advised(fail: Fail, place: &Place) -> Fail {
 impl std::fmt::Debug for Door {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Door").field("place", &self.place.to_string()).finish_non_exhaustive()
+    }
+}
+
+/// Detects whether the peer uses TLS. Returns `None` if the result is inconclusive.
+///
+/// The probe is both a TLS record with an invalid handshake message and an unknown inline command, so a TLS
+/// server replies with an alert and a plaintext Redis with an error. It carries no credentials.
+async fn speaks_tls(mut wire: Box<dyn Wire>) -> Option<bool> {
+    // A handshake record of 257 bytes. Redis stops looking for the end of a line at a zero byte, so there is none.
+    let probe = [&b"\x16\x03\x01\x01\x01"[..], &[b'?'; 255], b"\r\n"].concat();
+    wire.write_all(&probe).await.ok()?;
+    wire.flush().await.ok()?;
+    let mut reply = [0; 2];
+    wire.read_exact(&mut reply).await.ok()?;
+    match reply {
+        [0x15, 0x03] => Some(true),
+        [b'-', b'A'..=b'Z'] => Some(false),
+        _ => None,
     }
 }

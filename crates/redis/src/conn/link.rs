@@ -1,8 +1,8 @@
 //! Manages the connection to one server. Every request has a timeout and is sent at most once, and a silent
 //! connection is replaced.
 
-mod greeting;
-mod live;
+mod connection;
+mod handshake;
 
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -19,16 +19,16 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use live::Asking;
-pub(crate) use live::{Doubts, Live};
+use self::connection::Asking;
+pub(crate) use self::connection::{Doubts, Live};
 
 use crate::config::{Settings, Site};
-use crate::fail::{Fail, Result};
-use crate::members::Members;
-use crate::nodes::Peers;
-use crate::script::Script;
-use crate::sentinel::{Found, Lookout};
-use crate::transport::{Door, Manner, login};
+use crate::conn::connector::{Door, Manner, login};
+use crate::conn::dial::Dialer;
+use crate::conn::quorum::Quorum;
+use crate::conn::sentinel::{Found, Lookout};
+use crate::error::{Fail, Result};
+use crate::schema::script::Script;
 
 /// The delay before querying the sentinels again after they name a server that is not a master.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
@@ -43,8 +43,7 @@ pub(crate) struct Link {
     limit: Duration,
     restart_delay: Duration,
     label: String,
-    peers: Peers,
-    members: Option<Members>,
+    quorum: Option<Quorum>,
     clock: Clock,
     doubts: Arc<Doubts>,
     state: Arc<Mutex<State>>,
@@ -69,8 +68,13 @@ struct State {
 }
 
 impl Link {
-    pub(crate) fn new(settings: &Settings, clock: Clock) -> Result<Self> {
-        let Settings { user, password, database, timeout: limit, dialer, .. } = settings;
+    pub(crate) fn new(
+        settings: &Settings,
+        dialer: &Dialer,
+        quorum: Option<Quorum>,
+        clock: Clock,
+    ) -> Result<Self> {
+        let Settings { user, password, database, timeout: limit, .. } = settings;
         let login = login(user.as_deref(), password.as_ref(), *database);
         let manner = Manner { login, limit: *limit, dialer: dialer.clone() };
         let route = match &settings.site {
@@ -84,8 +88,7 @@ impl Link {
             limit: *limit,
             restart_delay: settings.restart_delay,
             label: settings.label.clone(),
-            peers: settings.peers.clone(),
-            members: settings.members.clone(),
+            quorum,
             clock,
             doubts: Arc::default(),
             state: Arc::default(),
@@ -375,7 +378,7 @@ impl Link {
         let patience = u64::try_from(self.limit.as_millis() / 2).unwrap_or(1).max(1);
         let mut wait = redis::cmd("WAIT");
         wait.arg(replicas).arg(patience);
-        let have = crate::script::number(&self.call_on(live, &wait).await?)?;
+        let have = crate::schema::reply::number(&self.call_on(live, &wait).await?)?;
         Ok(have >= i64::from(replicas))
     }
 

@@ -1,5 +1,5 @@
-//! Detects clients that disagree about a quorum's members. Each node stores the node lists that clients
-//! connect with.
+//! Checks the nodes of a Redlock quorum when they connect: each is a distinct server, and all clients use the
+//! same node list. Each node stores the lists that clients connect with.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,25 +8,26 @@ use leasehold_core::{Check, Code, Endpoint, StoreErrorKind, fault};
 use redis::Value;
 
 use crate::config::PORT;
-use crate::fail::{Fail, Result};
-use crate::script::Answer;
+use crate::error::{Fail, Result};
+use crate::schema::reply::Answer;
 
 const NAME: &str = "members";
 
 /// One client's node list, and the conflicting lists that its nodes report.
 #[derive(Debug, Clone)]
-pub(crate) struct Members(Arc<Inner>);
+pub(crate) struct Quorum(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     key: String,
     list: String,
     epoch: u32,
+    peers: Peers,
     /// The lists of other clients, by the node that reported them.
     others: Mutex<BTreeMap<String, BTreeSet<String>>>,
 }
 
-impl Members {
+impl Quorum {
     /// Creates the list of `hosts` for `epoch`. Clients with the same key prefix belong to the same quorum.
     pub(crate) fn new(hosts: &[Endpoint], prefix: &str, epoch: u32) -> Self {
         let host =
@@ -37,8 +38,14 @@ impl Members {
             key: format!("leasehold:quorum:{prefix}"),
             list,
             epoch,
+            peers: Peers::default(),
             others: Mutex::default(),
         }))
+    }
+
+    /// Records a node's `run_id`. Fails if another node is the same server.
+    pub(crate) fn meet(&self, label: &str, run_id: &str) -> Result<()> {
+        self.0.peers.meet(label, run_id)
     }
 
     /// Returns the keys and arguments for the `MEMBERS` script.
@@ -84,5 +91,41 @@ impl Members {
         );
         let fix = "give all clients an identical node list, and raise epoch= whenever it changes (docs/stores/redlock.md)";
         Check::warning(NAME, Code::QUORUM, says, fix)
+    }
+}
+
+/// The `run_id` of each node in a quorum, used to detect one server under two names.
+#[derive(Debug, Clone, Default)]
+struct Peers(Arc<Mutex<Vec<(String, String)>>>);
+
+impl Peers {
+    /// Records a node's `run_id`. Fails if another node has the same one.
+    fn meet(&self, label: &str, run_id: &str) -> Result<()> {
+        let mut met = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let twin =
+            met.iter().find(|(other, id)| other != label && id == run_id).map(|(other, _)| other.clone());
+        if let Some(other) = twin.filter(|_| !fault!("redis_votes_twice")) {
+            let message = format!("this is the same server as {other}: it has only one vote");
+            return Err(Fail::new(StoreErrorKind::Unavailable, message)
+                .help("list servers that are independent of each other"));
+        }
+        met.retain(|(other, _)| other != label);
+        met.push((label.to_owned(), run_id.to_owned()));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_under_two_names_has_one_vote_and_a_new_process_is_a_new_server() {
+        let peers = Peers::default();
+        peers.meet("one", "x").unwrap();
+        peers.meet("one", "x").unwrap();
+        peers.meet("two", "x").unwrap_err();
+        peers.meet("one", "y").unwrap();
+        peers.meet("two", "x").unwrap();
     }
 }

@@ -8,15 +8,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use leasehold_core::{Clock, SuspectedLoss};
 use redis::{Cmd, Value};
 
-use crate::cluster::Cluster;
-use crate::cluster::route::Hops;
-use crate::cluster::slots::Address;
 use crate::config::{Settings, Site};
-use crate::fail::Result;
-use crate::keys::{Keys, slot};
-use crate::link::{Link, Live};
-use crate::script::Script;
-use crate::wake::Wakes;
+use crate::conn::cluster::route::Hops;
+use crate::conn::cluster::slots::Address;
+use crate::conn::cluster::{Cluster, NodeObserver};
+use crate::conn::dial::Dialer;
+use crate::conn::link::{Link, Live};
+use crate::conn::quorum::Quorum;
+use crate::error::{Fail, Result};
+use crate::schema::keys::{Keys, slot};
+use crate::schema::script::Script;
 
 /// A server that the client uses.
 #[derive(Debug)]
@@ -103,7 +104,7 @@ impl Route<'_> {
 
     /// Handles a failed attempt. Returns `Ok` if the request should be retried, and otherwise the error to
     /// report.
-    pub(crate) async fn turn(&mut self, visit: &Visit, fail: crate::fail::Fail) -> Result<()> {
+    pub(crate) async fn turn(&mut self, visit: &Visit, fail: Fail) -> Result<()> {
         match self {
             Self::One(_) => Err(fail),
             Self::Cluster(hops) => Box::pin(hops.turn(visit, fail)).await,
@@ -112,10 +113,16 @@ impl Route<'_> {
 }
 
 impl Servers {
-    pub(crate) fn new(settings: &Settings, clock: &Clock, wakes: &Arc<Wakes>) -> Result<Self> {
+    pub(crate) fn new(
+        settings: &Settings,
+        dialer: &Dialer,
+        quorum: Option<Quorum>,
+        clock: &Clock,
+        observer: Arc<dyn NodeObserver>,
+    ) -> Result<Self> {
         match &settings.site {
-            Site::Cluster(seeds) => Ok(Self::Cluster(Cluster::new(settings, seeds, clock, wakes))),
-            _ => Ok(Self::One(Node::new(Link::new(settings, clock.clone())?, None))),
+            Site::Cluster(seeds) => Ok(Self::Cluster(Cluster::new(settings, seeds, dialer, clock, observer))),
+            _ => Ok(Self::One(Node::new(Link::new(settings, dialer, quorum, clock.clone())?, None))),
         }
     }
 

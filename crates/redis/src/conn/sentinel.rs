@@ -1,13 +1,13 @@
 //! Redis Sentinel support: discovers the master and listens for failovers.
 
-mod doctor;
+pub(crate) mod survey;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use leasehold_core::{StoreErrorKind, fault};
+use leasehold_core::{Backoff, StoreErrorKind, fault};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Value};
 use tokio::sync::watch;
@@ -15,9 +15,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::config::{Place, Sentinels, Tls};
-use crate::fail::{Fail, Result};
-use crate::script::{Answer, text};
-use crate::transport::{Door, Manner, login};
+use crate::conn::connector::{Door, Manner, login};
+use crate::error::{Fail, Result};
+use crate::schema::reply::{Answer, text};
 
 /// The channel on which sentinels announce a new master.
 const SWITCHED: &str = "+switch-master";
@@ -27,9 +27,8 @@ const SWITCHED: &str = "+switch-master";
 const PROMOTED: &str = "+promoted-slave";
 /// How often a subscribed sentinel is pinged, because a quiet connection may be dead.
 const TRY_EVERY: Duration = Duration::from_secs(2);
-/// The initial backoff before resubscribing to a sentinel. It doubles up to `LONGEST_PAUSE`.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// The delays before resubscribing to a sentinel. Jitter keeps clients from all reconnecting at once.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5)).with_jitter(0.5);
 
 /// The master's address according to one sentinel.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -317,14 +316,12 @@ impl Lookout {
 
     async fn watch_one(self: Arc<Self>, sentinel: usize) {
         let Some(door) = self.sentinels.get(sentinel) else { return };
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = BACKOFF;
         loop {
             if self.listen(door).await {
-                pause = FIRST_PAUSE;
+                backoff.reset();
             }
-            // Add jitter, so that clients do not all reconnect at once.
-            tokio::time::sleep(pause.mul_f64(0.5 + fastrand::f64())).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

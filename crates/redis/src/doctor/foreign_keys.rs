@@ -5,12 +5,12 @@ use std::time::Duration;
 use leasehold_core::{Check, Clock, Code, Op};
 use redis::Value;
 
-use crate::fail::Result;
-use crate::keys::id_of;
-use crate::line::OCCUPIED;
-use crate::list::literal;
-use crate::script::{Answer, HEADS, text};
-use crate::store::RedisStore;
+use crate::conn::commands::scan;
+use crate::error::Result;
+use crate::ops::Context;
+use crate::schema::keys::{is_ours, literal};
+use crate::schema::reply::Answer;
+use crate::schema::script::HEADS;
 
 const NAME: &str = "foreign_keys";
 /// The maximum number of keys named in the report.
@@ -38,7 +38,7 @@ struct Found {
     all: bool,
 }
 
-impl RedisStore {
+impl Context {
     /// Reports third-party keys under the prefix, and warns if any has no TTL.
     pub(crate) async fn check_strangers(&self) -> Check {
         let found = match self.strangers().await {
@@ -76,19 +76,15 @@ impl RedisStore {
         let until = clock.now().after(PATIENCE);
         let pattern = format!("{}*", literal(self.prefix()));
         let mut found = Found { all: true, ..Found::default() };
-        for node in self.servers().all().await? {
+        for node in self.servers.all().await? {
             let mut cursor = "0".to_owned();
             loop {
-                let mut scan = redis::cmd("SCAN");
-                scan.arg(&cursor).arg("MATCH").arg(&pattern).arg("COUNT").arg(COUNT);
-                let mut answer = Answer::new(node.link.call(&scan).await?)?;
-                cursor = answer.text()?;
-                let page = Answer::new(answer.next()?)?.rest();
-                let names: Result<Vec<String>> = page.filter(is_text).map(text).collect();
+                let (next, names) = scan(&node, &cursor, &pattern, COUNT).await?;
+                cursor = next;
                 let ours = |key: &String| key.starts_with("lh:{") || key.starts_with("leasehold:");
-                let names: Vec<_> = names?.into_iter().filter(|key| !ours(key)).collect();
-                for names in self.servers().by_slot(names) {
-                    found.add(&names, self.servers().run(&HEADS, &names, &[]).await?)?;
+                let names: Vec<_> = names.into_iter().filter(|key| !ours(key)).collect();
+                for names in self.servers.by_slot(names) {
+                    found.add(&names, self.servers.run(&HEADS, &names, &[]).await?)?;
                 }
                 if cursor == "0" {
                     break;
@@ -136,14 +132,6 @@ impl Stranger {
     }
 }
 
-pub(crate) fn is_ours(start: &str) -> bool {
-    start == OCCUPIED || start.get(..32).and_then(id_of).is_some() && start.ends_with('|')
-}
-
-fn is_text(key: &Value) -> bool {
-    matches!(key, Value::BulkString(bytes) if std::str::from_utf8(bytes).is_ok())
-}
-
 /// Quotes a key for use as a shell argument.
 fn quoted(key: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./:=@%+,^".contains(c);
@@ -153,14 +141,6 @@ fn quoted(key: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn ours_are_known_by_how_they_start() {
-        assert!(is_ours("0123456789abcdef0123456789abcdef|") && is_ours(OCCUPIED));
-        for other in ["", "0123456789abcdef0123456789abcdef0", "a-secret", "leasehold"] {
-            assert!(!is_ours(other), "{other}");
-        }
-    }
 
     #[test]
     fn those_without_an_end_are_named_first() {

@@ -2,12 +2,12 @@
 
 use leasehold_core::{Check, ClaimId, Code, LockName, Op};
 
-use crate::fail::{Fail, Result};
-use crate::hearing;
-use crate::keys::{Keys, hex, tag_for};
-use crate::list::literal;
-use crate::script::{Answer, NOTHING, RIGHTS};
-use crate::store::RedisStore;
+use crate::error::{Fail, Result};
+use crate::ops::Context;
+use crate::schema::keys::{Keys, hex, literal, tag_for};
+use crate::schema::reply::Answer;
+use crate::schema::script::{NOTHING, RIGHTS};
+use crate::watch::pubsub;
 
 const NAME: &str = "rights";
 /// Every command that the client or its scripts use. A test compares this list with the documentation.
@@ -19,7 +19,7 @@ const CLUSTER_COMMANDS: &str = "+asking +cluster|slots +spublish +ssubscribe +su
 /// Commands without which locks still work, but replicas are detected later.
 const OPTIONAL: [&str; 2] = ["INFO", "ROLE"];
 
-impl RedisStore {
+impl Context {
     /// Checks the user's permissions by running the required commands in ways that have no effect.
     pub(crate) async fn check_rights(&self) -> Check {
         match self.missing_rights().await {
@@ -47,7 +47,7 @@ impl RedisStore {
     async fn missing_rights(&self) -> Result<Vec<String>> {
         let mut missing = Vec::new();
         let keys = self.probe_keys()?;
-        let tokens = self.servers().tokens(&keys);
+        let tokens = self.servers.tokens(&keys);
         let [plain, .., info] = keys.line();
         let mut usable = None;
         // The server checks a script's declared keys before running it, so an empty script tests access
@@ -57,7 +57,7 @@ impl RedisStore {
             (info, self.line_pattern()),
             (tokens.to_string(), "~leasehold:*".to_owned()),
         ] {
-            match self.servers().run(&NOTHING, std::slice::from_ref(&key), &[]).await {
+            match self.servers.run(&NOTHING, std::slice::from_ref(&key), &[]).await {
                 Ok(_) => usable = usable.or((key != tokens).then_some(key)),
                 Err(fail) if fail.is("NOPERM") && fail.tells_of_a_key() => {
                     missing.push(format!("keys {pattern}"));
@@ -71,9 +71,9 @@ impl RedisStore {
         }
         if let Some(key) = usable {
             let channel = format!("lh:wake:{}", hex(ClaimId::from_bytes([0; 16])));
-            let of_slot = self.servers().slot(&key).map(probe_channel).unwrap_or_default();
+            let of_slot = self.servers.slot(&key).map(probe_channel).unwrap_or_default();
             let args = [channel, of_slot].map(String::into_bytes);
-            let refused = Answer::new(self.servers().run(&RIGHTS, &[key], &args).await?)?.texts()?;
+            let refused = Answer::new(self.servers.run(&RIGHTS, &[key], &args).await?)?.texts()?;
             for pair in refused.chunks_exact(2) {
                 let (command, said) = (&pair[0], &pair[1]);
                 if is_of_rights(said) {
@@ -82,7 +82,7 @@ impl RedisStore {
                 }
             }
         }
-        let node = self.servers().node_of(keys.plain()).await?;
+        let node = self.servers.node_of(keys.plain()).await?;
         for command in self.direct() {
             // Use a separate connection for each probe, so that probes cannot affect other requests.
             match node.link.ask_apart(&command).await {
@@ -103,9 +103,9 @@ impl RedisStore {
             Err(fail) if fail.is("NOPERM") => missing.push("SUBSCRIBE to lh:wake:*".to_owned()),
             Err(fail) => return Err(fail),
         }
-        if let Some(slot) = self.servers().slot(keys.plain()) {
+        if let Some(slot) = self.servers.slot(keys.plain()) {
             let channel = probe_channel(slot);
-            let (mut sink, _stream) = hearing::open(&node, &channel).await?;
+            let (mut sink, _stream) = pubsub::open(&node, &channel).await?;
             match sink.subscribe(&channel).await {
                 Ok(()) => {}
                 Err(fail) if fail.is("NOPERM") => missing.push("SSUBSCRIBE to lh:wake:*".to_owned()),
@@ -130,10 +130,10 @@ impl RedisStore {
             command(&["ROLE"]),
             command(&["SCAN", "0", "MATCH", "lh:doctor", "COUNT", "1"]),
         ];
-        if self.servers().is_cluster() {
+        if self.servers.is_cluster() {
             all.extend([command(&["ASKING"]), command(&["CLUSTER", "SLOTS"])]);
         }
-        if self.0.settings.min_replicas > 0 {
+        if self.settings.min_replicas > 0 {
             all.push(command(&["WAIT", "0", "1"]));
         }
         all
@@ -155,11 +155,11 @@ impl RedisStore {
 
     /// Returns the `ACL SETUSER` command that grants the minimum permissions.
     fn acl_line(&self) -> String {
-        let user = self.0.settings.user.as_deref().unwrap_or("default");
+        let user = self.settings.user.as_deref().unwrap_or("default");
         let (plain, line) = (literal(self.prefix()), self.line_pattern());
         // If a lock name contains braces, its keys start with a hash tag and the plain key follows.
         let line = format!("{line} ~lh:{{*}}{plain}*");
-        let more = if self.servers().is_cluster() { format!(" {CLUSTER_COMMANDS}") } else { String::new() };
+        let more = if self.servers.is_cluster() { format!(" {CLUSTER_COMMANDS}") } else { String::new() };
         format!(
             "ACL SETUSER {user} resetkeys ~{plain}* {line} ~leasehold:* resetchannels &lh:wake:* -@all {COMMANDS}{more}"
         )
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn the_page_lists_the_same_rights() {
-        let page = include_str!("../../../docs/stores/redis.md");
+        let page = include_str!("../../../../docs/stores/redis.md");
         let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
         let keys = "resetkeys ~lock:* ~lh:{lock:* ~lh:{*}lock:* ~leasehold:*";
         let line = format!("{keys} resetchannels &lh:wake:* -@all {COMMANDS}");

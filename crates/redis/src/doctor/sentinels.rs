@@ -1,53 +1,16 @@
 //! Checks whether there are enough sentinels and replicas for a failover.
 
 use leasehold_core::{Check, Code};
-use tokio::time::timeout;
 
-use super::{Lookout, answer, pairs};
-use crate::fail::Fail;
-use crate::transport::Door;
+use crate::conn::sentinel::Lookout;
+use crate::conn::sentinel::survey::Told;
 
 const NAME: &str = "sentinels";
 
-/// Fields from one sentinel's `SENTINEL MASTER` response.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Told {
-    /// How many sentinels must agree that the master is down.
-    quorum: u32,
-    /// The number of other sentinels.
-    others: u32,
-    replicas: u32,
-}
-
-impl Lookout {
-    /// Checks whether a replica can take over if the master fails.
-    pub(crate) async fn check(&self) -> Check {
-        let mut told = Vec::new();
-        let mut silent = Vec::new();
-        let asked = self.sentinels.iter().map(|door| async move { (door, self.survey(door).await) });
-        for (door, answer) in futures_util::future::join_all(asked).await {
-            match answer {
-                Some(answer) => told.push(answer),
-                None => silent.push(door.place().to_string()),
-            }
-        }
-        judge(&told, &silent)
-    }
-
-    async fn survey(&self, door: &Door) -> Option<Told> {
-        let asking = async {
-            let (mut connection, _) = door.open(|| ()).await?;
-            let command = redis::cmd("SENTINEL").arg("MASTER").arg(&self.master).to_owned();
-            Ok::<_, Fail>(pairs(answer(&mut connection, &command).await?)?.collect::<Vec<_>>())
-        };
-        let told = timeout(self.manner.limit, asking).await.ok()?.ok()?;
-        let number = |key: &str| told.iter().find(|(name, _)| name == key)?.1.parse().ok();
-        Some(Told {
-            quorum: number("quorum")?,
-            others: number("num-other-sentinels")?,
-            replicas: number("num-slaves")?,
-        })
-    }
+/// Checks whether a replica can take over if the master fails.
+pub(super) async fn check(lookout: &Lookout) -> Check {
+    let (told, silent) = lookout.survey().await;
+    judge(&told, &silent)
 }
 
 fn judge(told: &[Told], silent: &[String]) -> Check {

@@ -1,4 +1,4 @@
-//! TLS support: validates CA files, explains TLS errors and detects whether a port uses TLS.
+//! Explains TLS errors.
 
 use std::error::Error as StdError;
 use std::io;
@@ -6,25 +6,7 @@ use std::sync::Arc;
 
 use leasehold_core::StoreErrorKind;
 use redis::RedisError;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{AlertDescription, CertificateError, RootCertStore};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-use crate::dial::Wire;
-
-/// Returns the reason why a CA file is unusable, if it is. Without this check, a file with no certificates
-/// would go unnoticed until a server was rejected.
-pub(crate) fn wrong_with(ca: &[u8]) -> Option<String> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(ca) {
-        let added = certificate.map_err(|error| error.to_string());
-        if let Err(why) = added.and_then(|one| roots.add(one).map_err(|error| error.to_string())) {
-            return Some(why);
-        }
-    }
-    roots.is_empty().then(|| "the file contains no certificate".to_owned())
-}
+use rustls::{AlertDescription, CertificateError};
 
 /// The description of a TLS failure.
 pub(crate) struct Said {
@@ -95,22 +77,4 @@ pub(crate) fn said(error: &RedisError) -> Option<Said> {
 /// not expose.
 pub(crate) fn cause(error: &RedisError) -> Option<&(dyn StdError + Send + Sync + 'static)> {
     error.source()?.downcast_ref::<Arc<dyn StdError + Send + Sync>>().map(Arc::as_ref)
-}
-
-/// Detects whether the peer uses TLS. Returns `None` if the result is inconclusive.
-///
-/// The probe is both a TLS record with an invalid handshake message and an unknown inline command, so a TLS
-/// server replies with an alert and a plaintext Redis with an error. It carries no credentials.
-pub(crate) async fn speaks_tls(mut wire: Box<dyn Wire>) -> Option<bool> {
-    // A handshake record of 257 bytes. Redis stops looking for the end of a line at a zero byte, so there is none.
-    let probe = [&b"\x16\x03\x01\x01\x01"[..], &[b'?'; 255], b"\r\n"].concat();
-    wire.write_all(&probe).await.ok()?;
-    wire.flush().await.ok()?;
-    let mut reply = [0; 2];
-    wire.read_exact(&mut reply).await.ok()?;
-    match reply {
-        [0x15, 0x03] => Some(true),
-        [b'-', b'A'..=b'Z'] => Some(false),
-        _ => None,
-    }
 }

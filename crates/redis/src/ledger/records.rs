@@ -13,9 +13,10 @@ use redis::Value;
 
 use super::MARK_OFF;
 use crate::config::PREFIX;
-use crate::fail::{Fail, Result};
-use crate::script::{Answer, RECORD, number, text};
-use crate::store::RedisStore;
+use crate::error::{Fail, Result};
+use crate::ops::Context;
+use crate::schema::reply::{Answer, number, text};
+use crate::schema::script::RECORD;
 
 /// The key of the last record id. Ids increase across all names and prefixes, so all record keys share its
 /// cluster slot.
@@ -64,14 +65,14 @@ impl Stored {
     }
 }
 
-impl RedisStore {
+impl Context {
     pub(super) async fn write_record(&self, record: &Record) -> Result<RecordId> {
         let Record { kind, name, by, text, age: _ } = record;
         let RecordKeys { ids, all, of_name } = RecordKeys::of(self.prefix());
         let keys = [LAST.to_owned(), ids, all, format!("{of_name}{name}")];
         let by = by.replace(MARK_OFF, " ");
         let args = [kind.word(), name.as_str(), &by, text, &of_name].map(|arg| arg.as_bytes().to_vec());
-        record_id(&self.servers().run(&RECORD, &keys, &args).await?)
+        record_id(&self.servers.run(&RECORD, &keys, &args).await?)
     }
 
     /// Returns the newest `most` records after `after`, oldest first.
@@ -84,7 +85,7 @@ impl RedisStore {
         if most == 0 {
             return Ok(Vec::new());
         }
-        let now = self.now(LAST).await?;
+        let now = self.server_micros(LAST).await?;
         let mut found = self.newest(self.prefix(), name, after, most).await?;
         if self.prefix() != PREFIX {
             // If the page is full, only newer records can still get into it.
@@ -124,14 +125,14 @@ impl RedisStore {
         let index = name.map_or(ids, |name| format!("{of_name}{name}"));
         let mut range = redis::cmd("ZREVRANGEBYSCORE");
         range.arg(index).arg("+inf").arg(format!("({}", after.0)).arg("LIMIT").arg(0).arg(most);
-        let ids = Answer::new(self.servers().call(LAST, &range).await?)?.rest();
+        let ids = Answer::new(self.servers.call(LAST, &range).await?)?.rest();
         let ids = ids.map(|id| record_id(&id)).collect::<Result<Vec<_>>>()?;
         if ids.is_empty() {
             return Ok(Vec::new());
         }
         let mut get = redis::cmd("HMGET");
         get.arg(all).arg(ids.iter().map(|id| id.0).collect::<Vec<_>>());
-        let values = Answer::new(self.servers().call(LAST, &get).await?)?.rest();
+        let values = Answer::new(self.servers.call(LAST, &get).await?)?.rest();
         let present = ids.into_iter().zip(values).filter(|(_, value)| *value != Value::Nil);
         present.map(|(id, value)| Ok(Stored { id, value: text(value)? })).collect()
     }

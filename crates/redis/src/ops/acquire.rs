@@ -1,29 +1,36 @@
-//! Unbatched claims and releases, including the registration and notification of waiters.
+//! Submits a claim, and registers it as a waiter if it is not granted.
 
 use std::sync::Arc;
 
-use leasehold_core::{
-    Claim, ClaimId, ClaimStatus, LockName, MAX_DURATION, Op, QueuePolicy, Rejection, Release, ReleaseMode,
-    Result, State, WAITER_TTL,
-};
-use redis::{RedisWrite as _, Value};
+use leasehold_core::{Claim, ClaimStatus, Op, QueuePolicy, Rejection, Result, State, WAITER_TTL};
 
-use crate::events::channel_of;
-use crate::fail::{self, Fail};
-use crate::handed::Stood;
-use crate::keys::{Hex, Keys};
-use crate::script::{Answer, CLAIM, RELEASE};
-use crate::servers::Visit;
-use crate::stated::{Stated, millis, tell_claim};
-use crate::store::{RedisStore, Shared};
-use crate::wake::Ear;
+use super::Context;
+use crate::conn::router::Visit;
+use crate::error;
+use crate::schema::claim::{Stated, tell_claim};
+use crate::schema::keys::Keys;
+use crate::schema::script::CLAIM;
+use crate::watch::handoff::Stood;
+use crate::watch::keyspace::channel_of;
+use crate::watch::registry::Ear;
 
-impl RedisStore {
+impl Context {
+    /// Submits a claim, in a batch if the client is busy.
+    pub(crate) async fn acquire(self: &Arc<Self>, claim: &Claim) -> Result<ClaimStatus> {
+        let _under_way = self.batches.under_way();
+        let granted = self.claim_in_batch(claim).await;
+        match granted.map_err(self.failed(Op::Claim, Some(&claim.name)))? {
+            Some(token) => Ok(Stated::simply(claim, token).standing(claim, 0)),
+            // Boxed so that batched claims do not pay for the size of this future.
+            None => Box::pin(self.claim_alone(claim, true)).await,
+        }
+    }
+
     /// With `notify` off, a waiter is neither notified nor handed the lock on release: it polls.
-    pub(crate) async fn claim_alone(&self, claim: &Claim, notify: bool) -> Result<ClaimStatus> {
+    pub(crate) async fn claim_alone(self: &Arc<Self>, claim: &Claim, notify: bool) -> Result<ClaimStatus> {
         let keys = self.keys(&claim.name)?;
         let fails = self.failed(Op::Claim, Some(&claim.name));
-        let mut route = self.0.servers.route(keys.plain());
+        let mut route = self.servers.route(keys.plain());
         let mut stands = false;
         let (visit, standing) = loop {
             let visit = route.here().await.map_err(&fails)?;
@@ -35,7 +42,7 @@ impl RedisStore {
                 }
             }
         };
-        let standing = standing.map_err(|overruled| overruled.into_error(&self.0.settings.label, claim))?;
+        let standing = standing.map_err(|overruled| overruled.into_error(&self.settings.label, claim))?;
         if matches!(standing.state, State::Granted(_)) {
             self.replicate(&visit, &[claim]).await?;
         }
@@ -49,14 +56,14 @@ impl RedisStore {
         claim: &Claim,
         keys: &Keys,
         ear: Option<&Ear>,
-    ) -> fail::Result<Result<Stated, Rejection>> {
+    ) -> error::Result<Result<Stated, Rejection>> {
         let untold = self.untold(keys, claim.succeeds.as_slice());
         let mut call = CLAIM.call(4 + untold.len(), 5 * keys.base.len() + 560);
         keys.tell(&mut call);
         keys.tell_tombstone(claim.id, &mut call);
         // Proposed tokens use a per-lock counter, so that proposals for different locks cannot reject each
         // other.
-        call.arg(claim.proposed.map_or_else(|| self.0.servers.tokens(keys), |_| keys.proposals().into()));
+        call.arg(claim.proposed.map_or_else(|| self.servers.tokens(keys), |_| keys.proposals().into()));
         call.arg(untold);
         tell_claim(claim, ear.map_or("", |ear| &ear.channel), self.passes_on(), &mut call);
         Stated::parse(claim, keys, visit.run(&CLAIM, &call).await?)
@@ -71,8 +78,8 @@ impl RedisStore {
         keys: &Keys,
         notify: bool,
         stands: &mut bool,
-    ) -> fail::Result<Result<ClaimStatus, Rejection>> {
-        let Shared { wakes, clock, servers, settings, .. } = &*self.0;
+    ) -> error::Result<Result<ClaimStatus, Rejection>> {
+        let Self { wakes, clock, servers, settings, .. } = self;
         let node = &visit.node;
         node.link.may_grant(&visit.live)?;
         if let Some((grant, at)) = wakes.handed(claim, &visit.live, clock.now()) {
@@ -124,48 +131,5 @@ impl RedisStore {
             wakes.forget(claim.id);
         }
         Ok(Ok(stated.standing(claim, claimed)))
-    }
-
-    pub(crate) async fn release_alone(
-        &self,
-        name: &LockName,
-        id: ClaimId,
-        leave: ReleaseMode,
-    ) -> Result<Release> {
-        let keys = self.keys(name)?;
-        let fails = self.failed(Op::Release, Some(name));
-        let untold = self.untold(&keys, &[]);
-        let Shared { servers, wakes, .. } = &*self.0;
-        let mut route = servers.route(keys.plain());
-        let value = loop {
-            let visit = route.here().await.map_err(&fails)?;
-            let Ear { channel, .. } = wakes.ear(&visit.node, servers.slot(keys.plain()));
-            let mut call = RELEASE.call(3 + untold.len(), 3 * keys.base.len() + 200);
-            keys.tell(&mut call);
-            keys.tell_tombstone(id, &mut call);
-            call.arg(&untold);
-            call.write_arg_fmt(Hex(id));
-            call.arg(&*channel);
-            if let ReleaseMode::Closed { lasting, note } = &leave {
-                call.arg(millis((*lasting).min(MAX_DURATION))).arg(note.text().unwrap_or(""));
-            }
-            match visit.run(&RELEASE, &call).await {
-                Ok(value) => break value,
-                Err(fail) => route.turn(&visit, fail).await.map_err(&fails)?,
-            }
-        };
-        wakes.forget(id);
-        // The fast path returns just this integer.
-        if value == Value::Int(1) {
-            return Ok(Release::Released);
-        }
-        match Answer::new(value).and_then(|mut answer| answer.text()).map_err(&fails)?.as_str() {
-            "R" => Ok(Release::Released),
-            "W" => Ok(Release::Withdrawn),
-            "O" => Ok(Release::NotHeld),
-            // The key has another type, so this claim cannot be holding it.
-            "T" => Ok(Release::NotHeld),
-            _ => Err(fails(Fail::garbled("unknown release result"))),
-        }
     }
 }

@@ -12,11 +12,12 @@ use leasehold_core::{Claim, ClaimId, LockName, ServerTime, StoreErrorKind, Token
 use redis::{Cmd, Value};
 use tokio::sync::SetOnce;
 
-use crate::fail::{Fail, Result};
-use crate::keys::{Keys, TOKENS};
-use crate::script::{Answer, BATCH};
-use crate::stated::{is_same_lease, is_simple, tell_lease, tell_moments};
-use crate::store::RedisStore;
+use super::Context;
+use crate::error::{Fail, Result};
+use crate::schema::claim::{is_same_lease, is_simple, tell_lease, tell_moments};
+use crate::schema::keys::{Keys, TOKENS};
+use crate::schema::reply::Answer;
+use crate::schema::script::BATCH;
 
 /// The number of claims and releases in flight at which batching starts.
 const BUSY: usize = 4;
@@ -84,11 +85,11 @@ impl Batches {
     }
 }
 
-impl RedisStore {
+impl Context {
     /// Tries to acquire in a batch and returns the token. Returns `None` if the claim must be sent
     /// individually.
-    pub(crate) async fn claim_in_batch(&self, claim: &Claim) -> Result<Option<Token>> {
-        if !is_simple(claim) || self.0.wakes.expects(claim.id) {
+    pub(crate) async fn claim_in_batch(self: &Arc<Self>, claim: &Claim) -> Result<Option<Token>> {
+        if !is_simple(claim) || self.wakes.expects(claim.id) {
             // Wait for a batched release of this lock. Otherwise the claim could overtake it and find the
             // lock still held.
             if let Some(batch) = self.batch_that_releases(&claim.name) {
@@ -102,22 +103,22 @@ impl RedisStore {
     }
 
     /// Tries to release in a batch. Returns `false` if the release must be sent individually.
-    pub(crate) async fn release_in_batch(&self, name: &LockName, id: ClaimId) -> Result<bool> {
+    pub(crate) async fn release_in_batch(self: &Arc<Self>, name: &LockName, id: ClaimId) -> Result<bool> {
         let Some((batch, place)) = self.join(|load| load.release(name, id)) else { return Ok(false) };
         let served = batch.served.wait().await.as_ref().map_err(Fail::clone)?;
         Ok(served.releases.get(place) == Some(&true))
     }
 
     fn batch_that_releases(&self, name: &LockName) -> Option<Arc<Batch>> {
-        let batch = lock(&self.0.batches.next).batch.clone()?;
+        let batch = lock(&self.batches.next).batch.clone()?;
         let releases = lock(&batch.load).as_ref()?.releases.iter().any(|(other, _)| other == name);
         releases.then_some(batch)
     }
 
     /// Adds a request to the next batch and returns the batch and the request's index. Returns `None` if
     /// batching is currently off.
-    fn join(&self, add: impl FnOnce(&mut Load) -> usize) -> Option<(Arc<Batch>, usize)> {
-        let batches = &self.0.batches;
+    fn join(self: &Arc<Self>, add: impl FnOnce(&mut Load) -> usize) -> Option<(Arc<Batch>, usize)> {
+        let batches = &self.batches;
         let mut next = self.passes_on().then(|| lock(&batches.next))?;
         if let Some(batch) = &next.batch
             && let Some(load) = lock(&batch.load).as_mut().filter(|load| load.len() < MOST)
@@ -139,18 +140,18 @@ impl RedisStore {
         Some((batch, place))
     }
 
-    async fn send(self, leaving: Leaving) {
+    async fn send(self: Arc<Self>, leaving: Leaving) {
         let Some(load) = lock(&leaving.0.load).take() else { return };
         let served = self.ask_for(&load).await;
         if served.as_ref().is_ok_and(|served| 2 * served.count() < load.len()) {
-            lock(&self.0.batches.next).rest = REST * load.len();
+            lock(&self.batches.next).rest = REST * load.len();
         }
         drop(leaving.0.served.set(served));
     }
 
     async fn ask_for(&self, load: &Load) -> Result<Served> {
         let Some(call) = load.call(self.prefix()) else { return Ok(Served::default()) };
-        let visit = self.servers().route(TOKENS).here().await?;
+        let visit = self.servers.route(TOKENS).here().await?;
         match visit.run(&BATCH, &call).await {
             Ok(answer) => Served::parse(load, answer).map_err(Fail::unknown),
             Err(fail) if fail.outcome_unknown() => Err(fail),

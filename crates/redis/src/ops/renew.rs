@@ -10,13 +10,14 @@ use leasehold_core::{Op, Renew, Renewal, Result, ServerTime, StoreErrorKind, Ten
 use redis::{Cmd, RedisWrite as _, Value};
 use tokio::time::timeout;
 
-use crate::fail::{self, Fail};
-use crate::keys::{Hex, Keys, hex};
-use crate::link::Live;
-use crate::script::{Answer, RENEW, RENEW_ALONE, RENEW_LINE, Script};
-use crate::servers::Visit;
-use crate::stated::{is_plain, millis};
-use crate::store::RedisStore;
+use super::Context;
+use crate::conn::link::Live;
+use crate::conn::router::Visit;
+use crate::error::{self, Fail};
+use crate::schema::claim::{is_plain, millis};
+use crate::schema::keys::{Hex, Keys, hex};
+use crate::schema::reply::Answer;
+use crate::schema::script::{RENEW, RENEW_ALONE, RENEW_LINE, Script};
 
 /// The maximum number of renewals per script call. More would block the server for too long.
 const MOST_AT_ONCE: usize = 100;
@@ -49,9 +50,9 @@ struct Part {
     plain: bool,
 }
 
-impl RedisStore {
+impl Context {
     /// Renews all leases in `batch` and returns one result per lease.
-    pub(crate) async fn renew_all(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
+    pub(crate) async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
         let mut answers: Vec<Option<Result<Renewal>>> = vec![None; batch.len()];
         let (plain, line): (Vec<usize>, Vec<usize>) =
             (0..batch.len()).partition(|at| is_plain(&batch[*at].claim));
@@ -106,20 +107,20 @@ impl RedisStore {
     /// Returns how long one group of renewals may delay the others. Only clusters have such a limit.
     fn limit(&self, batch: &[Renew]) -> Option<Duration> {
         let shortest = batch.iter().map(|renew| renew.claim.ttl).min()?;
-        let limit = (shortest / PART_OF_TTL).min(self.0.settings.timeout);
-        (self.servers().is_cluster() && !fault!("cluster_waits_for_all")).then_some(limit)
+        let limit = (shortest / PART_OF_TTL).min(self.settings.timeout);
+        (self.servers.is_cluster() && !fault!("cluster_waits_for_all")).then_some(limit)
     }
 
     fn parts(&self, batch: &[Renew], which: &[usize], plain: bool) -> Vec<Part> {
         let chunked = |group: &[usize]| -> Vec<Part> {
             group.chunks(MOST_AT_ONCE).map(|chunk| Part { which: chunk.to_vec(), plain }).collect()
         };
-        if !self.servers().is_cluster() {
+        if !self.servers.is_cluster() {
             return chunked(which);
         }
         let mut groups: BTreeMap<Option<u16>, Vec<usize>> = BTreeMap::new();
         for at in which {
-            let slot = self.servers().slot(&self.plain_key(&batch[*at]));
+            let slot = self.servers.slot(&self.plain_key(&batch[*at]));
             groups.entry(slot).or_default().push(*at);
         }
         groups.values().flat_map(|group| chunked(group)).collect()
@@ -130,7 +131,7 @@ impl RedisStore {
         [self.prefix(), renew.claim.name.as_str()].concat()
     }
 
-    async fn renew_part(&self, renews: &[&Renew], plain: bool) -> Vec<fail::Result<Renewed>> {
+    async fn renew_part(&self, renews: &[&Renew], plain: bool) -> Vec<error::Result<Renewed>> {
         let done = if plain { self.renew_plain(renews).await } else { self.renew_line(renews).await };
         match done {
             Ok(done) => done.into_iter().map(Ok).collect(),
@@ -142,7 +143,7 @@ impl RedisStore {
         }
     }
 
-    async fn renew_plain(&self, batch: &[&Renew]) -> fail::Result<Vec<Renewed>> {
+    async fn renew_plain(&self, batch: &[&Renew]) -> error::Result<Vec<Renewed>> {
         let buries = |renew: &&&Renew| renew.renewals.is_multiple_of(BURY_EVERY);
         let mut call = RENEW.call(batch.len() + batch.iter().filter(buries).count(), 80 * batch.len());
         let mut leases = String::with_capacity(43 * batch.len());
@@ -168,26 +169,26 @@ impl RedisStore {
         self.renew_by(&RENEW, batch, &call).await
     }
 
-    fn keys_of(&self, renew: &Renew) -> fail::Result<Keys> {
+    fn keys_of(&self, renew: &Renew) -> error::Result<Keys> {
         self.keys(&renew.claim.name).map_err(|_| Fail::garbled("cannot derive the keys of a lock"))
     }
 
     /// Renews one plain lease with two single-key requests, because the lease and its tombstone may be on
     /// different nodes. Extends the tombstone first, so that it never expires before the lease.
-    async fn renew_alone(&self, renew: &Renew) -> fail::Result<Renewed> {
+    async fn renew_alone(&self, renew: &Renew) -> error::Result<Renewed> {
         let (id, ttl) = (renew.claim.id, renew.claim.ttl);
         let keys = self.keys_of(renew)?;
         let tombstone = keys.tombstone(id);
         let mut prolong = redis::cmd("PEXPIRE");
         prolong.arg(&tombstone).arg(millis((BURY_EVERY + 1) * ttl + TOMB));
-        self.servers().call(&tombstone, &prolong).await?;
+        self.servers.call(&tombstone, &prolong).await?;
         let mut call = RENEW_ALONE.call(1, keys.plain().len() + 60);
         call.arg(keys.plain()).arg(format!("{}|", Hex(id))).arg(millis(ttl)).arg(tenure_of(renew));
         let renewed = self.renew_by(&RENEW_ALONE, &[renew], &call).await?;
         renewed.into_iter().next().ok_or_else(|| Fail::garbled("missing renewal result"))
     }
 
-    async fn renew_line(&self, batch: &[&Renew]) -> fail::Result<Vec<Renewed>> {
+    async fn renew_line(&self, batch: &[&Renew]) -> error::Result<Vec<Renewed>> {
         let mut keys = Vec::with_capacity(2 * batch.len());
         let mut args = Vec::with_capacity(4 * batch.len());
         let mut untold = Vec::new();
@@ -205,7 +206,7 @@ impl RedisStore {
         self.renew_by(&RENEW_LINE, batch, &RENEW_LINE.call_with(&keys, &args)).await
     }
 
-    async fn renew_by(&self, script: &Script, batch: &[&Renew], call: &Cmd) -> fail::Result<Vec<Renewed>> {
+    async fn renew_by(&self, script: &Script, batch: &[&Renew], call: &Cmd) -> error::Result<Vec<Renewed>> {
         let (visit, value) = self.run_renewals(script, batch, call).await?;
         let mut answer = Answer::new(value)?;
         let server_time = Some(ServerTime::from_micros(answer.natural()?));
@@ -237,10 +238,10 @@ impl RedisStore {
         script: &Script,
         batch: &[&Renew],
         call: &Cmd,
-    ) -> fail::Result<(Visit, Value)> {
+    ) -> error::Result<(Visit, Value)> {
         let plain = std::ptr::eq(script, &*RENEW) && !fault!("cluster_renews_two_keys");
         let key = batch.first().map(|renew| self.plain_key(renew)).unwrap_or_default();
-        let mut route = self.servers().route(&key);
+        let mut route = self.servers.route(&key);
         loop {
             let visit = route.here().await?;
             let mut asking = Asking { live: &visit.live, answered: false };

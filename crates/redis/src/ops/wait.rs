@@ -2,27 +2,50 @@
 
 use std::time::Duration;
 
-use leasehold_core::{ClaimId, LockName, Readiness, Watch};
+use leasehold_core::{ClaimId, Cursor, LockName, Op, Readiness, Result, Watch};
 
-use crate::fail;
-use crate::keys::Keys;
-use crate::line::Looked;
-use crate::store::{RedisStore, Shared};
+use super::Context;
+use crate::error;
+use crate::schema::claim::split;
+use crate::schema::keys::Keys;
+use crate::state::Looked;
 
 /// The poll interval when no notification can be expected, as for observers and holders.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-impl RedisStore {
+impl Context {
+    /// Waits until the lock has changed in the way that the cursor describes.
+    pub(crate) async fn wait(&self, name: &LockName, since: &Cursor) -> Result<()> {
+        let keys = self.keys(name)?;
+        let fails = self.failed(Op::Wait, Some(name));
+        let (since, claimed) = split(since);
+        let done = match Watch::parse(&since) {
+            Some(Watch::Turn(id)) => self.await_turn(name, &keys, id, claimed).await,
+            Some(Watch::Hold(id)) => {
+                let gone = |looked: &Looked| {
+                    looked.broken || looked.line.rule(looked.at.boot, Watch::Hold(id)) == Readiness::Ready
+                };
+                self.await_change(name, &keys, gone, Some(id)).await
+            }
+            Some(Watch::Any(_)) => Ok(()),
+            None if since.as_bytes().first() == Some(&b'l') => {
+                self.await_change(name, &keys, |looked| looked.cursor() != since, None).await
+            }
+            None => Ok(()),
+        };
+        done.map_err(fails)
+    }
+
     /// Waits until a claim may be admitted. Wakes on a notification, and polls when a blocking entry may have
     /// expired.
-    pub(crate) async fn await_turn(
+    async fn await_turn(
         &self,
         name: &LockName,
         keys: &Keys,
         id: ClaimId,
         claimed: Option<u64>,
-    ) -> fail::Result<()> {
-        let Shared { wakes, clock, .. } = &*self.0;
+    ) -> error::Result<()> {
+        let Self { wakes, clock, .. } = self;
         let registered = wakes.pushes(id).filter(|pushes| Some(pushes.claimed) == claimed);
         let known = registered.is_some();
         let mut pushes = match registered {
@@ -67,14 +90,14 @@ impl RedisStore {
     }
 
     /// Polls until `over` returns true or claim `id` is notified. Not every change produces a notification.
-    pub(crate) async fn await_change(
+    async fn await_change(
         &self,
         name: &LockName,
         keys: &Keys,
         over: impl Fn(&Looked) -> bool,
         id: Option<ClaimId>,
-    ) -> fail::Result<()> {
-        let Shared { wakes, clock, .. } = &*self.0;
+    ) -> error::Result<()> {
+        let Self { wakes, clock, .. } = self;
         if let Some(id) = id.filter(|id| wakes.pushes(*id).is_none()) {
             wakes.expect(id, clock.now(), None);
         }

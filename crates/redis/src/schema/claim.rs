@@ -4,16 +4,15 @@ use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 use leasehold_core::{
-    Claim, ClaimId, ClaimStatus, Cursor, Grant, LockDelay, LockMode, QueuePolicy, Rejection, Result,
-    ServerTime, State, Token, WAITER_TTL, Watch,
+    Claim, ClaimId, ClaimStatus, Cooldown, Cursor, Grant, LockDelay, LockMode, Note, QueuePolicy, Rejection,
+    Result, ServerTime, State, Token, WAITER_TTL, Watch,
 };
 use redis::{Cmd, RedisWrite as _, Value};
 
-use crate::fail::{self, Fail};
-use crate::keys::{Hex, Keys, write_hex};
-use crate::line::closure;
-use crate::pack::{self, Packed};
-use crate::script::Answer;
+use crate::error::{self, Fail};
+use crate::schema::keys::{Hex, Keys, write_hex};
+use crate::schema::owner::{self, Packed};
+use crate::schema::reply::Answer;
 
 /// The maximum lock delay or `at_least` duration stored in a queue entry.
 const MOST_AFTERMATH: Duration = Duration::from_secs(40 * 24 * 3600);
@@ -42,7 +41,7 @@ impl Stated {
         Self::granted(Grant { token, tokens: 1, ttl: claim.ttl }, ServerTime::from_micros(token.get()))
     }
 
-    pub(crate) fn parse(claim: &Claim, keys: &Keys, value: Value) -> fail::Result<Result<Self, Rejection>> {
+    pub(crate) fn parse(claim: &Claim, keys: &Keys, value: Value) -> error::Result<Result<Self, Rejection>> {
         if let Value::BulkString(first) = &value {
             let first = std::str::from_utf8(first).ok().and_then(|first| first.parse().ok());
             let token = first.and_then(Token::new).ok_or_else(|| Fail::garbled("a token is out of range"))?;
@@ -83,7 +82,7 @@ impl Stated {
             "N" => return Ok(Err(Rejection::NoTokenLeft)),
             "U" => return Ok(Err(Rejection::Outdated)),
             "D" | "C" | "K" | "O" => {
-                let share = pack::share(answer.natural()?, answer.natural()?).unwrap_or(claim.share);
+                let share = owner::share(answer.natural()?, answer.natural()?).unwrap_or(claim.share);
                 return Ok(Err(match what.as_str() {
                     "D" => Rejection::Disagrees { theirs: share },
                     "K" => Rejection::OtherKind { held: share },
@@ -263,4 +262,10 @@ impl<T: fmt::Display> fmt::Display for Perhaps<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.as_ref().map_or(Ok(()), |what| what.fmt(f))
     }
+}
+
+/// Builds a cooldown from the fields of a response.
+fn closure(left: u64, owner: &str, note: &str) -> Cooldown {
+    let note = Note::parse(note).unwrap_or_default();
+    Cooldown { left: Duration::from_micros(left), by: owner::owner_of(owner), note }
 }

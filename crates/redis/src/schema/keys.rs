@@ -5,13 +5,19 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::OnceLock;
 
+use crc::{CRC_16_XMODEM, Crc};
 use leasehold_core::{ClaimId, Code, ConfigError, LockName, Result};
 use redis::{Cmd, RedisWrite as _};
 
 /// The key of the server-wide token counter.
 pub(crate) const TOKENS: &str = "leasehold:tokens";
+/// The placeholder value of a plain key whose holders are stored in the queue.
+pub(crate) const OCCUPIED: &str = "leasehold:occupied";
 /// The number of hash slots in a cluster.
 pub(crate) const SLOTS: usize = 16_384;
+
+/// The checksum that Redis Cluster maps keys to slots with.
+static CRC16: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
 
 /// The keys of one lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -163,18 +169,7 @@ fn tag(key: &str) -> Option<&str> {
 
 /// Returns the cluster slot of a key.
 pub(crate) fn slot(key: &str) -> u16 {
-    crc16(tag(key).unwrap_or(key).as_bytes()) % SLOTS as u16
-}
-
-/// Computes the CRC16 variant that Redis Cluster uses (XMODEM).
-fn crc16(bytes: &[u8]) -> u16 {
-    bytes.iter().fold(0, |mut crc, byte| {
-        crc ^= u16::from(*byte) << 8;
-        for _ in 0..8 {
-            crc = if crc & 0x8000 == 0 { crc << 1 } else { (crc << 1) ^ 0x1021 };
-        }
-        crc
-    })
+    CRC16.checksum(tag(key).unwrap_or(key).as_bytes()) % SLOTS as u16
 }
 
 /// Returns a short hash tag that maps to `slot`. The lookup table is built on first use.
@@ -184,7 +179,7 @@ pub(crate) fn tag_for(slot: u16) -> u32 {
         let mut tags = vec![0; SLOTS];
         let mut left = SLOTS;
         for number in 1.. {
-            let slot = usize::from(crc16(number.to_string().as_bytes())) % SLOTS;
+            let slot = usize::from(CRC16.checksum(number.to_string().as_bytes())) % SLOTS;
             if tags[slot] == 0 {
                 tags[slot] = number;
                 left -= 1;
@@ -198,6 +193,23 @@ pub(crate) fn tag_for(slot: u16) -> u32 {
     tags[usize::from(slot)]
 }
 
+/// Escapes glob metacharacters, so that a pattern matches the text literally.
+pub(crate) fn literal(text: &str) -> String {
+    let mut literal = String::with_capacity(text.len());
+    for c in text.chars() {
+        if matches!(c, '*' | '?' | '[' | ']' | '\\' | '^') {
+            literal.push('\\');
+        }
+        literal.push(c);
+    }
+    literal
+}
+
+/// Returns whether a value that starts with these 33 characters was written by Leasehold.
+pub(crate) fn is_ours(start: &str) -> bool {
+    start == OCCUPIED || start.get(..32).and_then(id_of).is_some() && start.ends_with('|')
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -208,9 +220,9 @@ mod tests {
 
     #[test]
     fn slots_are_those_of_the_specification() {
-        assert_eq!(crc16(b"123456789"), 0x31c3);
+        assert_eq!(CRC16.checksum(b"123456789"), 0x31c3);
         assert_eq!(slot("foo{bar}zap"), slot("bar"));
-        assert_eq!(slot("foo{}{bar}"), crc16(b"foo{}{bar}") % 16_384);
+        assert_eq!(slot("foo{}{bar}"), CRC16.checksum(b"foo{}{bar}") % 16_384);
         assert_eq!(slot("foo{{bar}}zap"), slot("{bar"));
     }
 
@@ -256,5 +268,13 @@ mod tests {
         assert_eq!(id_of(&hex(id)), Some(id));
         assert_eq!(id_of("12"), None);
         assert_eq!(id_of(&"+".repeat(32)), None);
+    }
+
+    #[test]
+    fn ours_are_known_by_how_they_start() {
+        assert!(is_ours("0123456789abcdef0123456789abcdef|") && is_ours(OCCUPIED));
+        for other in ["", "0123456789abcdef0123456789abcdef0", "a-secret", "leasehold"] {
+            assert!(!is_ours(other), "{other}");
+        }
     }
 }

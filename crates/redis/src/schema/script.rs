@@ -1,12 +1,10 @@
-//! The Lua scripts, and helpers for parsing their responses.
+//! The Lua scripts. Each is a concatenation of files in `lua/`.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use leasehold_core::fault;
-use redis::{Arg, Cmd, Value};
-
-use crate::fail::{Fail, Result};
+use redis::{Arg, Cmd};
 
 /// A Lua script. Once the server has cached it, it is called by its hash.
 #[derive(Debug)]
@@ -27,37 +25,37 @@ macro_rules! scripts {
 
 scripts! {
     /// Submits a claim.
-    CLAIM = ["words", "claim_fast", "claim_line", "claim", "line", "law", "claim_end"];
+    CLAIM = ["constants", "claim_fast", "claim_fast_queue", "claim_header", "queue", "admission", "claim"];
     /// Submits several claims atomically.
-    CLAIM_ALL = ["words", "claim_all", "line", "law", "claim_all_end"];
+    CLAIM_ALL = ["constants", "claim_all_header", "queue", "admission", "claim_all"];
     /// Releases a lease or withdraws a waiter.
-    RELEASE = ["words", "tokens", "pass_on", "release_fast", "line", "release"];
+    RELEASE = ["constants", "token_counter", "handoff", "release_fast", "queue", "release"];
     /// Releases and grants uncontended plain leases in one batch.
     BATCH = ["batch"];
     /// Renews plain leases.
-    RENEW = ["words", "renew_one", "renew"];
+    RENEW = ["constants", "renew_plain", "renew"];
     /// Renews one plain lease without its tombstone, which may be on another node during a slot migration.
-    RENEW_ALONE = ["words", "renew_one", "renew_alone"];
+    RENEW_ALONE = ["constants", "renew_plain", "renew_single"];
     /// Renews leases that are stored in the queue.
-    RENEW_LINE = ["words", "line", "renew_line"];
+    RENEW_LINE = ["constants", "queue", "renew_queued"];
     /// Ends a cooldown early.
-    END_COOLDOWN = ["words", "line", "end_cooldown"];
+    END_COOLDOWN = ["constants", "queue", "end_cooldown"];
     /// Reads the state of a lock.
-    LOOK = ["look"];
+    LOOK = ["inspect"];
     /// Sets a marker.
-    MARK = ["markers", "mark"];
+    MARK = ["marker_format", "set_marker"];
     /// Removes a marker.
-    UNMARK = ["markers", "unmark"];
+    UNMARK = ["marker_format", "remove_marker"];
     /// Appends a history record.
     RECORD = ["record"];
     /// Does nothing. Used to test access to keys.
-    NOTHING = ["nothing"];
+    NOTHING = ["noop"];
     /// Reports the commands that the user may not call.
-    RIGHTS = ["rights"];
+    RIGHTS = ["probe_permissions"];
     /// Records the client's list of quorum nodes.
-    MEMBERS = ["members"];
+    MEMBERS = ["quorum_members"];
     /// Returns the start of the value, the type and the TTL of each key.
-    HEADS = ["heads"];
+    HEADS = ["probe_keys"];
 }
 
 impl Script {
@@ -121,79 +119,6 @@ fn broken(source: &'static str) -> Cow<'static, str> {
         return source.replace(" and string.sub(channel, 9, 9) ~= '~'", "").into();
     }
     Cow::Borrowed(source)
-}
-
-/// A reader for the elements of an array response.
-#[derive(Debug)]
-pub(crate) struct Answer(std::vec::IntoIter<Value>);
-
-impl Answer {
-    pub(crate) fn new(value: Value) -> Result<Self> {
-        match value {
-            Value::Array(parts) => Ok(Self(parts.into_iter())),
-            other => Err(Fail::garbled(kind_of(&other))),
-        }
-    }
-
-    pub(crate) fn next(&mut self) -> Result<Value> {
-        self.0.next().ok_or_else(|| Fail::garbled("too few elements"))
-    }
-
-    pub(crate) fn number(&mut self) -> Result<i64> {
-        number(&self.next()?)
-    }
-
-    pub(crate) fn natural(&mut self) -> Result<u64> {
-        u64::try_from(self.number()?).map_err(|_| Fail::garbled("a number is negative"))
-    }
-
-    pub(crate) fn text(&mut self) -> Result<String> {
-        text(self.next()?)
-    }
-
-    /// Returns the remaining elements as strings.
-    pub(crate) fn texts(self) -> Result<Vec<String>> {
-        self.0.map(text).collect()
-    }
-
-    /// Returns the remaining elements.
-    pub(crate) fn rest(self) -> std::vec::IntoIter<Value> {
-        self.0
-    }
-}
-
-pub(crate) fn number(value: &Value) -> Result<i64> {
-    let number = match value {
-        Value::Int(number) => Some(*number),
-        Value::BulkString(bytes) => std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok()),
-        _ => None,
-    };
-    number.ok_or_else(|| Fail::garbled(kind_of(value)))
-}
-
-/// Converts a value to a string. Invalid UTF-8 is replaced: only third-party clients write it, and their
-/// values are never written back.
-pub(crate) fn text(value: Value) -> Result<String> {
-    match value {
-        Value::BulkString(bytes) => {
-            Ok(String::from_utf8(bytes)
-                .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into()))
-        }
-        Value::SimpleString(text) => Ok(text),
-        Value::Int(number) => Ok(number.to_string()),
-        other => Err(Fail::garbled(kind_of(&other))),
-    }
-}
-
-/// Describes the type of a value without its contents, which may be secret.
-fn kind_of(value: &Value) -> &'static str {
-    match value {
-        Value::Nil => "unexpected nil",
-        Value::Int(_) => "unexpected integer",
-        Value::BulkString(_) | Value::SimpleString(_) | Value::Okay => "unexpected string",
-        Value::Array(_) => "unexpected array",
-        _ => "unexpected type",
-    }
 }
 
 #[cfg(test)]

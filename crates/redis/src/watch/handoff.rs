@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use leasehold_core::{BootTime, Claim, ClaimId, Grant, ServerTime, Token};
 
-use crate::keys::id_of;
-use crate::link::Live;
-use crate::stated::is_plain;
+use crate::conn::link::Live;
+use crate::schema::claim::is_plain;
+use crate::schema::keys::id_of;
 
 /// After waiting longer than this, a waiter resubmits its claim, because too little of the grant would
 /// remain.

@@ -7,8 +7,8 @@ use redis::aio::{MultiplexedConnection, PubSubSink};
 use redis::{FromRedisValue as _, Msg, PushInfo, PushKind, Value};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::fail::{Fail, Result};
-use crate::servers::Node;
+use crate::conn::router::Node;
+use crate::error::{Fail, Result};
 
 /// The prefix of slot channels. A hash tag follows, as in a key.
 const OF_A_SLOT: &str = "lh:wake:{";

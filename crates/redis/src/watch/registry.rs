@@ -10,13 +10,14 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
-use crate::events::{self, Ears, Order};
-use crate::fail::{Fail, Result};
-use crate::handed::{Handed, Stood};
-use crate::hearing::{self, Heard, Sink, Stream};
-use crate::keys::tag_for;
-use crate::link::Live;
-use crate::servers::Node;
+use crate::conn::cluster::NodeObserver;
+use crate::conn::link::Live;
+use crate::conn::router::Node;
+use crate::error::{Fail, Result};
+use crate::schema::keys::tag_for;
+use crate::watch::handoff::{Handed, Stood};
+use crate::watch::keyspace::{self, Ears, Order};
+use crate::watch::pubsub::{self, Heard, Sink, Stream};
 
 /// How often a Pub/Sub connection is pinged, because a quiet connection may be dead.
 const TRY_EVERY: Duration = Duration::from_secs(5);
@@ -243,7 +244,7 @@ impl Wakes {
                 });
             }
             Heard::Message { channel, text } => {
-                if !events::is_of_events(&channel) {
+                if !keyspace::is_of_events(&channel) {
                     let told = Handed::parse(&text);
                     if let Some((wait, handed)) =
                         told.and_then(|(id, got)| Some((inner.waits.get_mut(&id)?, got)))
@@ -251,7 +252,7 @@ impl Wakes {
                         wait.handed = handed;
                         wait.push();
                     }
-                } else if events::is_end(&text) {
+                } else if keyspace::is_end(&text) {
                     inner.push_listeners(node, &channel);
                 }
             }
@@ -321,7 +322,7 @@ impl Wakes {
             return Ok(ear);
         }
         if !self.lock().hearings.contains_key(&node.number) {
-            let (sink, stream) = hearing::open(node, &ear.channel).await?;
+            let (sink, stream) = pubsub::open(node, &ear.channel).await?;
             self.spawn(node, &ear, sink, stream);
         }
         if self.hears(&ear) {
@@ -450,7 +451,7 @@ impl Inner {
         let mut idle = Vec::new();
         for (channel, tries) in &mut hearing.channels {
             *tries = if used.contains(&**channel) { 0 } else { *tries + 1 };
-            if *tries > IDLE && hearing::is_of_a_slot(channel) {
+            if *tries > IDLE && pubsub::is_of_a_slot(channel) {
                 idle.push(channel.clone());
             }
         }
@@ -465,5 +466,11 @@ struct End(Arc<Wakes>, u64);
 impl Drop for End {
     fn drop(&mut self) {
         self.0.deafen(self.1);
+    }
+}
+
+impl NodeObserver for Wakes {
+    fn node_removed(&self, node: u64) {
+        self.leave(node);
     }
 }

@@ -22,10 +22,10 @@ macro_rules! cluster {
     };
 }
 
-mod moves;
+mod migration;
 mod nodes;
-mod rights;
-mod waits;
+mod permissions;
+mod waiters;
 
 /// Returns the shape that most tests use: three masters without replicas.
 fn bare() -> Shape {

@@ -22,16 +22,16 @@ mod batches;
 mod clock;
 mod connection;
 mod cooldown;
+mod data_loss;
 mod expiry;
-mod foreign;
-mod full;
-mod gone;
-mod handed;
+mod foreign_keys;
+mod handoff;
 mod ledger;
-mod refusals;
-mod replaced;
+mod lost_leases;
+mod maxmemory;
+mod permissions;
 mod replicas;
-mod rights;
+mod server_errors;
 
 use crate::support::server::{Server, missing};
 

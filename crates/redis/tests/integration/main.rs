@@ -2,10 +2,9 @@
 #![expect(clippy::expect_used, clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod cluster;
-mod counts;
 mod doctor;
-mod events;
-#[path = "../support/mod.rs"]
+mod faults;
+mod keyspace_events;
+mod round_trips;
 mod support;
 mod tls;
-mod trouble;

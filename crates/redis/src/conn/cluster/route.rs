@@ -7,18 +7,17 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{StoreErrorKind, fault};
+use leasehold_core::{Backoff, StoreErrorKind, fault};
 use tokio::time::Sleep;
 
-use crate::fail::{Fail, Result};
-use crate::servers::Visit;
+use crate::conn::router::Visit;
+use crate::error::{Fail, Result};
 
 use super::Cluster;
 use super::slots::Address;
 
-/// The initial backoff after a temporary rejection. It doubles up to [`MOST_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
-const MOST_PAUSE: Duration = Duration::from_millis(200);
+/// The delays after temporary rejections.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(200)).with_jitter(0.5);
 /// How often to refresh the slot map while waiting to connect, in case the node has been replaced.
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 /// The client backs off after this many consecutive redirects, because nodes that disagree can redirect in a
@@ -164,11 +163,11 @@ impl<'a> Hops<'a> {
     async fn pause(&mut self, fail: Fail, avoid: Option<&Address>) -> Result<()> {
         let limit = self.cluster.limit();
         let end = self.end.get_or_insert_with(|| Box::pin(tokio::time::sleep(limit)));
-        let pause = FIRST_PAUSE.saturating_mul(1 << self.pauses.min(10)).min(MOST_PAUSE);
+        let delay = BACKOFF.delay(self.pauses);
         self.pauses += 1;
         let cluster = self.cluster;
         let wait = async {
-            tokio::time::sleep(pause.mul_f64(0.5 + fastrand::f64())).await;
+            tokio::time::sleep(delay).await;
             if let Some(avoid) = avoid {
                 drop(cluster.learn(Some(avoid)).await);
             }

@@ -6,9 +6,9 @@ use leasehold_core::StoreErrorKind;
 use redis::Value;
 
 use crate::config::Place;
-use crate::fail::{Fail, Result};
-use crate::keys::SLOTS;
-use crate::script::{Answer, text};
+use crate::error::{Fail, Result};
+use crate::schema::keys::SLOTS;
+use crate::schema::reply::{Answer, text};
 
 /// Marks a slot that has no master.
 const NOBODY: u16 = u16::MAX;

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use crate::config::Place;
-use crate::sentinel::Found;
+use crate::conn::sentinel::Found;
 
 /// A connection is considered dead after this many consecutive unanswered requests. The client library does
 /// not detect a silent connection.

@@ -5,9 +5,10 @@ use std::time::Duration;
 use leasehold_core::{StoreErrorKind, fault};
 
 use super::Link;
-use super::live::Live;
-use crate::fail::{Fail, Result};
-use crate::script::{Answer, MEMBERS, text};
+use super::connection::Live;
+use crate::error::{Fail, Result};
+use crate::schema::reply::{Answer, text};
+use crate::schema::script::MEMBERS;
 
 /// Fields from `INFO server`.
 #[derive(Debug, Default)]
@@ -26,8 +27,8 @@ impl Link {
         let first = |fail: Fail| door.failed(fail);
         self.refuse_replicas(live).await.map_err(first)?;
         let Told { run_id, uptime } = self.ask_itself(live).await.map_err(first)?;
-        if let Some(run_id) = &run_id {
-            self.peers.meet(&self.label, run_id).map_err(Fail::not_sent)?;
+        if let Some((quorum, run_id)) = self.quorum.as_ref().zip(run_id.as_ref()) {
+            quorum.meet(&self.label, run_id).map_err(Fail::not_sent)?;
         }
         self.agree(live).await.map_err(Fail::not_sent)?;
         if !self.restart_delay.is_zero() {
@@ -84,10 +85,10 @@ impl Link {
     /// Compares this client's quorum node list with those of other clients. A server that cannot store the
     /// list, for lack of permissions or memory, can still be used for locks.
     async fn agree(&self, live: &Live) -> Result<()> {
-        let Some(members) = &self.members else { return Ok(()) };
-        let (keys, words) = members.words();
+        let Some(quorum) = &self.quorum else { return Ok(()) };
+        let (keys, words) = quorum.words();
         match self.run_on(live, &MEMBERS, &MEMBERS.call_with(&keys, &words)).await {
-            Ok(told) => members.hear(&self.label, told),
+            Ok(told) => quorum.hear(&self.label, told),
             Err(fail) if fail.outcome_unknown() => Err(fail),
             Err(_) => Ok(()),
         }

@@ -3,7 +3,7 @@
 use leasehold_core::{Check, Health};
 
 use crate::cluster::*;
-use crate::support::ways::{CLUSTER_RIGHTS, LEAST_RIGHTS};
+use crate::support::setup::{CLUSTER_RIGHTS, LEAST_RIGHTS};
 
 fn with(rights: &str) -> Shape {
     let mut shape = bare();

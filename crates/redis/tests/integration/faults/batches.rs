@@ -6,7 +6,7 @@ use leasehold_conformance::by_hand::soon;
 use leasehold_core::{Code, Note, ReleaseMode, ServerTime, State, Store};
 use rustix::process::Signal;
 
-use crate::trouble::*;
+use crate::faults::*;
 
 /// Runs `work` alongside enough other requests to be batched. Uses a new client, so that earlier batches do
 /// not affect the decision to batch.

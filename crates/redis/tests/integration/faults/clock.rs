@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::trouble::*;
+use crate::faults::*;
 
 /// Steps the server's clock and waits until it takes effect, since some servers cache the time.
 async fn step(server: &Server, seconds: i64) {

@@ -7,7 +7,7 @@ use leasehold_harness::faults::proxy::{Mode, Proxy};
 use leasehold_redis::RedisStore;
 use rustix::process::Signal;
 
-use crate::trouble::*;
+use crate::faults::*;
 
 #[tokio::test]
 async fn a_server_that_forgot_its_scripts_is_told_them_again() {

@@ -3,7 +3,7 @@
 use leasehold_conformance::by_hand::PATIENCE;
 use leasehold_core::{Clock, Note, ReleaseMode, State, Store};
 
-use crate::trouble::*;
+use crate::faults::*;
 
 #[tokio::test]
 async fn only_the_named_owners_cooldown_ends_and_its_waiter_is_woken() {

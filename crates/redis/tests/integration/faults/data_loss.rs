@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{Store, SuspectedLoss};
 
-use crate::trouble::*;
+use crate::faults::*;
 
 /// Longer than any operation here takes. Unsolicited reports arrive immediately.
 const SOON: Duration = Duration::from_secs(10);

@@ -2,7 +2,7 @@
 
 use leasehold_core::{Clock, LockDelay, Note, ReleaseMode, Store};
 
-use crate::trouble::*;
+use crate::faults::*;
 
 const KEYS_WITHOUT_EXPIRY: &str = "
     local found = {}

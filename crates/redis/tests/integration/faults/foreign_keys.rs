@@ -2,7 +2,7 @@
 
 use leasehold_core::{Code, Release, ReleaseMode, State, Store, Token};
 
-use crate::trouble::*;
+use crate::faults::*;
 
 #[tokio::test]
 async fn the_whole_world_is_excluded_by_the_plain_key_and_excludes_us() {

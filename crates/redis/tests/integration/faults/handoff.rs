@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{Clock, State, Store, SuspectedLoss};
 
-use crate::trouble::*;
+use crate::faults::*;
 
 /// The initial TTL of a lease granted from the queue.
 const SHORT: Duration = Duration::from_millis(1400);

@@ -2,7 +2,7 @@
 
 use leasehold_core::{Code, Ledger, Record, RecordId, RecordKind};
 
-use crate::trouble::*;
+use crate::faults::*;
 
 async fn write(store: &RedisStore, text: &str) {
     let (by, text) = ("me".to_owned(), text.to_owned());

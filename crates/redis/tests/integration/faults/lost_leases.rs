@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_core::{Claim, Release, ReleaseMode, Store};
 
-use crate::trouble::*;
+use crate::faults::*;
 
 #[tokio::test]
 async fn a_lease_that_is_gone_is_lost_at_the_next_renewal_and_tokens_rise() {

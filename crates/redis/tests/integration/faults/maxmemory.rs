@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{Claim, Code, LockMode, Note, Release, Renew, Renewal, Store, Tenure};
 
-use crate::trouble::*;
+use crate::faults::*;
 
 #[tokio::test]
 async fn at_maxmemory_leases_are_renewed_and_given_back_and_none_is_granted() {

@@ -6,8 +6,8 @@ use leasehold_core::{
     Code, Marker, MarkerKind, MarkerOutcome, Note, Record, RecordId, RecordKind, Release, ReleaseMode, Store,
 };
 
-use crate::support::ways::LEAST_RIGHTS;
-use crate::trouble::*;
+use crate::faults::*;
+use crate::support::setup::LEAST_RIGHTS;
 
 #[tokio::test]
 async fn the_least_rights_suffice_and_fewer_are_a_clear_error() {

@@ -3,7 +3,7 @@
 use leasehold_core::{Code, Ledger, MarkerOutcome, Release, Store};
 use rustix::process::Signal;
 
-use crate::trouble::*;
+use crate::faults::*;
 
 #[tokio::test]
 async fn a_replica_is_refused_with_its_own_words() {

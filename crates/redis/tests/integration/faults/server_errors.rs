@@ -2,7 +2,7 @@
 
 use leasehold_core::{Code, Error, Store};
 
-use crate::trouble::*;
+use crate::faults::*;
 
 /// Asserts that the request was not executed and is retryable, and that the error contains `why` and `help`.
 fn says(error: &Error, why: &str, help: &str) {
@@ -17,9 +17,9 @@ fn says(error: &Error, why: &str, help: &str) {
 async fn all_refuse(server: &Server, held: (&RedisStore, &Claim, Token), why: &str, help: &str) {
     let (store, claim, token) = held;
     says(&renew(store, claim, token).await.unwrap_err(), why, help);
-    says(&store.claim(&attempt(crate::trouble::claim("new"))).await.unwrap_err(), why, help);
-    let fresh = crate::trouble::store(server, "");
-    says(&fresh.claim(&attempt(crate::trouble::claim("new"))).await.unwrap_err(), why, help);
+    says(&store.claim(&attempt(crate::faults::claim("new"))).await.unwrap_err(), why, help);
+    let fresh = crate::faults::store(server, "");
+    says(&fresh.claim(&attempt(crate::faults::claim("new"))).await.unwrap_err(), why, help);
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn a_server_that_cannot_save_renews_nothing_until_it_can() {
     let _: String = say(&server, &["BGSAVE"]);
     until("it could not be saved", || saved("err")).await;
     says(&renew(&store, &claim, token).await.unwrap_err(), "cannot save its data", "BGSAVE");
-    let error = store.claim(&attempt(crate::trouble::claim("new"))).await.unwrap_err();
+    let error = store.claim(&attempt(crate::faults::claim("new"))).await.unwrap_err();
     says(&error, "cannot save its data", "BGSAVE");
     // Reads still work.
     assert_eq!(store.inspect(&claim.name).await.unwrap().holders.len(), 1);

@@ -59,7 +59,7 @@ impl Way {
 
 /// The ACL user from the docs, in config file syntax: its name and permissions.
 pub(crate) static LEAST_RIGHTS: LazyLock<String> = LazyLock::new(|| {
-    let page = include_str!("../../../../docs/stores/redis.md");
+    let page = include_str!("../../../../../docs/stores/redis.md");
     let (_, after) = page.split_once("ACL SETUSER ").unwrap();
     let (user, _) = after.split_once("```").unwrap();
     user.split_whitespace().collect::<Vec<_>>().join(" ")
@@ -67,7 +67,7 @@ pub(crate) static LEAST_RIGHTS: LazyLock<String> = LazyLock::new(|| {
 
 /// The additional permissions that a cluster needs.
 pub(crate) static CLUSTER_RIGHTS: LazyLock<String> = LazyLock::new(|| {
-    let page = include_str!("../../../../docs/stores/redis.md");
+    let page = include_str!("../../../../../docs/stores/redis.md");
     let (_, after) = page.split_once("In a cluster also\n\n```\n").unwrap();
     after.split_once("\n```").unwrap().0.trim().to_owned()
 });

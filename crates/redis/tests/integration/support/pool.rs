@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::host::Host;
-use super::ways::Way;
+use super::setup::Way;
 
 /// The idle servers, by connection mode.
 static IDLE: Mutex<Vec<(Way, Host)>> = Mutex::new(Vec::new());

@@ -5,5 +5,5 @@ pub(crate) mod claims;
 pub(crate) mod host;
 pub(crate) mod pool;
 pub(crate) mod server;
+pub(crate) mod setup;
 pub(crate) mod synced;
-pub(crate) mod ways;

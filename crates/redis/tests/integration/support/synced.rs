@@ -7,7 +7,7 @@ use leasehold_harness::servers::synced::Synced;
 use leasehold_redis::RedisStore;
 
 use super::host::Host;
-use super::ways::Way;
+use super::setup::Way;
 
 /// Opens the store on this server or cluster.
 pub(crate) fn synced(host: &Arc<Host>, way: Way, clock: &Clock) -> Synced {

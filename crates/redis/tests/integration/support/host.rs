@@ -8,7 +8,7 @@ use leasehold_harness::servers::cluster::{Cluster, Shape};
 use leasehold_harness::servers::redis::{Redis, ask};
 
 use super::server::Server;
-use super::ways::Way;
+use super::setup::Way;
 
 /// A single server or a cluster.
 #[derive(Debug)]

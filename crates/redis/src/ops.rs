@@ -1,0 +1,101 @@
+//! The lock operations, one module each. They are methods of the [`Context`] that they share.
+
+mod acquire;
+mod acquire_all;
+mod batch;
+mod inspect;
+mod list;
+mod release;
+mod renew;
+mod replicas;
+mod wait;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use leasehold_core::{BootTime, ClaimId, Clock, Error, LockName, Op, Result};
+
+use self::batch::Batches;
+use crate::config::Settings;
+use crate::conn::dial::Dialer;
+use crate::conn::quorum::Quorum;
+use crate::conn::router::Servers;
+use crate::error::{self, Fail};
+use crate::schema::keys::Keys;
+use crate::schema::reply::Answer;
+use crate::watch::registry::Wakes;
+
+/// The settings, connections and waiters that all operations of one store use.
+pub(crate) struct Context {
+    pub(crate) settings: Settings,
+    pub(crate) servers: Servers,
+    /// The Redlock quorum that this server is a node of, if any.
+    pub(crate) quorum: Option<Quorum>,
+    wakes: Arc<Wakes>,
+    batches: Batches,
+    clock: Clock,
+}
+
+impl Context {
+    /// Creates a context without connecting.
+    pub(crate) fn new(
+        settings: Settings,
+        dialer: &Dialer,
+        quorum: Option<Quorum>,
+        clock: Clock,
+    ) -> Result<Self> {
+        let fails = |fail: Fail| fail.into_error(Op::Open, None, &settings.label);
+        let wakes = Arc::new(Wakes::new().map_err(fails)?);
+        let servers =
+            Servers::new(&settings, dialer, quorum.clone(), &clock, wakes.clone()).map_err(fails)?;
+        Ok(Self { settings, servers, quorum, wakes, batches: Batches::default(), clock })
+    }
+
+    /// Closes all subscriptions and connections.
+    pub(crate) async fn close(&self) {
+        self.wakes.close();
+        self.servers.close().await;
+    }
+
+    pub(crate) fn keys(&self, name: &LockName) -> Result<Keys> {
+        Keys::of(&self.settings.prefix, name)
+    }
+
+    pub(crate) fn prefix(&self) -> &str {
+        &self.settings.prefix
+    }
+
+    pub(crate) fn failed(&self, op: Op, name: Option<&LockName>) -> impl Fn(Fail) -> Error {
+        move |fail| fail.into_error(op, name, &self.settings.label)
+    }
+
+    /// Converts a duration reported by the server to a deadline on the local clock.
+    pub(crate) fn after(&self, wait: Duration) -> BootTime {
+        self.clock.now().after(wait)
+    }
+
+    /// Returns whether direct handoff and batching are allowed. Grants that need replica confirmation or are
+    /// subject to `restart_delay` must be requested individually, and a cluster has no single token counter.
+    pub(crate) fn passes_on(&self) -> bool {
+        let Self { settings, servers, .. } = self;
+        !servers.is_cluster() && settings.min_replicas == 0 && settings.restart_delay.is_zero()
+    }
+
+    /// Returns the extra keys that a script must declare, which is none outside a cluster. See
+    /// [`Keys::untold`].
+    pub(crate) fn untold(&self, keys: &Keys, ids: &[ClaimId]) -> Vec<String> {
+        if self.servers.is_cluster() { keys.untold(ids) } else { Vec::new() }
+    }
+
+    /// Returns the time on the server that stores `key`, in microseconds.
+    pub(crate) async fn server_micros(&self, key: &str) -> error::Result<u64> {
+        let mut time = Answer::new(self.servers.call(key, &redis::cmd("TIME")).await?)?;
+        Ok(time.natural()? * 1_000_000 + time.natural()?)
+    }
+}
+
+impl Drop for Context {
+    fn drop(&mut self) {
+        self.wakes.close();
+    }
+}

@@ -1,0 +1,7 @@
+//! What is stored and sent: key names, value formats, the Lua scripts and their replies.
+
+pub(crate) mod claim;
+pub(crate) mod keys;
+pub(crate) mod owner;
+pub(crate) mod reply;
+pub(crate) mod script;
