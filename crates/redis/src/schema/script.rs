@@ -96,17 +96,17 @@ impl Script {
 fn broken(source: &'static str) -> Cow<'static, str> {
     if fault!("redis_renews_by_set") {
         // `SET` needs memory, so it fails on a full server.
-        let set = "call('SET', key, stands, 'PX', lasts)";
-        return source.replace("call('PEXPIRE', key, lasts)", set).into();
+        let set = "call('SET', key, current, 'PX', ttl_left)";
+        return source.replace("call('PEXPIRE', key, ttl_left)", set).into();
     }
     if fault!("redis_leaves_the_key_free") {
-        return source.replace("redis.call('SET', K, OCCUPIED, 'PX', ms(lasts))", "").into();
+        return source.replace("redis.call('SET', PLAIN_KEY, OCCUPIED, 'PX', ms(ttl_left))", "").into();
     }
     if fault!("redis_takes_foreign_keys") {
-        return source.replace("foreign = not plain and stands ~= OCCUPIED", "foreign = false").into();
+        return source.replace("foreign = not plain and current ~= OCCUPIED", "foreign = false").into();
     }
     if fault!("redis_admits_one_more") {
-        let (all, more) = ("> math.min(limit, c.of) then", "> math.min(limit, c.of) + 1 then");
+        let (all, more) = ("> math.min(limit, claim.of) then", "> math.min(limit, claim.of) + 1 then");
         return source.replace(all, more).into();
     }
     if fault!("redis_batch_grants_twice") {

@@ -1,398 +1,410 @@
--- How a claim is judged and carried out. `judge` writes nothing but what `begin` swept, so that several names can
--- be judged before any is granted.
-local FAR = 9007199254740992
+-- Decides on a claim and applies the verdict. `decide` writes nothing, so several claims can be decided before any is
+-- granted.
+local TOKEN_LIMIT = 9007199254740992
 
--- max(last + 1, microseconds of the clock, highest seen + 1); a run only while the counter is not ahead.
-local function take_tokens(c)
+-- Allocates tokens from max(last + 1, server time in microseconds, highest seen + 1). Allocates more than one only
+-- if the counter is not ahead of the clock.
+local function take_tokens(claim)
   local last = tonumber(redis.call('GET', TOKENS) or 0)
-  local floor = math.max(last + 1, c.seen <= now + 86400000000 and c.seen + 1 or 0)
-  local run = floor > now and 1 or math.max(c.tokens, 1)
+  local floor = math.max(last + 1, claim.seen <= now + 86400000000 and claim.seen + 1 or 0)
+  local run = floor > now and 1 or math.max(claim.tokens, 1)
   local first = math.max(floor, now)
-  if first + run - 1 >= FAR then return nil end
+  if first + run - 1 >= TOKEN_LIMIT then return nil end
   redis.call('SET', TOKENS, num(first + run - 1))
   return first, run
 end
--- Whether a node of a quorum may take this proposal.
+-- Returns whether a quorum node may accept a proposed token.
 local function accepts(proposed, last)
   return proposed <= now + 3600000000 and proposed > last
 end
--- The counter of one name goes a week after its value: whoever proposes by a clock proposes higher by then.
-local function count_to(proposed)
+-- A lock's counter expires a week after its value as a time. By then, tokens proposed from a clock are higher.
+local function set_counter(proposed)
   redis.call('SET', TOKENS, num(proposed))
   redis.call('PEXPIREAT', TOKENS, num(math.floor(proposed / 1000) + 604800000))
 end
 
-local function excludes_own_kind(m) return 2 * take_of(m) > limit_of(m) end
+local function excludes_own_kind(entry) return 2 * take_of(entry) > limit_of(entry) end
 
--- Whether the tokens of a new tenure can be had: by the counter, or as proposed. If not, what to answer.
-local function refused(c)
-  if not c.proposed then return nil end
+-- Returns a rejection if the claim's proposed token cannot be accepted.
+local function check_proposal(claim)
+  if not claim.proposed then return nil end
   local last = tonumber(redis.call('GET', TOKENS) or 0)
-  if not accepts(c.proposed, last) then return {'r', last > 0 and last or c.proposed} end
+  if not accepts(claim.proposed, last) then return {'r', last > 0 and last or claim.proposed} end
 end
 
--- A claim that holds already: a repeat, or a change of its share.
-local function rejudge(c, holds)
-  local take, of, reshape = WHOLE, WHOLE, plain and plain.reshape
-  if holds then
-    take, of, reshape = take_of(holders[holds]), limit_of(holders[holds]), reshape_of(holders[holds])
+-- Decides on a claim that already holds the lock: a repeated request, an upgrade or a downgrade.
+local function decide_for_holder(claim, holder_at)
+  local take, of, conversion = EXCLUSIVE, EXCLUSIVE, plain and plain.conversion
+  if holder_at then
+    take, of, conversion = take_of(holders[holder_at]), limit_of(holders[holder_at]), conversion_of(holders[holder_at])
   end
-  -- A first statement that was under way for long would make the writer of today a reader behind his back.
-  if c.reshape < reshape then return {'U'} end
-  if c.of ~= of then
-    return {(c.of ~= WHOLE and of ~= WHOLE) and 'D' or 'K', take, of}
+  -- A delayed earlier request must not downgrade a holder that has since upgraded.
+  if claim.conversion < conversion then return {'U'} end
+  if claim.of ~= of then
+    return {(claim.of ~= EXCLUSIVE and of ~= EXCLUSIVE) and 'D' or 'K', take, of}
   end
-  if c.take > take then
-    if not excludes_own_kind(holders[holds]) then return {'C', take, of} end
-    local taken, limit, count = others_of(holds)
-    -- A reader that died may still be reading; to write is to begin anew.
-    if shut then return {'want', holds, count} end
-    if taken + c.take > math.min(limit, c.of) then return {'want', holds, count} end
-    return refused(c) or {'grow', holds}
+  if claim.take > take then
+    if not excludes_own_kind(holders[holder_at]) then return {'C', take, of} end
+    local taken, limit, count = others_of(holder_at)
+    -- A reader that died may still be reading, so an upgrade waits for the cooldown like a new claim.
+    if cooldown then return {'wait_upgrade', holder_at, count} end
+    if taken + claim.take > math.min(limit, claim.of) then return {'wait_upgrade', holder_at, count} end
+    return check_proposal(claim) or {'upgrade', holder_at}
   end
-  if c.proposed then
-    local token = plain and plain.token or tonumber(string.match(redis.call('HGET', I, 'g' .. c.id), '^%d+|%d+|%d+|(%d+)|'))
+  if claim.proposed then
+    local token = plain and plain.token or tonumber(string.match(redis.call('HGET', INDEX, 'g' .. claim.id),
+      '^%d+|%d+|%d+|(%d+)|'))
     local last = tonumber(redis.call('GET', TOKENS) or 0)
-    local raised = c.proposed > token and accepts(c.proposed, last)
-    if not raised and c.proposed ~= token then return {'r', last > 0 and last or token, holds = holds} end
-    return {'raise', holds, raised}
+    local raised = claim.proposed > token and accepts(claim.proposed, last)
+    if not raised and claim.proposed ~= token then return {'r', last > 0 and last or token, holder_at = holder_at} end
+    return {'raise', holder_at, raised}
   end
-  return {'less', holds}
+  return {'repeat_or_downgrade', holder_at}
 end
 
--- Where claim `c` stands, as {what, ..}.
-local function judge(c)
-  if c.not_after and now > c.not_after then return {'L'} end
-  local mine = index_of(waiters, c.id)
-  local holds = index_of(holders, c.id)
-  local is_plain = plain and plain.id == c.id
-  if not (mine or holds or is_plain) and redis.call('EXISTS', c.x) == 1 then return {'x'} end
-  if holds and broken() then return {'x'} end
-  if holds or is_plain then return rejudge(c, holds) end
-  if c.old then
-    local old = index_of(holders, c.old)
-    local take, of = WHOLE, WHOLE
-    if old and not broken() then
+-- Returns the verdict on a claim, as {kind, ..}.
+local function decide(claim)
+  if claim.not_after and now > claim.not_after then return {'L'} end
+  local waiter_at = index_of(waiters, claim.id)
+  local holder_at = index_of(holders, claim.id)
+  local is_plain = plain and plain.id == claim.id
+  if not (waiter_at or holder_at or is_plain) and redis.call('EXISTS', claim.tombstone) == 1 then return {'x'} end
+  if holder_at and placeholder_lost() then return {'x'} end
+  if holder_at or is_plain then return decide_for_holder(claim, holder_at) end
+  if claim.old then
+    local old = index_of(holders, claim.old)
+    local take, of = EXCLUSIVE, EXCLUSIVE
+    if old and not placeholder_lost() then
       take, of = take_of(holders[old]), limit_of(holders[old])
-    elseif not (plain and plain.id == c.old) then
-      return {'gone', mine}
+    elseif not (plain and plain.id == claim.old) then
+      return {'no_predecessor', waiter_at}
     end
-    -- Otherwise asking again, when the reply was lost, would change the share.
-    if take ~= c.take or of ~= c.of then return {'O', take, of} end
-    return refused(c) or {'succeed', old, mine}
+    -- A transfer keeps the lock mode. Otherwise a retry after a lost reply would change it.
+    if take ~= claim.take or of ~= claim.of then return {'O', take, of} end
+    return check_proposal(claim) or {'transfer', old, waiter_at}
   end
-  if mine and (take_of(waiters[mine]) ~= c.take or limit_of(waiters[mine]) ~= c.of) then
-    return {'O', take_of(waiters[mine]), limit_of(waiters[mine])}
+  if waiter_at and (take_of(waiters[waiter_at]) ~= claim.take or limit_of(waiters[waiter_at]) ~= claim.of) then
+    return {'O', take_of(waiters[waiter_at]), limit_of(waiters[waiter_at])}
   end
-  if c.of ~= WHOLE then
+  if claim.of ~= EXCLUSIVE then
     for _, list in ipairs({holders, waiters}) do
-      for _, m in ipairs(list) do
-        local of = limit_of(m)
-        if of ~= c.of and of ~= WHOLE then return {'D', take_of(m), of} end
+      for _, entry in ipairs(list) do
+        local of = limit_of(entry)
+        if of ~= claim.of and of ~= EXCLUSIVE then return {'D', take_of(entry), of} end
       end
     end
   end
-  if shut then return {'shut', mine} end
-  local taken, limit, count = ahead_of(mine, c.turn)
-  if broken() or taken + c.take > math.min(limit, c.of) then
-    if not mine and c.turn ~= 'N' then count = #holders + #waiters + ((plain or foreign) and 1 or 0) end
-    return {'wait', mine, count}
+  if cooldown then return {'cooldown', waiter_at} end
+  local taken, limit, count = ahead_of(waiter_at, claim.policy)
+  if placeholder_lost() or taken + claim.take > math.min(limit, claim.of) then
+    if not waiter_at and claim.policy ~= 'N' then count = #holders + #waiters + ((plain or foreign) and 1 or 0) end
+    return {'wait', waiter_at, count}
   end
-  return refused(c) or {'grant', mine}
+  return check_proposal(claim) or {'grant', waiter_at}
 end
 
-local function next_place()
+local function next_position()
   local last = 0
-  for _, key in ipairs({P, H}) do
+  for _, key in ipairs({WAITERS, HOLDERS}) do
     local top = redis.call('ZREVRANGE', key, 0, 0, 'WITHSCORES')
     if #top > 0 then last = math.max(last, tonumber(top[2])) end
   end
-  return math.max(last, plain and plain.place or 0) + 1
+  return math.max(last, plain and plain.position or 0) + 1
 end
 
-local function bury(x, us) redis.call('SET', x, '1', 'PX', ms(us)) end
+local function write_tombstone(tombstone, micros) redis.call('SET', tombstone, '1', 'PX', ms(micros)) end
 
--- Puts a claim among the holders, as a plain lease where that tells all there is to it.
-local function hold(c, place, take, of, first, run, lasting)
-  if take == WHOLE and c.delay + c.least == 0 and #holders == 0 then
-    plain = {id = c.id, place = place, first = first, run = run, ttl = c.ttl, since = now, owner = c.owner,
-      reshape = c.reshape, token = first, count = 1, note = c.note}
-    stands, left = unparse(plain), lasting / 1000
-    redis.call('SET', K, stands, 'PX', ms(lasting))
+-- Adds a holder, as a plain lease if that can represent it.
+local function add_holder(claim, position, take, of, first, run, duration)
+  if take == EXCLUSIVE and claim.delay + claim.at_least == 0 and #holders == 0 then
+    plain = {id = claim.id, position = position, first = first, run = run, ttl = claim.ttl, since = now, owner =
+      claim.owner,
+      conversion = claim.conversion, token = first, count = 1, note = claim.note}
+    current, left = format_lease(plain), duration / 1000
+    redis.call('SET', PLAIN_KEY, current, 'PX', ms(duration))
   else
-    local m = member(c, take, of, now)
+    local entry = new_entry(claim, take, of, now)
     local at = 1
-    while holders[at] and tonumber(redis.call('ZSCORE', H, holders[at])) < place do at = at + 1 end
-    table.insert(holders, at, m)
-    redis.call('ZADD', H, num(place), m)
-    redis.call('ZADD', U, num(now + lasting), c.id)
-    redis.call('HSET', I, c.id, c.owner .. '|' .. c.note, 'g' .. c.id,
+    while holders[at] and tonumber(redis.call('ZSCORE', HOLDERS, holders[at])) < position do at = at + 1 end
+    table.insert(holders, at, entry)
+    redis.call('ZADD', HOLDERS, num(position), entry)
+    redis.call('ZADD', DEADLINES, num(now + duration), claim.id)
+    redis.call('HSET', INDEX, claim.id, claim.owner .. '|' .. claim.note, 'g' .. claim.id,
       num(first) .. '|' .. num(run) .. '|0|' .. num(first) .. '|1')
     plain = nil
-    local lasts = end_of(m, now + lasting) - now
-    if stands ~= OCCUPIED then
-      redis.call('SET', K, OCCUPIED, 'PX', ms(lasts))
-      stands, left = OCCUPIED, lasts / 1000
-    elseif lasts > left * 1000 then
-      redis.call('PEXPIRE', K, ms(lasts))
+    local ttl_left = blocked_until(entry, now + duration) - now
+    if current ~= OCCUPIED then
+      redis.call('SET', PLAIN_KEY, OCCUPIED, 'PX', ms(ttl_left))
+      current, left = OCCUPIED, ttl_left / 1000
+    elseif ttl_left > left * 1000 then
+      redis.call('PEXPIRE', PLAIN_KEY, ms(ttl_left))
     end
-    keep(lasts)
+    extend_queue_keys(ttl_left)
   end
-  bury(c.x, lasting + c.ttl + TOMB)
+  write_tombstone(claim.tombstone, duration + claim.ttl + TOMBSTONE_TTL)
 end
 
-local function join(c)
-  local m = member(c, c.take, c.of, now)
-  -- Who is told of his grant gets his tokens by the clock alone.
-  if c.run > 0 and c.seen < now then m = reshaped(m, c.take, c.of, 0, c.run, c.reshape) end
-  redis.call('ZADD', P, num(next_place()), m)
-  redis.call('ZADD', U, num(now + PLACE), c.id)
-  redis.call('HSET', I, c.id, c.owner .. '|' .. c.note)
-  table.insert(waiters, m)
-  keep(PLACE)
+local function enqueue(claim)
+  local entry = new_entry(claim, claim.take, claim.of, now)
+  -- A direct handoff takes its tokens from the clock alone.
+  if claim.run > 0 and claim.seen < now then
+    entry = with_mode(entry, claim.take, claim.of, 0, claim.run, claim.conversion)
+  end
+  redis.call('ZADD', WAITERS, num(next_position()), entry)
+  redis.call('ZADD', DEADLINES, num(now + WAITER_TTL), claim.id)
+  redis.call('HSET', INDEX, claim.id, claim.owner .. '|' .. claim.note)
+  table.insert(waiters, entry)
+  extend_queue_keys(WAITER_TTL)
 end
-local function stay(c, mine)
-  if mine then
-    redis.call('ZADD', U, num(now + PLACE), c.id)
-    keep(PLACE)
-  elseif c.turn ~= 'N' then
-    join(c)
+local function keep_waiting(claim, waiter_at)
+  if waiter_at then
+    redis.call('ZADD', DEADLINES, num(now + WAITER_TTL), claim.id)
+    extend_queue_keys(WAITER_TTL)
+  elseif claim.policy ~= 'N' then
+    enqueue(claim)
   else
     return
   end
-  -- Who tries does not wait to be told.
-  if c.channel ~= '' and c.turn ~= 'N' then
-    redis.call('HSET', I, 'c' .. c.id, c.channel)
+  -- A non-waiting claim gets no notification.
+  if claim.channel ~= '' and claim.policy ~= 'N' then
+    redis.call('HSET', INDEX, 'c' .. claim.id, claim.channel)
   else
-    redis.call('HDEL', I, 'c' .. c.id)
+    redis.call('HDEL', INDEX, 'c' .. claim.id)
   end
 end
 
-local function granted(first, run, us) return {'g', now, first, run, us} end
+local function grant_reply(first, run, micros) return {'g', now, first, run, micros} end
 
--- What is left of a lease, and the grant again.
-local function repeated(holds)
-  if not holds then return granted(plain.first, plain.run, left * 1000) end
-  local id = id_of(holders[holds])
-  local first, run = string.match(redis.call('HGET', I, 'g' .. id), '^(%d+)|(%d+)|')
-  return granted(tonumber(first), tonumber(run), tonumber(redis.call('ZSCORE', U, id)) - now)
+-- Returns an existing grant with its remaining TTL.
+local function repeat_grant(holder_at)
+  if not holder_at then return grant_reply(plain.first, plain.run, left * 1000) end
+  local id = id_of(holders[holder_at])
+  local first, run = string.match(redis.call('HGET', INDEX, 'g' .. id), '^(%d+)|(%d+)|')
+  return grant_reply(tonumber(first), tonumber(run), tonumber(redis.call('ZSCORE', DEADLINES, id)) - now)
 end
-local function replace_holder(holds, m)
-  local place = redis.call('ZSCORE', H, holders[holds])
-  redis.call('ZREM', H, holders[holds])
-  redis.call('ZADD', H, place, m)
-  holders[holds] = m
+local function replace_holder(holder_at, entry)
+  local position = redis.call('ZSCORE', HOLDERS, holders[holder_at])
+  redis.call('ZREM', HOLDERS, holders[holder_at])
+  redis.call('ZADD', HOLDERS, position, entry)
+  holders[holder_at] = entry
   -- Removing the only member deleted the key, and its expiry with it. ZADD cannot come first: a full server refuses it.
-  if #holders == 1 then keep(left * 1000) end
+  if #holders == 1 then extend_queue_keys(left * 1000) end
 end
-local function set_token(id, holds, first, run)
-  if holds then
-    local renewals, count = string.match(redis.call('HGET', I, 'g' .. id), '^%d+|%d+|(%d+)|%d+|(%d+)$')
+local function set_token(id, holder_at, first, run)
+  if holder_at then
+    local renewals, count = string.match(redis.call('HGET', INDEX, 'g' .. id), '^%d+|%d+|(%d+)|%d+|(%d+)$')
     local token = num(first)
-    redis.call('HSET', I, 'g' .. id, token .. '|' .. num(run) .. '|' .. renewals .. '|' .. token .. '|' .. count)
+    redis.call('HSET', INDEX, 'g' .. id, token .. '|' .. num(run) .. '|' .. renewals .. '|' .. token .. '|' .. count)
   else
     plain.first, plain.run, plain.token = first, run, first
   end
 end
 
--- A held lease is written anew: with this share, this wish, and the number of this statement.
-local function rewrite(c, holds, take, of, wtake, wof)
-  if holds then
-    local m = reshaped(holders[holds], take, of, wtake, wof, c.reshape)
-    if m ~= holders[holds] then replace_holder(holds, m) end
-  elseif plain.reshape ~= c.reshape then
-    plain.reshape = c.reshape
-    stands = unparse(plain)
-    redis.call('SET', K, stands, 'PX', ms(left * 1000))
+-- Rewrites a held lease with this lock mode, this pending upgrade and the claim's conversion number.
+local function rewrite(claim, holder_at, take, of, wanted_take, wanted_of)
+  if holder_at then
+    local entry = with_mode(holders[holder_at], take, of, wanted_take, wanted_of, claim.conversion)
+    if entry ~= holders[holder_at] then replace_holder(holder_at, entry) end
+  elseif plain.conversion ~= claim.conversion then
+    plain.conversion = claim.conversion
+    current = format_lease(plain)
+    redis.call('SET', PLAIN_KEY, current, 'PX', ms(left * 1000))
   end
 end
--- Whether it had a wish, which is given up.
-local function give_up(c, holds)
-  if not holds or hex(holders[holds], 50) == 0 then return end
-  redis.call('HDEL', I, 'c' .. c.id)
+-- Cancels the holder's pending upgrade, if it has one.
+local function cancel_upgrade(claim, holder_at)
+  if not holder_at or hex(holders[holder_at], 50) == 0 then return end
+  redis.call('HDEL', INDEX, 'c' .. claim.id)
   freed = true
 end
-local function take_or_propose(c)
-  if not c.proposed then return take_tokens(c) end
-  count_to(c.proposed)
-  return c.proposed, 1
+local function take_or_propose(claim)
+  if not claim.proposed then return take_tokens(claim) end
+  set_counter(claim.proposed)
+  return claim.proposed, 1
 end
--- Takes a place in line back without waking anybody for it.
-local function withdraw(mine)
-  local was = freed
-  drop_waiter(mine)
-  freed = was
+-- Removes a waiter without waking the others.
+local function withdraw(waiter_at)
+  local was_freed = freed
+  drop_waiter(waiter_at)
+  freed = was_freed
 end
-local function closed(what)
-  local owner, note = string.match(shut.rest, '^([^|]*)|(.*)$')
-  return {what, now, shut.till - now, owner, note}
+local function cooldown_reply(what)
+  local owner, note = string.match(cooldown.rest, '^([^|]*)|(.*)$')
+  return {what, now, cooldown.expires - now, owner, note}
 end
 
-local DO = {}
-function DO.grant(c, v)
-  local first, run = take_or_propose(c)
+local ACTIONS = {}
+function ACTIONS.grant(claim, verdict)
+  local first, run = take_or_propose(claim)
   if not first then return {'N', now} end
-  local mine = v[2]
-  local place = mine and tonumber(redis.call('ZSCORE', P, waiters[mine])) or (#waiters + #holders == 0 and 1 or next_place())
-  -- Only a claim that has waited may have died while nobody looked.
-  local lasting = mine and math.min(c.ttl, SHORT) or c.ttl
-  if mine then
-    -- What it stood there with goes on.
-    local m = waiters[mine]
-    c.reshape, c.delay, c.least = reshape_of(m), hex(m, 74), hex(m, 82)
-    withdraw(mine)
+  local waiter_at = verdict[2]
+  local position = waiter_at and tonumber(redis.call('ZSCORE', WAITERS, waiters[waiter_at]))
+    or (#waiters + #holders == 0 and 1 or next_position())
+  -- A waiter may have died unnoticed, so its first grant is short.
+  local duration = waiter_at and math.min(claim.ttl, SHORT_GRANT) or claim.ttl
+  if waiter_at then
+    -- Keep the parameters that it was queued with.
+    local entry = waiters[waiter_at]
+    claim.conversion, claim.delay, claim.at_least = conversion_of(entry), hex(entry, 74), hex(entry, 82)
+    withdraw(waiter_at)
   end
-  hold(c, place, c.take, c.of, first, run, lasting)
-  return granted(first, run, lasting)
+  add_holder(claim, position, claim.take, claim.of, first, run, duration)
+  return grant_reply(first, run, duration)
 end
-function DO.wait(c, v)
-  -- Whoever holds a foreign key tells nobody of its end, so the first in line has to listen for it.
-  local reply = {'w', now, v[3], first_to_lapse(c.id), foreign and v[3] == 1 and 1 or 0}
-  stay(c, v[2])
+function ACTIONS.wait(claim, verdict)
+  -- A third-party holder sends no notification, so the first waiter must subscribe to keyspace events.
+  local reply = {'w', now, verdict[3], next_expiry(claim.id), foreign and verdict[3] == 1 and 1 or 0}
+  keep_waiting(claim, verdict[2])
   return reply
 end
-function DO.shut(c, v)
-  stay(c, v[2])
-  return closed('s')
+function ACTIONS.cooldown(claim, verdict)
+  keep_waiting(claim, verdict[2])
+  return cooldown_reply('s')
 end
-function DO.raise(c, v)
-  local holds, raised = v[2], v[3]
-  if raised then count_to(c.proposed) end
-  local run = holds and tonumber(string.match(redis.call('HGET', I, 'g' .. c.id), '^%d+|(%d+)|')) or plain.run
-  set_token(c.id, holds, c.proposed, run)
-  if holds then
-    redis.call('ZADD', U, num(now + c.ttl), c.id)
-    give_up(c, holds)
-    if take_of(holders[holds]) ~= c.take then freed = true end
-    rewrite(c, holds, c.take, c.of, 0, 0)
-    mark()
+function ACTIONS.raise(claim, verdict)
+  local holder_at, raised = verdict[2], verdict[3]
+  if raised then set_counter(claim.proposed) end
+  local run = holder_at and tonumber(string.match(redis.call('HGET', INDEX, 'g' .. claim.id), '^%d+|(%d+)|'))
+    or plain.run
+  set_token(claim.id, holder_at, claim.proposed, run)
+  if holder_at then
+    redis.call('ZADD', DEADLINES, num(now + claim.ttl), claim.id)
+    cancel_upgrade(claim, holder_at)
+    if take_of(holders[holder_at]) ~= claim.take then freed = true end
+    rewrite(claim, holder_at, claim.take, claim.of, 0, 0)
+    update_placeholder()
   else
-    left, plain.reshape = c.ttl / 1000, c.reshape
-    stands = unparse(plain)
-    redis.call('SET', K, stands, 'PX', ms(c.ttl))
+    left, plain.conversion = claim.ttl / 1000, claim.conversion
+    current = format_lease(plain)
+    redis.call('SET', PLAIN_KEY, current, 'PX', ms(claim.ttl))
   end
-  bury(c.x, 2 * c.ttl + TOMB)
-  return repeated(holds)
+  write_tombstone(claim.tombstone, 2 * claim.ttl + TOMBSTONE_TTL)
+  return repeat_grant(holder_at)
 end
-function DO.less(c, v)
-  local holds = v[2]
+function ACTIONS.repeat_or_downgrade(claim, verdict)
+  local holder_at = verdict[2]
   -- WAIT covers only this connection's writes, and the grant may have been made over another one. So a repeated claim
   -- always writes: it sets the expiry of a key again, which needs no memory.
-  local key = holds and I or c.x
-  local life = math.max(redis.call('PTTL', key), left, 1)
-  if redis.call('PEXPIRE', key, num(life)) == 0 then bury(c.x, left * 1000 + c.ttl + TOMB) end
-  give_up(c, holds)
-  if holds then
-    if take_of(holders[holds]) ~= c.take then freed = true end
-    rewrite(c, holds, c.take, c.of, 0, 0)
-    return repeated(holds)
+  local key = holder_at and INDEX or claim.tombstone
+  local key_life = math.max(redis.call('PTTL', key), left, 1)
+  if redis.call('PEXPIRE', key, num(key_life)) == 0 then
+    write_tombstone(claim.tombstone, left * 1000 + claim.ttl + TOMBSTONE_TTL)
   end
-  if c.take == WHOLE then
-    rewrite(c)
-    return repeated()
+  cancel_upgrade(claim, holder_at)
+  if holder_at then
+    if take_of(holders[holder_at]) ~= claim.take then freed = true end
+    rewrite(claim, holder_at, claim.take, claim.of, 0, 0)
+    return repeat_grant(holder_at)
   end
-  -- From here on others may hold beside it, so it moves into the line.
+  if claim.take == EXCLUSIVE then
+    rewrite(claim)
+    return repeat_grant()
+  end
+  -- Others may now hold the lock too, so the lease moves into the queue's keys.
   freed = true
   local p = plain
-  p.turn, p.delay, p.least, p.reshape = 'A', 0, 0, c.reshape
-  local m = member(p, c.take, c.of, p.since)
-  redis.call('ZADD', H, num(p.place), m)
-  redis.call('ZADD', U, num(now + left * 1000), p.id)
-  redis.call('HSET', I, p.id, p.owner .. '|' .. p.note, 'g' .. p.id,
+  p.policy, p.delay, p.at_least, p.conversion = 'A', 0, 0, claim.conversion
+  local entry = new_entry(p, claim.take, claim.of, p.since)
+  redis.call('ZADD', HOLDERS, num(p.position), entry)
+  redis.call('ZADD', DEADLINES, num(now + left * 1000), p.id)
+  redis.call('HSET', INDEX, p.id, p.owner .. '|' .. p.note, 'g' .. p.id,
     num(p.first) .. '|' .. num(p.run) .. '|0|' .. num(p.token) .. '|' .. num(p.count))
-  redis.call('SET', K, OCCUPIED, 'PX', ms(left * 1000))
-  -- In the line it tells how long the lease lasts, and that of a plain one may outlive it by more.
-  redis.call('PEXPIRE', c.x, ms(left * 1000 + p.ttl + TOMB))
-  holders, plain, stands = {m}, nil, OCCUPIED
-  keep(left * 1000)
-  return repeated(1)
+  redis.call('SET', PLAIN_KEY, OCCUPIED, 'PX', ms(left * 1000))
+  -- In the queue, the tombstone's TTL encodes the lease's expiry, and that of a plain lease may be too long for this.
+  redis.call('PEXPIRE', claim.tombstone, ms(left * 1000 + p.ttl + TOMBSTONE_TTL))
+  holders, plain, current = {entry}, nil, OCCUPIED
+  extend_queue_keys(left * 1000)
+  return repeat_grant(1)
 end
-function DO.grow(c, v)
-  local holds = v[2]
-  -- Who wrote under the old token before may be a reader that was paused.
-  c.tokens = 1
-  local first = take_or_propose(c)
+function ACTIONS.upgrade(claim, verdict)
+  local holder_at = verdict[2]
+  -- Take a new token, because a paused reader may still use the old one.
+  claim.tokens = 1
+  local first = take_or_propose(claim)
   if not first then return {'N', now} end
-  redis.call('HDEL', I, 'c' .. c.id)
-  rewrite(c, holds, c.take, c.of, 0, 0)
-  set_token(c.id, holds, first, 1)
-  return repeated(holds)
+  redis.call('HDEL', INDEX, 'c' .. claim.id)
+  rewrite(claim, holder_at, claim.take, claim.of, 0, 0)
+  set_token(claim.id, holder_at, first, 1)
+  return repeat_grant(holder_at)
 end
-function DO.want(c, v)
-  local holds = v[2]
-  local m = holders[holds]
-  -- A try leaves no wish, nor the one before it: what was stated last counts.
-  local stays = c.turn ~= 'N'
+function ACTIONS.wait_upgrade(claim, verdict)
+  local holder_at = verdict[2]
+  local entry = holders[holder_at]
+  -- A non-waiting upgrade leaves nothing pending and cancels an earlier one: the latest request counts.
+  local stays = claim.policy ~= 'N'
   if stays then
-    rewrite(c, holds, take_of(m), limit_of(m), c.take, c.of)
-    if c.channel ~= '' then redis.call('HSET', I, 'c' .. c.id, c.channel) end
+    rewrite(claim, holder_at, take_of(entry), limit_of(entry), claim.take, claim.of)
+    if claim.channel ~= '' then redis.call('HSET', INDEX, 'c' .. claim.id, claim.channel) end
   else
-    give_up(c, holds)
-    rewrite(c, holds, take_of(m), limit_of(m), 0, 0)
+    cancel_upgrade(claim, holder_at)
+    rewrite(claim, holder_at, take_of(entry), limit_of(entry), 0, 0)
   end
-  -- The wait for more ends with the own lease, too, so that is not left out.
-  local first = first_to_lapse()
-  if shut then
-    local reply = closed(stays and 'S' or 's')
+  -- The wait for an upgrade also ends when the holder's own lease expires, so include it.
+  local first = next_expiry()
+  if cooldown then
+    local reply = cooldown_reply(stays and 'S' or 's')
     reply[6] = first
     return reply
   end
-  return {stays and 'W' or 'w', now, v[3], first}
+  return {stays and 'W' or 'w', now, verdict[3], first}
 end
-function DO.gone(c, v)
-  -- Final: the same statement, arriving once more, must not take what somebody gets under the old id later.
-  if v[2] then drop_waiter(v[2]) end
-  bury(c.x, TOMB)
+function ACTIONS.no_predecessor(claim, verdict)
+  -- This is final: a duplicate of the request must not take over a lease that is later granted under the old id.
+  if verdict[2] then drop_waiter(verdict[2]) end
+  write_tombstone(claim.tombstone, TOMBSTONE_TTL)
   return {'x', now}
 end
-function DO.succeed(c, v)
-  local first, run = take_or_propose(c)
+function ACTIONS.transfer(claim, verdict)
+  local first, run = take_or_propose(claim)
   if not first then return {'N', now} end
-  local old, place, ttl = v[2], nil, nil
-  if v[3] then drop_waiter(v[3]) end
-  local was = freed
+  local old, position, ttl = verdict[2], nil, nil
+  if verdict[3] then drop_waiter(verdict[3]) end
+  local was_freed = freed
   if old then
-    local m = holders[old]
-    place, ttl = tonumber(redis.call('ZSCORE', H, m)), ttl_of(m)
-    if hex(m, 50) > 0 then was = true end
-    redis.call('HDEL', I, 'c' .. c.old)
+    local entry = holders[old]
+    position, ttl = tonumber(redis.call('ZSCORE', HOLDERS, entry)), ttl_of(entry)
+    if hex(entry, 50) > 0 then was_freed = true end
+    redis.call('HDEL', INDEX, 'c' .. claim.old)
     drop_holder(old)
   else
-    place, ttl = plain.place, plain.ttl
+    position, ttl = plain.position, plain.ttl
     plain = nil
   end
-  freed = was
-  hold(c, place, c.take, c.of, first, run, c.ttl)
-  -- The name may have been taken for longer by whom it succeeds.
-  if old and not plain then mark() end
-  bury(c.old_x, ttl + TOMB)
-  return granted(first, run, c.ttl)
+  freed = was_freed
+  add_holder(claim, position, claim.take, claim.of, first, run, claim.ttl)
+  -- The predecessor may have held the lock for longer.
+  if old and not plain then update_placeholder() end
+  write_tombstone(claim.old_tombstone, ttl + TOMBSTONE_TTL)
+  return grant_reply(first, run, claim.ttl)
 end
 
--- Carries a verdict out.
-local function carry_out(c, v)
-  local act = DO[v[1]]
-  if act then return act(c, v) end
-  return {v[1], now, v[2], v[3]}
+-- Applies a verdict and returns the reply.
+local function apply(claim, verdict)
+  local act = ACTIONS[verdict[1]]
+  if act then return act(claim, verdict) end
+  return {verdict[1], now, verdict[2], verdict[3]}
 end
--- What is told of a verdict that grants nothing, without anything being left of it.
-local function refusal(c, v)
-  if v[1] == 'gone' then return {'x', now} end
-  if v[1] == 'shut' or (v[1] == 'want' and shut) then return closed('s') end
-  if v[1] == 'wait' or v[1] == 'want' then return {'w', now, v[3], first_to_lapse(c.id)} end
-  return {v[1], now, v[2], v[3]}
+-- Returns the reply for a verdict that grants nothing, without storing anything.
+local function rejection_reply(claim, verdict)
+  if verdict[1] == 'no_predecessor' then return {'x', now} end
+  if verdict[1] == 'cooldown' or (verdict[1] == 'wait_upgrade' and cooldown) then return cooldown_reply('s') end
+  if verdict[1] == 'wait' or verdict[1] == 'wait_upgrade' then return {'w', now, verdict[3], next_expiry(claim.id)} end
+  return {verdict[1], now, verdict[2], verdict[3]}
 end
 
--- A claim from its text, for the line of this index: it begins as the member that it would be, with how many tokens it wants
--- if it is to be told of its grant.
-local function claim_of(text, index)
-  local c, seen, proposed, not_after, old = {}
-  c.tokens, seen, proposed, not_after, old, c.channel, c.owner, c.note =
+-- Parses a claim on the lock with this index key. The text starts like a queue entry, with the number of tokens for a
+-- direct handoff in place of the pending upgrade's limit.
+local function parse_claim(text, index)
+  local claim, seen, proposed, not_after, old = {}
+  claim.tokens, seen, proposed, not_after, old, claim.channel, claim.owner, claim.note =
     string.match(text, '^|(%d+)|(%d*)|(%d*)|(%d*)|(%x*)|([^|]*)|([^|]*)|(.*)$', 98)
-  c.id, c.turn, c.take, c.of, c.ttl = id_of(text), string.sub(text, 33, 33), take_of(text), limit_of(text), ttl_of(text)
-  c.run, c.delay, c.least, c.reshape = hex(text, 58), hex(text, 74), hex(text, 82), reshape_of(text)
-  c.tokens, c.seen, c.proposed, c.not_after = tonumber(c.tokens), tonumber(seen) or 0, tonumber(proposed), tonumber(not_after)
-  c.old = old ~= '' and old or nil
-  c.x, c.old_x = base_of(index) .. ':x:' .. c.id, base_of(index) .. ':x:' .. old
-  return c
+  claim.id, claim.policy, claim.take, claim.of, claim.ttl = id_of(text), string.sub(text, 33, 33), take_of(text),
+    limit_of(text), ttl_of(text)
+  claim.run, claim.delay, claim.at_least, claim.conversion = hex(text, 58), hex(text, 74), hex(text, 82),
+    conversion_of(text)
+  claim.tokens, claim.seen, claim.proposed, claim.not_after = tonumber(claim.tokens), tonumber(seen) or 0,
+    tonumber(proposed), tonumber(not_after)
+  claim.old = old ~= '' and old or nil
+  claim.tombstone, claim.old_tombstone = base_of(index) .. ':x:' .. claim.id, base_of(index) .. ':x:' .. old
+  return claim
 end

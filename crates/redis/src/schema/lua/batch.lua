@@ -1,14 +1,14 @@
--- The fast ways of release.lua and claim.lua for many at once, releases first. Whoever is not plainly served is left as he
--- was, and asks alone.
--- KEYS: tokens; then of each its plain key, what is known of its line, and its tombstone, which ends with its id.
--- ARGV: how many are releases; the two moments between which claims may be granted; then for each run of claims on the same
--- terms how many they are, their lease without its id, and how many milliseconds that and its tombstone live.
--- Answers the token of all that were granted, and a digit for each: 1 if it was served.
+-- The fast paths of release and claim for many locks, releases first. A request that does not qualify is left
+-- unchanged, and its caller retries it alone.
+-- KEYS: the token counter; then per request its plain key, index key and tombstone, whose name ends with the claim id.
+-- ARGV: the number of releases; the range of server times in which claims may be granted; then per run of claims with
+-- the same parameters its length, the lease without its id, and the TTLs of lease and tombstone in milliseconds.
+-- Returns the token of all grants, and one digit per request: 1 if it was served.
 local call, sub, keys, releases = redis.call, string.sub, KEYS, tonumber(ARGV[1])
 local served, now = {}, nil
 for at = 1, (#keys - 1) / 3 do served[at] = '0' end
 
--- Before anything else is written: a server that is full refuses only the first write of a script.
+-- This write comes first, because a full server rejects only a script's first write.
 if ARGV[3] then
   local time = call('TIME')
   local digits = time[1] .. sub('00000' .. time[2], -6)
@@ -23,31 +23,31 @@ if ARGV[3] then
 end
 
 if releases > 0 then
-  local plain, lines, gone, going = {}, {}, {}, {}
-  for at = 1, releases do plain[at], lines[at] = keys[3 * at - 1], keys[3 * at] end
-  local stand, no_line = call('MGET', unpack(plain)), call('EXISTS', unpack(lines)) == 0
+  local plain, indexes, released, seen = {}, {}, {}, {}
+  for at = 1, releases do plain[at], indexes[at] = keys[3 * at - 1], keys[3 * at] end
+  local values, no_queue = call('MGET', unpack(plain)), call('EXISTS', unpack(indexes)) == 0
   for at = 1, releases do
     local key, tombstone = plain[at], keys[3 * at + 1]
-    local owns = stand[at] and sub(stand[at], 1, 32) == sub(tombstone, -32)
-    if owns and not going[key] and (no_line or call('EXISTS', lines[at]) == 0)
+    local owns = values[at] and sub(values[at], 1, 32) == sub(tombstone, -32)
+    if owns and not seen[key] and (no_queue or call('EXISTS', indexes[at]) == 0)
       and call('PEXPIRE', tombstone, '9999') == 1 then
-      gone[#gone + 1], going[key], served[at] = key, true, '1'
+      released[#released + 1], seen[key], served[at] = key, true, '1'
     end
   end
-  if gone[1] then call('DEL', unpack(gone)) end
+  if released[1] then call('DEL', unpack(released)) end
 end
 
 if now then
   local at, all_free = releases, call('EXISTS', unpack(keys, 3 * releases + 2)) == 0
   for run = 3, #ARGV, 4 do
-    local lease, lasts, buried = string.format(ARGV[run + 1], now, now, now), ARGV[run + 2], ARGV[run + 3]
+    local lease, ttl_left, tombstone_ttl = string.format(ARGV[run + 1], now, now, now), ARGV[run + 2], ARGV[run + 3]
     for _ = 1, tonumber(ARGV[run]) do
       at = at + 1
       local tombstone = keys[3 * at + 1]
-      -- Another one of this batch may have taken it.
+      -- An earlier claim in this batch may have taken the lock.
       if (all_free or call('EXISTS', keys[3 * at], tombstone) == 0)
-        and call('SET', keys[3 * at - 1], sub(tombstone, -32) .. lease, 'NX', 'PX', lasts) then
-        call('SET', tombstone, '1', 'PX', buried)
+        and call('SET', keys[3 * at - 1], sub(tombstone, -32) .. lease, 'NX', 'PX', ttl_left) then
+        call('SET', tombstone, '1', 'PX', tombstone_ttl)
         served[at] = '1'
       end
     end

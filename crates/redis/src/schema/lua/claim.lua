@@ -1,6 +1,6 @@
-local c = claim_of(ARGV[5], KEYS[2])
-local no = begin(KEYS[1], KEYS[2])
-if no then return no end
-local reply = carry_out(c, judge(c))
+local claim = parse_claim(ARGV[5], KEYS[2])
+local failure = load_lock(KEYS[1], KEYS[2])
+if failure then return failure end
+local reply = apply(claim, decide(claim))
 if freed then wake() end
 return reply

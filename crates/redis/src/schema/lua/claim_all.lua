@@ -1,23 +1,23 @@
 local count = #ARGV
-local function each(at)
-  local c = claim_of(ARGV[at], KEYS[2 * at + 1])
-  c.turn = 'N'
-  return c, begin(KEYS[2 * at], KEYS[2 * at + 1])
+local function load_claim(at)
+  local claim = parse_claim(ARGV[at], KEYS[2 * at + 1])
+  claim.policy = 'N'
+  return claim, load_lock(KEYS[2 * at], KEYS[2 * at + 1])
 end
-local GRANTS = {grant = true, raise = true, less = true, grow = true, succeed = true}
+local GRANTS = {grant = true, raise = true, repeat_or_downgrade = true, upgrade = true, transfer = true}
 for at = 1, count do
-  local c, no = each(at)
-  local verdict = not no and judge(c)
-  if freed and not no then wake() end
-  if no then return {'N', now, at - 1, no} end
+  local claim, failure = load_claim(at)
+  local verdict = not failure and decide(claim)
+  if freed and not failure then wake() end
+  if failure then return {'N', now, at - 1, failure} end
   if not GRANTS[verdict[1]] then
-    return {'N', now, at - 1, refusal(c, verdict)}
+    return {'N', now, at - 1, rejection_reply(claim, verdict)}
   end
 end
 local replies = {}
 for at = 1, count do
-  local c = each(at)
-  replies[at] = carry_out(c, judge(c))
+  local claim = load_claim(at)
+  replies[at] = apply(claim, decide(claim))
   if freed then wake() end
 end
 return {'A', now, replies}

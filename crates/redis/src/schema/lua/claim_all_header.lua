@@ -1,3 +1,3 @@
--- States several claims as one. KEYS: tokens; for each the plain key and what is known of its line; in a cluster all
--- others of these lines as well. ARGV: the claims.
+-- Submits several claims atomically. KEYS: the token counter; per claim its plain key and index key; in a cluster also
+-- the other queue keys. ARGV: the claims.
 local TOKENS = KEYS[1]

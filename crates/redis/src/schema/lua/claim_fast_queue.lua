@@ -1,57 +1,57 @@
--- What those do all the time who want a name that others want as well: they join the line, and the first in it takes the
--- name once that is free. Each step costs the server as much as a whole page of the law, to which is left whatever is not
--- plainly so.
+-- The fast path for a contended lock: a claim joins the queue, or the first waiter takes the free lock. One command
+-- costs the server as much as a page of Lua. Every other case falls through to admission.lua.
 if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
-  local stands, index, base = redis.pcall('GET', KEYS[1]), KEYS[2], string.sub(KEYS[2], 1, -2)
-  local id, places, ends = string.sub(ARGV[5], 1, 32), base .. 'p', base .. 'u'
-  local clear, place, left = true, 0, nil
-  if stands then
+  local current, index, base = redis.pcall('GET', KEYS[1]), KEYS[2], string.sub(KEYS[2], 1, -2)
+  local id, waiters_key, deadlines_key = string.sub(ARGV[5], 1, 32), base .. 'p', base .. 'u'
+  local eligible, position, left = true, 0, nil
+  if current then
     local ttl
-    clear = type(stands) == 'string' and string.sub(stands, 33, 33) == '|' and string.sub(stands, 1, 32) ~= id
-    if clear then place, ttl = string.match(stands, '^%x+|(%d+)|%d+|%d+|(%d+)|') end
+    eligible = type(current) == 'string' and string.sub(current, 33, 33) == '|' and string.sub(current, 1, 32) ~= id
+    if eligible then position, ttl = string.match(current, '^%x+|(%d+)|%d+|%d+|(%d+)|') end
     left = ttl and redis.call('PTTL', KEYS[1]) + 1
-    -- A clock that stepped back must not make it longer.
-    clear = left and left > 0 and left <= tonumber(ttl)
+    -- A backward clock step must not extend the lease.
+    eligible = left and left > 0 and left <= tonumber(ttl)
   elseif redis.call('EXISTS', base .. 'h') == 1 or redis.call('HGET', index, 's') then
-    clear = false
+    eligible = false
   end
-  local time = clear and redis.call('TIME')
+  local time = eligible and redis.call('TIME')
   local micros = time and string.sub('00000' .. time[2], -6)
   local now = time and time[1] .. micros
   if now and string.sub(ARGV[4], 1, 16) < now and now <= string.sub(ARGV[4], 17) then
-    local waits, number = redis.call('HGET', index, id), time[1] * 1000000 + time[2]
-    if waits and not stands then
-      local first = redis.call('ZRANGE', places, '0', '0')[1]
-      -- It stands there with all that it says now, and in time.
+    local queued, now_micros = redis.call('HGET', index, id), time[1] * 1000000 + time[2]
+    if queued and not current then
+      local first = redis.call('ZRANGE', waiters_key, '0', '0')[1]
+      -- The first entry is this claim, with the same parameters, and has not expired.
       if first and string.sub(first, 1, 32) == id and string.sub(first, 34, 97) == string.sub(ARGV[5], 34, 97)
-        and tonumber(redis.call('ZSCORE', ends, id) or 0) > number then
+        and tonumber(redis.call('ZSCORE', deadlines_key, id) or 0) > now_micros then
         local last = redis.call('GETSET', KEYS[4], now)
         if not last or #last < 16 or (#last == 16 and last < now) then
-          -- Only a claim that has waited may have died while nobody looked.
-          local lasting, buried = ARGV[2], ARGV[3]
-          if tonumber(lasting) > 1399 then lasting, buried = '1399', string.format('%d', lasting + 11400) end
-          redis.call('SET', KEYS[1], string.format(ARGV[1], now, now, now), 'PX', lasting)
-          redis.call('SET', KEYS[3], '1', 'PX', buried)
-          redis.call('ZREM', places, first)
-          redis.call('ZREM', ends, id)
+          -- A waiter may have died unnoticed, so its first grant is short.
+          local duration, tombstone_ttl = ARGV[2], ARGV[3]
+          if tonumber(duration) > 1399 then duration, tombstone_ttl = '1399', string.format('%d', duration + 11400) end
+          redis.call('SET', KEYS[1], string.format(ARGV[1], now, now, now), 'PX', duration)
+          redis.call('SET', KEYS[3], '1', 'PX', tombstone_ttl)
+          redis.call('ZREM', waiters_key, first)
+          redis.call('ZREM', deadlines_key, id)
           redis.call('HDEL', index, id, 'c' .. id)
-          return {'g', number, number, 1, (lasting + 1) * 1000}
+          return {'g', now_micros, now_micros, 1, (duration + 1) * 1000}
         end
         redis.call('SET', KEYS[4], last)
       end
-    elseif not waits and (stands or string.sub(ARGV[5], 33, 33) == 'F') then
-      local last, soon = redis.call('ZREVRANGE', places, '0', '0', 'WITHSCORES')[2], nil
+    elseif not queued and (current or string.sub(ARGV[5], 33, 33) == 'F') then
+      local last, next_expiry_in = redis.call('ZREVRANGE', waiters_key, '0', '0', 'WITHSCORES')[2], nil
       local joins
       if last then
-        soon = redis.call('ZRANGE', ends, '0', '0', 'WITHSCORES')[2] - number
-        joins = soon > 0 and redis.call('EXISTS', KEYS[3]) == 0 and redis.call('PTTL', index) > 2000
+        next_expiry_in = redis.call('ZRANGE', deadlines_key, '0', '0', 'WITHSCORES')[2] - now_micros
+        joins = next_expiry_in > 0 and redis.call('EXISTS', KEYS[3]) == 0 and redis.call('PTTL', index) > 2000
       else
-        joins = stands and redis.call('EXISTS', index, KEYS[3]) == 0
+        joins = current and redis.call('EXISTS', index, KEYS[3]) == 0
       end
       if joins then
-        local ahead = last and redis.call('ZCARD', places) or 0
-        redis.call('ZADD', places, string.format('%d', math.max(last or 0, place) + 1), string.sub(ARGV[5], 1, 97) .. now)
-        redis.call('ZADD', ends, string.format('%d%s', time[1] + 2, micros), id)
+        local ahead = last and redis.call('ZCARD', waiters_key) or 0
+        redis.call('ZADD', waiters_key, string.format('%d', math.max(last or 0, position) + 1), string.sub(ARGV[5], 1,
+          97) .. now)
+        redis.call('ZADD', deadlines_key, string.format('%d%s', time[1] + 2, micros), id)
         local channel, rest = string.match(ARGV[5], '^|%d*|%d*|%d*|%d*|%x*|([^|]*)|(.*)$', 98)
         if channel ~= '' then
           redis.call('HSET', index, id, rest, 'c' .. id, channel)
@@ -59,10 +59,10 @@ if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
           redis.call('HSET', index, id, rest)
         end
         if not last then
-          for _, key in ipairs({places, ends, index}) do redis.call('PEXPIRE', key, '62000') end
+          for _, key in ipairs({waiters_key, deadlines_key, index}) do redis.call('PEXPIRE', key, '62000') end
         end
-        if stands then ahead, soon = ahead + 1, math.min(soon or left * 1000, left * 1000) end
-        return {'w', number, ahead, soon, 0}
+        if current then ahead, next_expiry_in = ahead + 1, math.min(next_expiry_in or left * 1000, left * 1000) end
+        return {'w', now_micros, ahead, next_expiry_in, 0}
       end
     end
   end

@@ -1,4 +1,4 @@
--- States a claim. KEYS: plain, what is known of its line, tombstone, tokens; in a cluster all others of the line as well.
--- ARGV: the plain lease that it would be, for how many milliseconds it lives and its tombstone, after and until when it
--- may be granted, in the clock's 16 digits; and the claim.
+-- Submits a claim. KEYS: plain key, index key, tombstone, token counter; in a cluster also the other queue keys.
+-- ARGV: the plain lease for the fast path; its TTL and its tombstone's in milliseconds; the range of server times in
+-- which it may be granted, as two 16-digit numbers; the claim.
 local TOKENS = KEYS[4]

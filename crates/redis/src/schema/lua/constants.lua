@@ -1,2 +1,2 @@
-local WHOLE = 536870911 -- what an exclusive claim takes
-local OCCUPIED = 'leasehold:occupied' -- stands under a plain key whose holders are in the line
+local EXCLUSIVE = 536870911 -- the share that an exclusive claim takes
+local OCCUPIED = 'leasehold:occupied' -- the placeholder in a plain key whose holders are in the queue

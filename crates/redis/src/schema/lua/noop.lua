@@ -1,2 +1,2 @@
--- What is asked is only whether it may be run.
+-- Does nothing. The caller only tests whether it may run a script on these keys.
 return 1

@@ -1,4 +1,4 @@
--- What stands under each of these keys: how its text starts, as far as an id of ours goes; its type; what is left of it.
+-- Returns for each key the first 33 characters of its value, which cover a claim id, its type and its TTL.
 local found = {}
 for at, key in ipairs(KEYS) do
   local text = redis.pcall('GET', key)

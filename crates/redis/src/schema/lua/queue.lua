@@ -1,62 +1,65 @@
--- The law of one name's line, restated for the server (crates/core/src/line.rs has the original, and random
--- operations hold this to it). Numbers of microseconds go through `num`: Redis prints others with 14 digits.
+-- The queue state machine of one lock, ported from `Queue` in leasehold-core. The conformance suite compares the two on
+-- random operations. Microseconds are formatted with `num`, because Redis prints numbers with only 14 digits.
 --
--- One name at a time is looked at; `begin` reads it, and drops what has run out.
-local PLACE, SHORT, LONG, TOMB = 2000000, 1400000, 100000, 10000000
+-- The variables below describe one lock at a time. `load_lock` reads it and removes expired entries.
+local WAITER_TTL, SHORT_GRANT, LONG_WAIT, TOMBSTONE_TTL = 2000000, 1400000, 100000, 10000000
 local now = redis.call('TIME')
 now = now[1] * 1000000 + now[2]
 
-local K, P, H, U, I, BASE -- the plain key, and the keys of the line
-local stands, left -- what stands under the plain key, and for how many milliseconds
-local plain -- its parts, if it is a lease of ours
-local foreign -- whether it is somebody else's
-local waiters, holders -- those in the line's own keys, by place
-local shut -- the closure
-local freed -- whether anything went that somebody may wait for
+local PLAIN_KEY, WAITERS, HOLDERS, DEADLINES, INDEX, BASE -- the plain key, the queue's keys and their common prefix
+local current, left -- the plain key's value, and its TTL in milliseconds
+local plain -- the parsed value, if it is a Leasehold lease
+local foreign -- whether it belongs to a third-party client
+local waiters, holders -- the queue's entries, by position
+local cooldown -- the cooldown, if any
+local freed -- whether anything was removed that a waiter may be waiting for
 
 local function num(n) return string.format('%.0f', n) end
--- The server drops a key only after the millisecond of its end, the law at it: so keys live one less.
-local function ms(us) return string.format('%.0f', math.max(1, math.ceil(us / 1000) - 1)) end
-local function life_of(key)
-  local life = redis.call('PTTL', key)
-  return life < 0 and life or life + 1
+-- Redis keeps a key through the millisecond in which it expires and the state machine does not, so subtract one.
+local function ms(micros) return string.format('%.0f', math.max(1, math.ceil(micros / 1000) - 1)) end
+local function key_ttl(key)
+  local key_life = redis.call('PTTL', key)
+  return key_life < 0 and key_life or key_life + 1
 end
 
--- A member of the line is one text: id, turn, share, wanted share, ttl, delay, at_least, reshape, since.
-local function id_of(m) return string.sub(m, 1, 32) end
-local function hex(m, from) return tonumber(string.sub(m, from, from + 7), 16) end
-local function take_of(m) return hex(m, 34) end
-local function limit_of(m) return hex(m, 42) end
-local function ttl_of(m) return hex(m, 66) * 1000 end
-local function since_of(m) return tonumber(string.sub(m, 98)) end
-local function reshape_of(m) return hex(m, 90) end
-local function member(c, take, of, since)
-  return string.format('%s%s%08x%08x%08x%08x%08x%08x%08x%08x%.0f', c.id, c.turn, take, of, 0, 0, c.ttl / 1000, c.delay,
-    c.least, c.reshape, since)
+-- A queue entry is one string: id, queue policy, lock mode, pending upgrade, TTL, delay, at_least, conversion, since.
+local function id_of(entry) return string.sub(entry, 1, 32) end
+local function hex(entry, from) return tonumber(string.sub(entry, from, from + 7), 16) end
+local function take_of(entry) return hex(entry, 34) end
+local function limit_of(entry) return hex(entry, 42) end
+local function ttl_of(entry) return hex(entry, 66) * 1000 end
+local function since_of(entry) return tonumber(string.sub(entry, 98)) end
+local function conversion_of(entry) return hex(entry, 90) end
+local function new_entry(claim, take, of, since)
+  return string.format('%s%s%08x%08x%08x%08x%08x%08x%08x%08x%.0f', claim.id, claim.policy, take, of, 0, 0,
+    claim.ttl / 1000, claim.delay,
+    claim.at_least, claim.conversion, since)
 end
--- What others must leave to it.
-local function claims_of(m)
-  local wanted = hex(m, 50)
-  if wanted > 0 then return wanted, hex(m, 58) end
-  return take_of(m), limit_of(m)
+-- Returns the share that later claims must leave for this entry, including a pending upgrade.
+local function reserved_by(entry)
+  local wanted = hex(entry, 50)
+  if wanted > 0 then return wanted, hex(entry, 58) end
+  return take_of(entry), limit_of(entry)
 end
--- The same member with another share, and another wish.
-local function reshaped(m, take, of, wtake, wof, reshape)
-  return string.sub(m, 1, 33) .. string.format('%08x%08x%08x%08x', take, of, wtake, wof) .. string.sub(m, 66, 89)
-    .. string.format('%08x', reshape) .. string.sub(m, 98)
+-- Returns the entry with another lock mode and pending upgrade.
+local function with_mode(entry, take, of, wanted_take, wanted_of, conversion)
+  return string.sub(entry, 1, 33) .. string.format('%08x%08x%08x%08x', take, of, wanted_take, wanted_of)
+    .. string.sub(entry, 66, 89)
+    .. string.format('%08x', conversion) .. string.sub(entry, 98)
 end
 
-local function parse(value)
+local function parse_lease(value)
   if string.sub(value, 33, 33) ~= '|' then return nil end
-  local id, place, first, run, ttl, since, reshape, owner, token, count, note =
+  local id, position, first, run, ttl, since, conversion, owner, token, count, note =
     string.match(value, '^(%x+)|(%d+)|(%d+)|(%d+)|(%d+)|(%d+)|(%d+)|([^|]*)|(%d+)|(%d+)|(.*)$')
   if not id then return nil end
-  return {id = id, place = tonumber(place), first = tonumber(first), run = tonumber(run), ttl = ttl * 1000,
-    since = tonumber(since), reshape = tonumber(reshape), owner = owner, token = tonumber(token), count = tonumber(count), note = note}
+  return {id = id, position = tonumber(position), first = tonumber(first), run = tonumber(run), ttl = ttl * 1000,
+    since = tonumber(since), conversion = tonumber(conversion), owner = owner, token = tonumber(token), count =
+      tonumber(count), note = note}
 end
-local function unparse(p)
-  return table.concat({p.id, num(p.place), num(p.first), num(p.run), num(p.ttl / 1000), num(p.since),
-    num(p.reshape), p.owner, num(p.token), num(p.count), p.note}, '|')
+local function format_lease(p)
+  return table.concat({p.id, num(p.position), num(p.first), num(p.run), num(p.ttl / 1000), num(p.since),
+    num(p.conversion), p.owner, num(p.token), num(p.count), p.note}, '|')
 end
 
 local function index_of(list, id)
@@ -65,262 +68,263 @@ local function index_of(list, id)
   end
 end
 
-local function read_shut()
-  shut = nil
-  local text = redis.call('HGET', I, 's')
+local function read_cooldown()
+  cooldown = nil
+  local text = redis.call('HGET', INDEX, 's')
   if text then
-    local till, lasting, rest = string.match(text, '^(%d+)|(%d+)|(.*)$')
-    shut = {till = math.min(tonumber(till), now + lasting), lasting = tonumber(lasting), rest = rest}
+    local expires, duration, rest = string.match(text, '^(%d+)|(%d+)|(.*)$')
+    cooldown = {expires = math.min(tonumber(expires), now + duration), duration = tonumber(duration), rest = rest}
   end
 end
--- Of two closures the longer one stands.
-local function keep_shut(till, lasting, rest)
-  if till > now and (not shut or till > shut.till) then
-    shut = {till = till, lasting = lasting, rest = rest}
-    redis.call('HSET', I, 's', num(till) .. '|' .. num(lasting) .. '|' .. rest)
+-- Starts a cooldown, unless a longer one is running.
+local function start_cooldown(expires, duration, rest)
+  if expires > now and (not cooldown or expires > cooldown.expires) then
+    cooldown = {expires = expires, duration = duration, rest = rest}
+    redis.call('HSET', INDEX, 's', num(expires) .. '|' .. num(duration) .. '|' .. rest)
   end
 end
 
--- Until when the name is taken by this holder, with what it leaves behind should it end uncleanly.
-local function end_of(m, till)
-  local delay, least = hex(m, 74), hex(m, 82)
-  if delay + least == 0 then return till end
-  return math.max(till + delay * 1000, since_of(m) + least * 1000)
+-- Returns until when a holder blocks the lock, including the cooldown that follows if its lease expires.
+local function blocked_until(entry, expires)
+  local delay, least = hex(entry, 74), hex(entry, 82)
+  if delay + least == 0 then return expires end
+  return math.max(expires + delay * 1000, since_of(entry) + least * 1000)
 end
 
-local function scores()
-  local flat, map = redis.call('ZRANGE', U, 0, -1, 'WITHSCORES'), {}
+local function read_deadlines()
+  local flat, map = redis.call('ZRANGE', DEADLINES, 0, -1, 'WITHSCORES'), {}
   for at = 1, #flat, 2 do map[flat[at]] = tonumber(flat[at + 1]) end
   return map
 end
 
--- The line's keys would be forgotten only by their members' ends; they are kept a minute longer than needed, and
--- set anew only when that has been used up.
-local function keep(us)
-  local life = redis.call('PTTL', I)
-  local need = us / 1000
-  if life < need then life = need + 60000 elseif #waiters ~= 1 and #holders ~= 1 then return end
-  for _, key in ipairs({P, H, U, I}) do redis.call('PEXPIRE', key, num(life)) end
+-- Keeps the queue's keys for at least this long. They get an extra minute, and are extended again only once that has
+-- been used up.
+local function extend_queue_keys(micros)
+  local key_life = redis.call('PTTL', INDEX)
+  local need = micros / 1000
+  if key_life < need then key_life = need + 60000 elseif #waiters ~= 1 and #holders ~= 1 then return end
+  for _, key in ipairs({WAITERS, HOLDERS, DEADLINES, INDEX}) do redis.call('PEXPIRE', key, num(key_life)) end
 end
 
--- Foreign clients see the plain key alone: while there are holders in the line, or a closure, it is occupied
--- until the last of them ends. A mark that was lost is never put back for who held before.
-local function mark()
-  local last = shut and shut.till or 0
+-- Third-party clients see only the plain key, so it holds a placeholder until all holders in the queue and the cooldown
+-- have ended. A lost placeholder is never restored for earlier holders.
+local function update_placeholder()
+  local last = cooldown and cooldown.expires or 0
   if #holders > 0 then
-    local till = scores()
-    for _, m in ipairs(holders) do last = math.max(last, end_of(m, till[id_of(m)] or 0)) end
+    local expires = read_deadlines()
+    for _, entry in ipairs(holders) do last = math.max(last, blocked_until(entry, expires[id_of(entry)] or 0)) end
   end
   if last > now then
-    if stands == OCCUPIED then
-      redis.call('PEXPIRE', K, ms(last - now))
+    if current == OCCUPIED then
+      redis.call('PEXPIRE', PLAIN_KEY, ms(last - now))
       left = (last - now) / 1000
-    elseif not stands and #holders == 0 then
-      redis.call('SET', K, OCCUPIED, 'PX', ms(last - now))
-      stands, left = OCCUPIED, (last - now) / 1000
+    elseif not current and #holders == 0 then
+      redis.call('SET', PLAIN_KEY, OCCUPIED, 'PX', ms(last - now))
+      current, left = OCCUPIED, (last - now) / 1000
     end
-    keep(last - now)
-  elseif stands == OCCUPIED then
-    redis.call('DEL', K)
-    stands, left = false, -2
+    extend_queue_keys(last - now)
+  elseif current == OCCUPIED then
+    redis.call('DEL', PLAIN_KEY)
+    current, left = false, -2
   end
 end
 
 local function drop_holder(at)
-  local m = table.remove(holders, at)
-  redis.call('ZREM', H, m)
-  redis.call('ZREM', U, id_of(m))
-  redis.call('HDEL', I, id_of(m), 'g' .. id_of(m))
+  local entry = table.remove(holders, at)
+  redis.call('ZREM', HOLDERS, entry)
+  redis.call('ZREM', DEADLINES, id_of(entry))
+  redis.call('HDEL', INDEX, id_of(entry), 'g' .. id_of(entry))
   freed = true
-  return m
+  return entry
 end
 local function drop_waiter(at)
-  local m = table.remove(waiters, at)
-  redis.call('ZREM', P, m)
-  redis.call('ZREM', U, id_of(m))
-  redis.call('HDEL', I, id_of(m), 'c' .. id_of(m))
+  local entry = table.remove(waiters, at)
+  redis.call('ZREM', WAITERS, entry)
+  redis.call('ZREM', DEADLINES, id_of(entry))
+  redis.call('HDEL', INDEX, id_of(entry), 'c' .. id_of(entry))
   freed = true
-  return m
+  return entry
 end
 
--- A clock that stepped back must not make leases of ours longer than they were asked for.
-local function cut()
-  local top = redis.call('ZREVRANGE', U, 0, 0, 'WITHSCORES')
-  if #top == 0 or tonumber(top[2]) <= now + PLACE then return end
-  local most = PLACE
-  for _, m in ipairs(holders) do most = math.max(most, ttl_of(m)) end
-  if tonumber(top[2]) <= now + most then return end
-  local till = scores()
-  for _, m in ipairs(holders) do
-    if (till[id_of(m)] or 0) > now + ttl_of(m) then
-      redis.call('ZADD', U, num(now + ttl_of(m)), id_of(m))
-      redis.call('PEXPIRE', BASE .. ':x:' .. id_of(m), ms(2 * ttl_of(m) + TOMB))
+-- Shortens leases that a backward clock step has made longer than their TTL.
+local function clamp_deadlines()
+  local top = redis.call('ZREVRANGE', DEADLINES, 0, 0, 'WITHSCORES')
+  if #top == 0 or tonumber(top[2]) <= now + WAITER_TTL then return end
+  local longest = WAITER_TTL
+  for _, entry in ipairs(holders) do longest = math.max(longest, ttl_of(entry)) end
+  if tonumber(top[2]) <= now + longest then return end
+  local expires = read_deadlines()
+  for _, entry in ipairs(holders) do
+    if (expires[id_of(entry)] or 0) > now + ttl_of(entry) then
+      redis.call('ZADD', DEADLINES, num(now + ttl_of(entry)), id_of(entry))
+      redis.call('PEXPIRE', BASE .. ':x:' .. id_of(entry), ms(2 * ttl_of(entry) + TOMBSTONE_TTL))
     end
   end
-  for _, m in ipairs(waiters) do
-    if (till[id_of(m)] or 0) > now + PLACE then redis.call('ZADD', U, num(now + PLACE), id_of(m)) end
+  for _, entry in ipairs(waiters) do
+    if (expires[id_of(entry)] or 0) > now + WAITER_TTL then
+      redis.call('ZADD', DEADLINES, num(now + WAITER_TTL), id_of(entry))
+    end
   end
-  mark()
+  update_placeholder()
 end
 
-local function sweep()
-  local out = redis.call('ZRANGEBYSCORE', U, '-inf', num(now), 'WITHSCORES')
-  local ends, order = {}, {}
-  for at, m in ipairs(holders) do order[id_of(m)] = at end
-  -- All of them before anything changes: in a slot of a cluster that is half moved one may be gone, which ends the script.
-  local lives = {}
-  for at = 1, #out, 2 do
-    if order[out[at]] then lives[out[at]] = life_of(BASE .. ':x:' .. out[at]) end
+local function remove_expired()
+  local expired = redis.call('ZRANGEBYSCORE', DEADLINES, '-inf', num(now), 'WITHSCORES')
+  local cooldowns, order = {}, {}
+  for at, entry in ipairs(holders) do order[id_of(entry)] = at end
+  -- Read all tombstones before any change: while a cluster slot migrates, a missing key aborts the script.
+  local tombstone_ttls = {}
+  for at = 1, #expired, 2 do
+    if order[expired[at]] then tombstone_ttls[expired[at]] = key_ttl(BASE .. ':x:' .. expired[at]) end
   end
-  for at = 1, #out, 2 do
-    local id, till = out[at], tonumber(out[at + 1])
-    local holds, waits = index_of(holders, id), index_of(waiters, id)
-    if holds then
-      local m = holders[holds]
-      -- A renewal without memory prolongs the tombstone alone, which outlives the lease by the ttl and TOMB.
-      local more = lives[id] * 1000 - ttl_of(m) - TOMB
+  for at = 1, #expired, 2 do
+    local id, expires = expired[at], tonumber(expired[at + 1])
+    local holder_at, waiter_at = index_of(holders, id), index_of(waiters, id)
+    if holder_at then
+      local entry = holders[holder_at]
+      -- On a full server a renewal extends only the tombstone, which outlives the lease by its TTL plus TOMBSTONE_TTL.
+      local more = tombstone_ttls[id] * 1000 - ttl_of(entry) - TOMBSTONE_TTL
       if more > 1000 then
-        redis.pcall('ZADD', U, num(now + more), id)
+        redis.pcall('ZADD', DEADLINES, num(now + more), id)
       else
-        local over = end_of(m, till)
-        if over > math.max(till, now) then
-          local owner = string.match(redis.call('HGET', I, id) or '', '^([^|]*)|') or ''
-          table.insert(ends, {over, hex(m, 74) * 1000 + hex(m, 82) * 1000, owner .. '|', order[id]})
+        local over = blocked_until(entry, expires)
+        if over > math.max(expires, now) then
+          local owner = string.match(redis.call('HGET', INDEX, id) or '', '^([^|]*)|') or ''
+          table.insert(cooldowns, {over, hex(entry, 74) * 1000 + hex(entry, 82) * 1000, owner .. '|', order[id]})
         end
-        drop_holder(holds)
+        drop_holder(holder_at)
       end
-    elseif waits then
-      drop_waiter(waits)
+    elseif waiter_at then
+      drop_waiter(waiter_at)
     else
-      redis.call('ZREM', U, id)
+      redis.call('ZREM', DEADLINES, id)
     end
   end
-  table.sort(ends, function(a, b) return a[4] < b[4] end)
-  for _, one in ipairs(ends) do keep_shut(one[1], one[2], one[3]) end
-  if #ends > 0 then mark() end
-  if shut and shut.till <= now then
-    redis.call('HDEL', I, 's')
-    shut, freed = nil, true
+  table.sort(cooldowns, function(a, b) return a[4] < b[4] end)
+  for _, one in ipairs(cooldowns) do start_cooldown(one[1], one[2], one[3]) end
+  if #cooldowns > 0 then update_placeholder() end
+  if cooldown and cooldown.expires <= now then
+    redis.call('HDEL', INDEX, 's')
+    cooldown, freed = nil, true
   end
-  if freed and #holders == 0 and not shut then mark() end
+  if freed and #holders == 0 and not cooldown then update_placeholder() end
 end
 
 -- Drops holders that have lost the plain key and have no deadline. Older clients can leave the holders key without an
--- expiry, so that it outlives the other keys of the line.
+-- expiry, so that it outlives the queue's other keys.
 local function drop_orphans()
   for at = #holders, 1, -1 do
-    if not redis.call('ZSCORE', U, id_of(holders[at])) then drop_holder(at) end
+    if not redis.call('ZSCORE', DEADLINES, id_of(holders[at])) then drop_holder(at) end
   end
 end
 
--- How all keys of a line start, of which this is the one that tells most of it.
+-- Returns the common prefix of a queue's keys, given its index key.
 local function base_of(index) return string.sub(index, 1, -3) end
--- Reads the name whose plain key this is, and what is known of its line. Answers what to tell instead, if there is no
--- going on.
-local function begin(key, index)
-  K, I, BASE = key, index, base_of(index)
-  P, H, U = BASE .. ':p', BASE .. ':h', BASE .. ':u'
-  stands, freed, plain, foreign, left = redis.pcall('GET', K), false, nil, false, -2
-  if type(stands) == 'table' then
-    if string.sub(stands.err, 1, 9) ~= 'WRONGTYPE' then return stands end
-    return {'T', now, redis.call('TYPE', K).ok}
+-- Reads a lock and removes expired entries. Returns an error reply if the plain key cannot be used.
+local function load_lock(key, index)
+  PLAIN_KEY, INDEX, BASE = key, index, base_of(index)
+  WAITERS, HOLDERS, DEADLINES = BASE .. ':p', BASE .. ':h', BASE .. ':u'
+  current, freed, plain, foreign, left = redis.pcall('GET', PLAIN_KEY), false, nil, false, -2
+  if type(current) == 'table' then
+    if string.sub(current.err, 1, 9) ~= 'WRONGTYPE' then return current end
+    return {'T', now, redis.call('TYPE', PLAIN_KEY).ok}
   end
-  if stands then
-    left = life_of(K)
-    plain = parse(stands)
+  if current then
+    left = key_ttl(PLAIN_KEY)
+    plain = parse_lease(current)
     if plain and (left < 0 or left * 1000 > plain.ttl) then
       left = plain.ttl / 1000
-      redis.call('PEXPIRE', K, ms(plain.ttl))
+      redis.call('PEXPIRE', PLAIN_KEY, ms(plain.ttl))
     end
-    foreign = not plain and stands ~= OCCUPIED
+    foreign = not plain and current ~= OCCUPIED
   end
-  waiters, holders = redis.call('ZRANGE', P, 0, -1), redis.call('ZRANGE', H, 0, -1)
-  read_shut()
-  if stands ~= OCCUPIED then drop_orphans() end
+  waiters, holders = redis.call('ZRANGE', WAITERS, 0, -1), redis.call('ZRANGE', HOLDERS, 0, -1)
+  read_cooldown()
+  if current ~= OCCUPIED then drop_orphans() end
   if #waiters + #holders > 0 then
-    cut()
-    sweep()
-  elseif shut and shut.till <= now then
-    sweep()
+    clamp_deadlines()
+    remove_expired()
+  elseif cooldown and cooldown.expires <= now then
+    remove_expired()
   end
-  if stands == OCCUPIED and #holders == 0 and not shut then mark() end
+  if current == OCCUPIED and #holders == 0 and not cooldown then update_placeholder() end
 end
 
--- Whether the mark of those who hold was taken away: then they have lost, and all wait until they have ended.
-local function broken() return #holders > 0 and stands ~= OCCUPIED end
+-- Returns whether the placeholder was deleted. The holders have then lost the lock, and all wait until they expire.
+local function placeholder_lost() return #holders > 0 and current ~= OCCUPIED end
 
--- What is ahead of the waiter at `mine`, or of a newcomer with this turn: how much, under which limit, how many.
-local function ahead_of(mine, turn)
-  local taken, limit, count = 0, WHOLE, 0
-  if plain or foreign then taken, count = WHOLE, 1 end
-  local function add(m)
-    local take, of = claims_of(m)
+-- Returns the total share, the limit and the number of entries ahead of a waiter, or of a new claim with this policy.
+local function ahead_of(own, turn)
+  local taken, limit, count = 0, EXCLUSIVE, 0
+  if plain or foreign then taken, count = EXCLUSIVE, 1 end
+  local function add(entry)
+    local take, of = reserved_by(entry)
     taken, limit, count = taken + take, math.min(limit, of), count + 1
   end
-  for _, m in ipairs(holders) do add(m) end
-  for at = 1, mine and mine - 1 or #waiters do
-    local m = waiters[at]
-    if mine or turn == 'F' or string.sub(m, 33, 33) == 'F' or now - since_of(m) >= LONG then add(m) end
+  for _, entry in ipairs(holders) do add(entry) end
+  for at = 1, own and own - 1 or #waiters do
+    local entry = waiters[at]
+    if own or turn == 'F' or string.sub(entry, 33, 33) == 'F' or now - since_of(entry) >= LONG_WAIT then add(entry) end
   end
   return taken, limit, count
 end
 
--- What the holders but the one at `mine` take.
-local function others_of(mine)
-  local taken, limit, count = 0, WHOLE, 0
-  for at, m in ipairs(holders) do
-    if at ~= mine then taken, limit, count = taken + take_of(m), math.min(limit, limit_of(m)), count + 1 end
+-- Returns the same for all holders except one.
+local function others_of(own)
+  local taken, limit, count = 0, EXCLUSIVE, 0
+  for at, entry in ipairs(holders) do
+    if at ~= own then taken, limit, count = taken + take_of(entry), math.min(limit, limit_of(entry)), count + 1 end
   end
   return taken, limit, count
 end
 
--- For how long something in the way surely stands.
-local function first_to_lapse(mine)
+-- Returns the microseconds until the first entry other than `own` expires, or -1.
+local function next_expiry(own)
   local first
-  if stands and left > 0 then first = left * 1000 end
-  local soon = redis.call('ZRANGE', U, 0, 1, 'WITHSCORES')
-  for at = 1, #soon, 2 do
-    local till = tonumber(soon[at + 1]) - now
-    if soon[at] ~= mine and (not first or till < first) then first = till end
+  if current and left > 0 then first = left * 1000 end
+  local earliest = redis.call('ZRANGE', DEADLINES, 0, 1, 'WITHSCORES')
+  for at = 1, #earliest, 2 do
+    local expires = tonumber(earliest[at + 1]) - now
+    if earliest[at] ~= own and (not first or expires < first) then first = expires end
   end
   return first or -1
 end
 
--- Tells a process, and answers whether surely nobody heard it. In a cluster a channel of the slot is told where those
--- who listen are; where there is none, they may be at another node. If this user may not publish, the waiter keeps its
+-- Notifies a client, and returns whether it is certain that no subscriber received it. In a cluster only a shard channel
+-- can tell, because other subscribers may be on another node. If this user may not publish, the waiter keeps its
 -- queue entry and finds out when it next polls.
-local function tell(channel, id)
+local function notify(channel, id)
   if string.sub(channel, 1, 9) == 'lh:wake:{' then return redis.pcall('SPUBLISH', channel, id) == 0 end
   return redis.pcall('PUBLISH', channel, id) == 0 and string.sub(channel, 9, 9) ~= '~'
 end
 
--- Tells whose turn has come, and only those. A place whose process does not listen is no place.
+-- Notifies the waiters that can now be admitted. Drops those whose client is no longer subscribed.
 local function wake()
-  if shut or plain or foreign or broken() then return end
-  for at, m in ipairs(holders) do
-    local wanted, of = hex(m, 50), hex(m, 58)
+  if cooldown or plain or foreign or placeholder_lost() then return end
+  for at, entry in ipairs(holders) do
+    local wanted, of = hex(entry, 50), hex(entry, 58)
     if wanted > 0 then
       local taken, limit = others_of(at)
-      local channel = redis.call('HGET', I, 'c' .. id_of(m))
-      if channel and taken + wanted <= math.min(limit, of) then tell(channel, id_of(m)) end
+      local channel = redis.call('HGET', INDEX, 'c' .. id_of(entry))
+      if channel and taken + wanted <= math.min(limit, of) then notify(channel, id_of(entry)) end
     end
   end
-  local taken, limit = 0, WHOLE
-  for _, m in ipairs(holders) do
-    local take, of = claims_of(m)
+  local taken, limit = 0, EXCLUSIVE
+  for _, entry in ipairs(holders) do
+    local take, of = reserved_by(entry)
     taken, limit = taken + take, math.min(limit, of)
   end
   local at = 1
   while at <= #waiters and taken + 1 <= limit do
-    local m, deaf = waiters[at], false
-    if taken + take_of(m) <= math.min(limit, limit_of(m)) then
-      local channel = redis.call('HGET', I, 'c' .. id_of(m))
-      deaf = channel and tell(channel, id_of(m))
+    local entry, unreachable = waiters[at], false
+    if taken + take_of(entry) <= math.min(limit, limit_of(entry)) then
+      local channel = redis.call('HGET', INDEX, 'c' .. id_of(entry))
+      unreachable = channel and notify(channel, id_of(entry))
     end
-    if deaf then
+    if unreachable then
       drop_waiter(at)
     else
-      taken, limit, at = taken + take_of(m), math.min(limit, limit_of(m)), at + 1
+      taken, limit, at = taken + take_of(entry), math.min(limit, limit_of(entry)), at + 1
     end
   end
 end

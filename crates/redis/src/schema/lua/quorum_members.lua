@@ -1,25 +1,25 @@
--- Notes with what list of nodes a client came, and answers what others came with. KEYS: the lists. ARGV: this list, its
--- epoch. Answers the highest epoch and the list of it; after it, where ours is not behind, all other lists of our epoch
--- that somebody came with in the last day.
-local mine, epoch = ARGV[1], tonumber(ARGV[2])
+-- Records a client's node list and returns those of other clients. KEYS: the lists. ARGV: this list and its epoch.
+-- Returns the highest epoch and its list. Unless this client is behind, the other lists of its epoch that were seen in
+-- the last day follow.
+local own_list, epoch = ARGV[1], tonumber(ARGV[2])
 local now = tonumber(redis.call('TIME')[1])
 local all = redis.call('HGETALL', KEYS[1])
-local top, whose, old, others = epoch, mine, {}, {}
+local top, top_list, old, others = epoch, own_list, {}, {}
 for i = 1, #all, 2 do
-  local its, at = string.match(all[i + 1], '^(%d+) (%d+)$')
-  its, at = tonumber(its or 0), tonumber(at or 0)
-  if its > top then top, whose = its, all[i] end
-  if all[i] ~= mine then
-    if its < epoch or math.abs(now - at) > 86400 then
+  local list_epoch, seen_at = string.match(all[i + 1], '^(%d+) (%d+)$')
+  list_epoch, seen_at = tonumber(list_epoch or 0), tonumber(seen_at or 0)
+  if list_epoch > top then top, top_list = list_epoch, all[i] end
+  if all[i] ~= own_list then
+    if list_epoch < epoch or math.abs(now - seen_at) > 86400 then
       old[#old + 1] = all[i]
     else
       others[#others + 1] = all[i]
     end
   end
 end
-if top > epoch then return {string.format('%.0f', top), whose} end
+if top > epoch then return {string.format('%.0f', top), top_list} end
 for _, list in ipairs(old) do redis.call('HDEL', KEYS[1], list) end
-redis.call('HSET', KEYS[1], mine, string.format('%.0f %.0f', epoch, now))
-table.insert(others, 1, mine)
+redis.call('HSET', KEYS[1], own_list, string.format('%.0f %.0f', epoch, now))
+table.insert(others, 1, own_list)
 table.insert(others, 1, string.format('%.0f', top))
 return others

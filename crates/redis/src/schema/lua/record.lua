@@ -1,5 +1,5 @@
--- Writes down what happened. KEYS: the last id, all ids, all records, the ids of this name. ARGV: kind, name, by,
--- text, and where the ids of names are. Ids rise over all names, and over a store that forgot.
+-- Appends a history record. KEYS: last id, all ids, all records, this name's ids. ARGV: kind, name, author, text, and
+-- the key prefix of the per-name ids. Ids increase across all names, even after data loss.
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 local id = string.format('%.0f', math.max(tonumber(redis.call('GET', KEYS[1]) or 0) + 1, now))
@@ -16,7 +16,7 @@ end
 if redis.call('ZCARD', KEYS[4]) > 1000 then
   forget(redis.call('ZRANGE', KEYS[4], 0, 0)[1], KEYS[4])
 end
--- Names that nobody uses any more must not pile up for ever.
+-- Limit the total too, so that records of unused names do not accumulate.
 if redis.call('ZCARD', KEYS[2]) > 200000 then
   local old = redis.call('ZRANGE', KEYS[2], 0, 0)[1]
   local name = string.match(redis.call('HGET', KEYS[3], old) or '', '^[^\31]*\31[^\31]*\31([^\31]*)\31')

@@ -1,45 +1,45 @@
--- Ends a claim, whether it holds, waits or is unknown.
-local no = begin(KEYS[1], KEYS[2])
-if no then return no end
-local id, lasting, note, x = ARGV[1], (ARGV[3] or 0) * 1000, ARGV[4], KEYS[3]
-local holds, waits = index_of(holders, id), index_of(waiters, id)
-local answer, lost = 'O', holds and broken()
+-- Ends a claim, whether it holds the lock, is waiting or is unknown.
+local failure = load_lock(KEYS[1], KEYS[2])
+if failure then return failure end
+local id, duration, note, tombstone = ARGV[1], (ARGV[3] or 0) * 1000, ARGV[4], KEYS[3]
+local holder_at, waiter_at = index_of(holders, id), index_of(waiters, id)
+local reply, lost = 'O', holder_at and placeholder_lost()
 if plain and plain.id == id then
-  -- What needs memory comes first: without it nothing has happened.
-  if lasting > 0 then
-    keep_shut(now + lasting, lasting, plain.owner .. '|' .. note)
-    redis.call('SET', K, OCCUPIED, 'PX', ms(shut.till - now))
-    stands, plain = OCCUPIED, nil
-    mark()
+  -- Writes that need memory come first, so that a full server leaves everything unchanged.
+  if duration > 0 then
+    start_cooldown(now + duration, duration, plain.owner .. '|' .. note)
+    redis.call('SET', PLAIN_KEY, OCCUPIED, 'PX', ms(cooldown.expires - now))
+    current, plain = OCCUPIED, nil
+    update_placeholder()
   else
-    redis.call('DEL', K)
-    stands, plain = false, nil
+    redis.call('DEL', PLAIN_KEY)
+    current, plain = false, nil
   end
-  freed, answer = true, 'R'
-elseif holds then
-  answer = 'R'
-  local owner = string.match(redis.call('HGET', I, id) or '', '^([^|]*)|') or ''
-  if lasting > 0 then keep_shut(now + lasting, lasting, owner .. '|' .. note) end
-  if hex(holders[holds], 50) > 0 then redis.call('HDEL', I, 'c' .. id) end
-  drop_holder(holds)
-  mark()
-elseif waits then
-  answer = 'W'
-  local channel = redis.call('HGET', I, 'c' .. id)
-  if channel and channel ~= ARGV[2] then tell(channel, id) end
-  drop_waiter(waits)
+  freed, reply = true, 'R'
+elseif holder_at then
+  reply = 'R'
+  local owner = string.match(redis.call('HGET', INDEX, id) or '', '^([^|]*)|') or ''
+  if duration > 0 then start_cooldown(now + duration, duration, owner .. '|' .. note) end
+  if hex(holders[holder_at], 50) > 0 then redis.call('HDEL', INDEX, 'c' .. id) end
+  drop_holder(holder_at)
+  update_placeholder()
+elseif waiter_at then
+  reply = 'W'
+  local channel = redis.call('HGET', INDEX, 'c' .. id)
+  if channel and channel ~= ARGV[2] then notify(channel, id) end
+  drop_waiter(waiter_at)
 end
-if answer == 'R' and not (stands or shut) and #holders == 0 and waiters[1] and hex(waiters[1], 58) > 0 then
-  local heard
-  repeat heard = pass_on(K, I) until heard ~= false
-  freed = not heard
+if reply == 'R' and not (current or cooldown) and #holders == 0 and waiters[1] and hex(waiters[1], 58) > 0 then
+  local delivered
+  repeat delivered = hand_off(PLAIN_KEY, INDEX) until delivered ~= false
+  freed = not delivered
 end
 if freed then wake() end
-if lost then answer = 'O' end
--- It has a tombstone since its grant, so that this needs no memory.
-if answer == 'R' and redis.call('PEXPIRE', x, 9999) == 1 then return {answer} end
-if redis.call('PTTL', x) < 9999 and redis.call('PEXPIRE', x, 9999) == 0 then
-  local told = redis.pcall('SET', x, '1', 'PX', 9999)
-  if type(told) == 'table' and told.err and answer ~= 'R' then return told end
+if lost then reply = 'O' end
+-- The tombstone has existed since the grant, so this needs no memory.
+if reply == 'R' and redis.call('PEXPIRE', tombstone, 9999) == 1 then return {reply} end
+if redis.call('PTTL', tombstone) < 9999 and redis.call('PEXPIRE', tombstone, 9999) == 0 then
+  local result = redis.pcall('SET', tombstone, '1', 'PX', 9999)
+  if type(result) == 'table' and result.err and reply ~= 'R' then return result end
 end
-return {answer}
+return {reply}

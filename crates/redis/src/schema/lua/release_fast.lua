@@ -1,18 +1,18 @@
--- The head of release.lua: a plain lease that nobody waits for, or somebody to whom it can be handed on. KEYS: plain, what is
--- known of its line, tombstone; in a cluster all others of the line as well. ARGV: id, our channel; and if the name is to
--- be left shut, for how many milliseconds, and why.
+-- The fast path of a release: a plain lease without waiters, or with one that it can be handed to.
+-- KEYS: plain key, index key, tombstone; in a cluster also the other queue keys.
+-- ARGV: claim id, this client's channel; for a cooldown also its length in milliseconds and its note.
 if not ARGV[3] then
-  local stands = redis.pcall('GET', KEYS[1])
-  if type(stands) == 'string' and string.sub(stands, 1, 32) == ARGV[1] then
-    local gone = redis.call('EXISTS', KEYS[2]) == 0
-    if gone then
+  local current = redis.pcall('GET', KEYS[1])
+  if type(current) == 'string' and string.sub(current, 1, 32) == ARGV[1] then
+    local released = redis.call('EXISTS', KEYS[2]) == 0
+    if released then
       redis.call('DEL', KEYS[1])
     else
-      gone = pass_on(KEYS[1], KEYS[2])
-      -- Nobody heard it, and the law goes on from what was.
-      if gone == false then redis.call('SET', KEYS[1], stands, 'PX', '1000') end
+      released = hand_off(KEYS[1], KEYS[2])
+      -- The handoff was not delivered. Restore the lease, and let release.lua continue.
+      if released == false then redis.call('SET', KEYS[1], current, 'PX', '1000') end
     end
-    if gone then
+    if released then
       if redis.call('PEXPIRE', KEYS[3], '9999') == 0 then redis.pcall('SET', KEYS[3], '1', 'PX', '9999') end
       return 1
     end

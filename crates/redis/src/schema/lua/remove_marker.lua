@@ -1,10 +1,10 @@
--- Takes a mark away. KEYS: the marks of this name and kind. ARGV: key. Answers whether one stood.
+-- Removes a marker. KEYS: the markers of this name and kind. ARGV: key. Returns 1 if an unexpired one existed.
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
-local stood = redis.call('HGET', KEYS[1], ARGV[1])
-if not stood then return 0 end
-local till = expiry_of(stood)
-if not till then return UNKNOWN_FORMAT end
+local marker = redis.call('HGET', KEYS[1], ARGV[1])
+if not marker then return 0 end
+local expires = expiry_of(marker)
+if not expires then return UNKNOWN_FORMAT end
 redis.call('HDEL', KEYS[1], ARGV[1])
-if till <= now then return 0 end
+if expires <= now then return 0 end
 return 1

@@ -1,39 +1,40 @@
--- Prolongs leases whose holders are in the line. KEYS: for each the plain key and what is known of its line; in a cluster
--- all others of these lines as well. ARGV: for each id, token, count, note. Answers as renew.lua does.
-local became = {}
+-- Renews leases that are stored in the queue. KEYS: per lease its plain key and index key; in a cluster also the other
+-- queue keys. ARGV: per lease its id, token, tenure count and note. Returns the same as renew.lua.
+local results = {}
 for at = 1, #ARGV / 4 do
   local id, held, count, note = unpack(ARGV, 4 * at - 3, 4 * at)
-  local no = begin(KEYS[2 * at - 1], KEYS[2 * at])
-  if no and not no[1] then return no end
-  local holds = not no and index_of(holders, id)
-  if holds and not broken() then
-    local m = holders[holds]
-    local ttl = ttl_of(m)
-    -- The tombstone remembers what a full server refuses to write down.
-    redis.call('PEXPIRE', BASE .. ':x:' .. id, ms(2 * ttl + TOMB))
-    redis.pcall('ZADD', U, num(now + ttl), id)
-    local lasts = end_of(m, now + ttl) - now
-    if lasts > left * 1000 then redis.call('PEXPIRE', K, ms(lasts)) end
-    keep(lasts)
-    local first, run, renewals, token = string.match(redis.call('HGET', I, 'g' .. id) or '', '^(%d+)|(%d+)|(%d+)|(%d+)|')
+  local failure = load_lock(KEYS[2 * at - 1], KEYS[2 * at])
+  if failure and not failure[1] then return failure end
+  local holder_at = not failure and index_of(holders, id)
+  if holder_at and not placeholder_lost() then
+    local entry = holders[holder_at]
+    local ttl = ttl_of(entry)
+    -- The tombstone's TTL records the renewal even if a full server rejects the ZADD.
+    redis.call('PEXPIRE', BASE .. ':x:' .. id, ms(2 * ttl + TOMBSTONE_TTL))
+    redis.pcall('ZADD', DEADLINES, num(now + ttl), id)
+    local ttl_left = blocked_until(entry, now + ttl) - now
+    if ttl_left > left * 1000 then redis.call('PEXPIRE', PLAIN_KEY, ms(ttl_left)) end
+    extend_queue_keys(ttl_left)
+    local first, run, renewals, token = string.match(redis.call('HGET', INDEX, 'g' .. id) or '',
+      '^(%d+)|(%d+)|(%d+)|(%d+)|')
     if first then
       token = num(math.max(tonumber(token), tonumber(held)))
-      local owner = string.match(redis.call('HGET', I, id) or '', '^([^|]*)|') or ''
-      redis.pcall('HSET', I, id, owner .. '|' .. note, 'g' .. id, table.concat({first, run,
+      local owner = string.match(redis.call('HGET', INDEX, id) or '', '^([^|]*)|') or ''
+      redis.pcall('HSET', INDEX, id, owner .. '|' .. note, 'g' .. id, table.concat({first, run,
         num(math.min(tonumber(renewals) + 1, 4294967295)), token, count}, '|'))
     end
-    became[at] = 1
-  elseif plain and not no and plain.id == id then
-    became[at] = 2
+    results[at] = 1
+  elseif plain and not failure and plain.id == id then
+    results[at] = 2
   else
-    -- Whoever is told so holds nothing, whatever becomes of the mark.
-    if holds then
-      drop_holder(holds)
+    -- A holder that is told of its loss is removed, even if the placeholder comes back.
+    if holder_at then
+      drop_holder(holder_at)
       -- A cooldown takes the plain key back once the last lost holder has gone.
-      mark()
+      update_placeholder()
     end
-    became[at] = 0
+    results[at] = 0
   end
   if freed then wake() end
 end
-return {now, table.concat(became)}
+return {now, table.concat(results)}

@@ -1,5 +1,5 @@
--- Makes a mark unless one stands. KEYS: the marks of this name and kind. ARGV: key, for how many microseconds, by,
--- text. Answers when it was made, or the one that stands.
+-- Sets a marker unless it exists. KEYS: the markers of this name and kind. ARGV: key, lifetime in microseconds, author,
+-- text. Returns the server time, and the existing marker if there is one.
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 local all = redis.call('HGETALL', KEYS[1])
@@ -8,18 +8,18 @@ for at = 2, #all, 2 do
 end
 local last, existing = 0, nil
 for at = 1, #all, 2 do
-  local till = expiry_of(all[at + 1])
-  if till <= now then
+  local expires = expiry_of(all[at + 1])
+  if expires <= now then
     redis.call('HDEL', KEYS[1], all[at])
   else
-    last = math.max(last, till)
+    last = math.max(last, expires)
     if all[at] == ARGV[1] then existing = all[at + 1] end
   end
 end
 if not existing then
-  local till = now + ARGV[2]
-  redis.call('HSET', KEYS[1], ARGV[1], string.format('%.0f|%.0f|%s|%s', now, till, ARGV[3], ARGV[4]))
-  last = math.max(last, till)
+  local expires = now + ARGV[2]
+  redis.call('HSET', KEYS[1], ARGV[1], string.format('%.0f|%.0f|%s|%s', now, expires, ARGV[3], ARGV[4]))
+  last = math.max(last, expires)
 end
 -- Also for an existing marker: WAIT covers it only after a write on this connection.
 redis.call('PEXPIREAT', KEYS[1], string.format('%.0f', math.ceil(last / 1000)))

@@ -1,1 +1,1 @@
-local TOKENS = 'leasehold:tokens' -- the counter of a server that is no node of a cluster
+local TOKENS = 'leasehold:tokens' -- the token counter outside a cluster
