@@ -1,5 +1,5 @@
--- Does one command, unless a later holder has been here. One step, since nothing comes between the lines of a script.
--- KEYS: the fence; what the command works on. ARGV: the token; the command; its words behind the key.
+-- Runs one command unless its token is stale. Scripts are atomic, so nothing runs between the check and the command.
+-- KEYS: the fence; the command's key. ARGV: the token; the command; its arguments after the key.
 local token = tonumber(ARGV[1])
 if not token or token < 1 or token > 9007199254740991 or token % 1 ~= 0 then
   return redis.error_reply('ERR a fencing token is a whole number from 1 to 2^53 - 1')

@@ -10,17 +10,17 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
 /// The maximum TTL of a lease.
-pub(crate) const LONGEST_TTL: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 /// The default key prefix, chosen for compatibility with redis-py, redlock and most hand-written locks.
-pub(crate) const PREFIX: &str = "lock:";
-pub(crate) const PORT: u16 = 6379;
+pub(crate) const DEFAULT_PREFIX: &str = "lock:";
+pub(crate) const DEFAULT_PORT: u16 = 6379;
 /// The default Sentinel port.
 const SENTINEL_PORT: u16 = 26379;
 
 /// The server's location and the connection options.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    pub(crate) site: Site,
+    pub(crate) topology: Topology,
     pub(crate) user: Option<String>,
     pub(crate) password: Option<Secret>,
     pub(crate) database: i64,
@@ -39,20 +39,20 @@ pub(crate) struct Settings {
 
 /// How the server is discovered.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Site {
+pub(crate) enum Topology {
     /// A single server at a fixed address.
-    Fixed(Place),
+    Fixed(ServerAddr),
     /// The master that these sentinels report.
-    Watched(Sentinels),
+    Sentinel(Sentinels),
     /// A cluster, discovered through these seed nodes.
-    Cluster(Vec<Place>),
+    Cluster(Vec<ServerAddr>),
 }
 
 /// The sentinels that monitor one master.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Sentinels {
     /// The sentinels' addresses. Their TLS setting also applies to the master.
-    pub(crate) places: Vec<Place>,
+    pub(crate) addrs: Vec<ServerAddr>,
     pub(crate) master: String,
     /// The user for the sentinels, if they require authentication.
     pub(crate) user: Option<String>,
@@ -65,16 +65,16 @@ pub(crate) type Tls = Option<Option<Vec<u8>>>;
 
 /// The address of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum ServerAddr {
     /// A TCP address.
     Tcp { host: String, port: u16, tls: Tls },
     /// A Unix socket.
     Unix(PathBuf),
 }
 
-impl Place {
+impl ServerAddr {
     /// Returns the help text for a failure to connect to this address.
-    pub(crate) fn advice(&self) -> &'static str {
+    pub(crate) fn connect_help(&self) -> &'static str {
         match self {
             Self::Unix(_) => "check the path of the socket, and that the server is up",
             Self::Tcp { tls: None, .. } => {
@@ -87,7 +87,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for ServerAddr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unix(path) => write!(f, "{}", path.display()),
@@ -98,13 +98,13 @@ impl fmt::Display for Place {
     }
 }
 
-impl Site {
+impl Topology {
     /// Returns whether all connections use TLS.
     pub(crate) fn is_encrypted(&self) -> bool {
-        let encrypted = |place: &Place| matches!(place, Place::Tcp { tls: Some(_), .. });
+        let encrypted = |addr: &ServerAddr| matches!(addr, ServerAddr::Tcp { tls: Some(_), .. });
         match self {
-            Self::Fixed(place) => encrypted(place),
-            Self::Watched(Sentinels { places, .. }) | Self::Cluster(places) => places.iter().all(encrypted),
+            Self::Fixed(addr) => encrypted(addr),
+            Self::Sentinel(Sentinels { addrs, .. }) | Self::Cluster(addrs) => addrs.iter().all(encrypted),
         }
     }
 }
@@ -136,23 +136,23 @@ impl Settings {
                 help,
             ));
         }
-        if let Some((path, why)) = options.get("ca").zip(ca.as_deref().and_then(wrong_with)) {
+        if let Some((path, reason)) = options.get("ca").zip(ca.as_deref().and_then(ca_error)) {
             let help = "use a file of certificates in PEM format, such as ca=/etc/ssl/our-ca.pem";
-            return Err(UrlError::new(format!("invalid CA file ca={path}: {why}"), help));
+            return Err(UrlError::new(format!("invalid CA file ca={path}: {reason}"), help));
         }
         let tls = tls.then_some(ca);
-        let (site, database) = match scheme {
+        let (topology, database) = match scheme {
             Scheme::RedisUnix if path.is_empty() => {
                 return Err(UrlError::new(
                     "redis+unix: needs the path of a socket",
                     "redis+unix:///run/redis.sock",
                 ));
             }
-            Scheme::RedisUnix => (Site::Fixed(Place::Unix(path.into())), 0),
+            Scheme::RedisUnix => (Topology::Fixed(ServerAddr::Unix(path.into())), 0),
             Scheme::RedisSentinel | Scheme::RedissSentinel => {
                 let (master, path) = path.split_once('/').unwrap_or((path, ""));
                 let sentinels = sentinels(url, master, &tls)?;
-                (Site::Watched(sentinels), database(path, "redis+sentinel://host1,host2,host3/name/0")?)
+                (Topology::Sentinel(sentinels), database(path, "redis+sentinel://host1,host2,host3/name/0")?)
             }
             Scheme::RedisCluster | Scheme::RedissCluster => {
                 if !matches!(path.as_str(), "" | "0") {
@@ -164,21 +164,21 @@ impl Settings {
                         "remove the database; use prefix= to separate the locks of different applications";
                     return Err(UrlError::new(message, help));
                 }
-                (Site::Cluster(hosts.iter().map(|host| place(host, PORT, &tls)).collect()), 0)
+                (Topology::Cluster(hosts.iter().map(|host| addr(host, DEFAULT_PORT, &tls)).collect()), 0)
             }
             _ => {
                 let [host] = &hosts[..] else {
                     let help = "for several servers, use redis+sentinel:, redis+cluster: or redlock+redis:";
                     return Err(UrlError::new(format!("{}: takes one host", scheme.as_str()), help));
                 };
-                (Site::Fixed(place(host, PORT, &tls)), database(path, "redis://host/0")?)
+                (Topology::Fixed(addr(host, DEFAULT_PORT, &tls)), database(path, "redis://host/0")?)
             }
         };
         let password = url.password_or_file()?;
         if user.is_some() && password.is_none() {
             return Err(UrlError::new("the URL has a user but no password", "add password_file=/path"));
         }
-        let prefix = options.get("prefix").cloned().unwrap_or_else(|| PREFIX.to_owned());
+        let prefix = options.get("prefix").cloned().unwrap_or_else(|| DEFAULT_PREFIX.to_owned());
         if prefix.chars().any(char::is_control)
             || prefix.starts_with("lh:{")
             || prefix.starts_with("leasehold:")
@@ -190,46 +190,46 @@ impl Settings {
         }
         let timeout = url.timeout()?;
         let help = "0s to 24h, such as restart_delay=30s: the longest TTL in use";
-        let restart_delay = url.span("restart_delay", Duration::ZERO, Duration::ZERO..=LONGEST_TTL, help)?;
+        let restart_delay = url.span("restart_delay", Duration::ZERO, Duration::ZERO..=MAX_TTL, help)?;
         let min_replicas = options.get("min_replicas").map_or(Ok(0), |text| {
             let help = "write a number of replicas, such as min_replicas=1";
             text.parse().map_err(|_| UrlError::new(format!("min_replicas={text:?} is not a number"), help))
         })?;
-        let label = label(*scheme, &site, database);
+        let label = label(*scheme, &topology, database);
         let user = user.clone();
-        Ok(Self { site, user, password, database, prefix, timeout, min_replicas, restart_delay, label })
+        Ok(Self { topology, user, password, database, prefix, timeout, min_replicas, restart_delay, label })
     }
 }
 
-fn list(places: &[Place]) -> String {
-    places.iter().map(Place::to_string).collect::<Vec<_>>().join(",")
+fn join_addrs(addrs: &[ServerAddr]) -> String {
+    addrs.iter().map(ServerAddr::to_string).collect::<Vec<_>>().join(",")
 }
 
 /// Formats the URL for error messages, without user, password or options.
-fn label(scheme: Scheme, site: &Site, database: i64) -> String {
+fn label(scheme: Scheme, topology: &Topology, database: i64) -> String {
     let scheme = scheme.as_str();
     let database = if database == 0 { String::new() } else { format!("/{database}") };
-    match site {
-        Site::Fixed(place) => format!("{scheme}://{place}{database}"),
-        Site::Watched(Sentinels { places, master, .. }) => {
-            format!("{scheme}://{}/{master}{database}", list(places))
+    match topology {
+        Topology::Fixed(addr) => format!("{scheme}://{addr}{database}"),
+        Topology::Sentinel(Sentinels { addrs, master, .. }) => {
+            format!("{scheme}://{}/{master}{database}", join_addrs(addrs))
         }
-        Site::Cluster(places) => format!("{scheme}://{}", list(places)),
+        Topology::Cluster(addrs) => format!("{scheme}://{}", join_addrs(addrs)),
     }
 }
 
-fn place(host: &Endpoint, usual: u16, tls: &Tls) -> Place {
-    Place::Tcp { host: host.host.clone(), port: host.port.unwrap_or(usual), tls: tls.clone() }
+fn addr(host: &Endpoint, default_port: u16, tls: &Tls) -> ServerAddr {
+    ServerAddr::Tcp { host: host.host.clone(), port: host.port.unwrap_or(default_port), tls: tls.clone() }
 }
 
 /// Parses the Sentinel settings of a URL.
 fn sentinels(url: &StoreUrl, master: &str, tls: &Tls) -> Result<Sentinels, UrlError> {
     let help = "list each sentinel once: a duplicate would count twice toward the majority";
     let hosts = url.each_once(SENTINEL_PORT, "sentinel", help)?;
-    let places = hosts.iter().map(|host| place(host, SENTINEL_PORT, tls)).collect();
+    let addrs = hosts.iter().map(|host| addr(host, SENTINEL_PORT, tls)).collect();
     // The characters that `sentinel monitor` accepts in a master name.
-    let fine = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
-    if master.is_empty() || !master.chars().all(fine) {
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
+    if master.is_empty() || !master.chars().all(is_valid) {
         let message = if master.is_empty() {
             format!("{}: needs the master name after the hosts", url.scheme.as_str())
         } else {
@@ -244,7 +244,7 @@ fn sentinels(url: &StoreUrl, master: &str, tls: &Tls) -> Result<Sentinels, UrlEr
         let message = "the URL has sentinel_user= but no sentinel password";
         return Err(UrlError::new(message, "add sentinel_password_file=/path"));
     }
-    Ok(Sentinels { places, master: master.to_owned(), user, password })
+    Ok(Sentinels { addrs, master: master.to_owned(), user, password })
 }
 
 fn database(path: &str, example: &str) -> Result<i64, UrlError> {
@@ -262,12 +262,14 @@ fn database(path: &str, example: &str) -> Result<i64, UrlError> {
 
 /// Returns the reason why a CA file is unusable, if it is. Without this check, a file with no certificates
 /// would go unnoticed until a server was rejected.
-fn wrong_with(ca: &[u8]) -> Option<String> {
+fn ca_error(ca: &[u8]) -> Option<String> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(ca) {
         let added = certificate.map_err(|error| error.to_string());
-        if let Err(why) = added.and_then(|one| roots.add(one).map_err(|error| error.to_string())) {
-            return Some(why);
+        if let Err(reason) =
+            added.and_then(|certificate| roots.add(certificate).map_err(|error| error.to_string()))
+        {
+            return Some(reason);
         }
     }
     roots.is_empty().then(|| "the file contains no certificate".to_owned())
@@ -284,10 +286,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_has_a_default() {
+    fn applies_defaults() {
         let settings = parse("redis://cache").unwrap();
-        let place = Place::Tcp { host: "cache".to_owned(), port: 6379, tls: None };
-        assert_eq!((settings.site, settings.database), (Site::Fixed(place), 0));
+        let addr = ServerAddr::Tcp { host: "cache".to_owned(), port: 6379, tls: None };
+        assert_eq!((settings.topology, settings.database), (Topology::Fixed(addr), 0));
         assert_eq!(
             (settings.prefix.as_str(), settings.timeout, settings.min_replicas),
             ("lock:", Duration::from_millis(1500), 0)
@@ -296,12 +298,12 @@ mod tests {
     }
 
     #[test]
-    fn all_that_can_be_said_is_heard() {
+    fn parses_all_options() {
         let settings =
             parse("valkeys://me:pw@[::1]:7000/3?prefix=app:&timeout=2s&min_replicas=1&restart_delay=2m")
                 .unwrap();
-        let place = Place::Tcp { host: "::1".to_owned(), port: 7000, tls: Some(None) };
-        assert_eq!(settings.site, Site::Fixed(place));
+        let addr = ServerAddr::Tcp { host: "::1".to_owned(), port: 7000, tls: Some(None) };
+        assert_eq!(settings.topology, Topology::Fixed(addr));
         assert_eq!((settings.user.as_deref(), settings.database), (Some("me"), 3));
         assert_eq!((settings.prefix.as_str(), settings.min_replicas), ("app:", 1));
         assert_eq!(settings.timeout, Duration::from_secs(2));
@@ -309,11 +311,11 @@ mod tests {
         assert_eq!(settings.label, "valkeys://[::1]:7000/3");
         assert!(!format!("{settings:?}").contains("pw"));
         let unix = parse("redis+unix:///run/redis.sock").unwrap();
-        assert_eq!(unix.site, Site::Fixed(Place::Unix("/run/redis.sock".into())));
+        assert_eq!(unix.topology, Topology::Fixed(ServerAddr::Unix("/run/redis.sock".into())));
     }
 
     #[test]
-    fn sentinels_are_asked_for_a_master_by_its_name() {
+    fn parses_sentinel_urls() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "hunter2\n").unwrap();
         let options = format!(
@@ -321,34 +323,37 @@ mod tests {
             file.path().display()
         );
         let settings = parse(&format!("redis+sentinel://me:pw@s1,[::1]:7000/main-1/3?{options}")).unwrap();
-        let at = |host: &str, port| Place::Tcp { host: host.to_owned(), port, tls: None };
+        let at = |host: &str, port| ServerAddr::Tcp { host: host.to_owned(), port, tls: None };
         let sentinels = Sentinels {
-            places: vec![at("s1", 26379), at("::1", 7000)],
+            addrs: vec![at("s1", 26379), at("::1", 7000)],
             master: "main-1".to_owned(),
             user: Some("s".to_owned()),
             password: Some(Secret::new("hunter2")),
         };
-        assert_eq!(settings.site, Site::Watched(sentinels));
+        assert_eq!(settings.topology, Topology::Sentinel(sentinels));
         assert_eq!((settings.user.as_deref(), settings.database), (Some("me"), 3));
         assert_eq!((settings.prefix.as_str(), settings.min_replicas), ("app:", 1));
         assert_eq!(settings.label, "redis+sentinel://s1:26379,[::1]:7000/main-1/3");
         assert!(!format!("{settings:?}").contains("hunter2"));
         let settings = parse("rediss+sentinel://s1,s2,s3/main").unwrap();
-        assert!(settings.site.is_encrypted());
-        let Site::Watched(Sentinels { places, user, password, .. }) = settings.site else { panic!() };
-        assert_eq!((places.len(), user, password), (3, None, None));
+        assert!(settings.topology.is_encrypted());
+        let Topology::Sentinel(Sentinels { addrs, user, password, .. }) = settings.topology else { panic!() };
+        assert_eq!((addrs.len(), user, password), (3, None, None));
     }
 
     #[test]
-    fn a_cluster_has_several_hosts_and_one_database() {
+    fn parses_cluster_urls() {
         let settings =
             parse("rediss+cluster://me:pw@a,[::1]:7000,c?prefix=app:&restart_delay=2m&timeout=2s").unwrap();
-        let tcp = |host: &str, port| Place::Tcp { host: host.to_owned(), port, tls: Some(None) };
-        assert_eq!(settings.site, Site::Cluster(vec![tcp("a", 6379), tcp("::1", 7000), tcp("c", 6379)]));
+        let tcp = |host: &str, port| ServerAddr::Tcp { host: host.to_owned(), port, tls: Some(None) };
+        assert_eq!(
+            settings.topology,
+            Topology::Cluster(vec![tcp("a", 6379), tcp("::1", 7000), tcp("c", 6379)])
+        );
         assert_eq!(settings.label, "rediss+cluster://a:6379,[::1]:7000,c:6379");
         assert_eq!((settings.prefix.as_str(), settings.timeout), ("app:", Duration::from_secs(2)));
         assert_eq!((settings.restart_delay, settings.database), (Duration::from_secs(120), 0));
-        assert!(settings.site.is_encrypted() && parse("redis+cluster://a/0").is_ok());
+        assert!(settings.topology.is_encrypted() && parse("redis+cluster://a/0").is_ok());
         let error = parse("redis+cluster://a,b/3").unwrap_err();
         assert!(error.code() == Code::URL && error.to_string().contains("number 0"), "{error}");
         let error = parse("redis+cluster://a?ca=/etc/hosts").unwrap_err();
@@ -356,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_says_what_can() {
+    fn invalid_urls_have_help() {
         for bad in [
             "redis://a,b",
             "redis://a/x",
@@ -390,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_may_stand_in_a_file() {
+    fn reads_the_password_from_a_file() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "hunter2\r\n").unwrap();
         let settings = parse(&format!("redis://me@a?password_file={}", file.path().display())).unwrap();

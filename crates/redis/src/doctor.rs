@@ -10,55 +10,55 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use leasehold_core::{Check, Code, Health, LockName, Op, Result, ServerTime, StoreErrorKind};
 
-use crate::config::{Place, Site};
+use crate::config::{ServerAddr, Topology};
 use crate::conn::commands::{Eviction, config, info};
 use crate::conn::quorum::Quorum;
 use crate::conn::router::Node;
-use crate::error::{self, Fail};
+use crate::error::{self, Failure};
 use crate::ops::Context;
-use crate::watch::keyspace::{self, channel_of};
+use crate::watch::keyspace::{self, keyspace_channel};
 
 /// How long to wait for the keyspace event of a deleted key.
-const EVENT: Duration = Duration::from_millis(500);
+const EVENT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The TTL of probe and benchmark keys in milliseconds, so that they expire if they are not deleted.
-const BARE_TTL: &str = "10000";
+const PROBE_TTL: &str = "10000";
 
-const NOT_TOLD: &str = "cannot check: this user has no permission for INFO or CONFIG";
+const NO_PERMISSION: &str = "cannot check: this user has no permission for INFO or CONFIG";
 
 impl Context {
     pub(crate) async fn greet(&self) -> Result<String> {
-        let nodes = self.servers.all().await.map_err(self.failed(Op::Check, None))?;
-        let (mut roles, mut places) = (Vec::new(), Vec::new());
+        let nodes = self.router.all().await.map_err(self.error_mapper(Op::Check, None))?;
+        let (mut roles, mut addrs) = (Vec::new(), Vec::new());
         for node in &nodes {
-            let (role, place) = greet(node).await.map_err(self.failed(Op::Check, None))?;
+            let (role, addr) = probe_role(node).await.map_err(self.error_mapper(Op::Check, None))?;
             roles.push(role);
-            places.push(place);
+            addrs.push(addr);
         }
         let server = match nodes.first() {
             Some(node) => info(node, "server").await.unwrap_or_default(),
             None => HashMap::new(),
         };
-        let told = |key: &str| server.get(key).map(String::as_str);
-        let what = match (told("valkey_version"), told("redis_version")) {
+        let field = |key: &str| server.get(key).map(String::as_str);
+        let product = match (field("valkey_version"), field("redis_version")) {
             (Some(version), _) => format!("Valkey {version}"),
             (None, Some(version)) => format!("Redis {version}"),
             (None, None) => "Redis (version unknown)".to_owned(),
         };
-        let role = match (self.servers.is_cluster(), roles.first()) {
+        let role = match (self.router.is_cluster(), roles.first()) {
             (true, _) => format!("a cluster of {} masters", nodes.len()),
             (false, role) => role.copied().unwrap_or_default().to_owned(),
         };
         let user = self.settings.user.as_deref().unwrap_or("default");
-        let tls = match &self.settings.site {
-            Site::Fixed(Place::Unix(_)) => "over a Unix socket",
-            site if site.is_encrypted() => "TLS on",
+        let tls = match &self.settings.topology {
+            Topology::Fixed(ServerAddr::Unix(_)) => "over a Unix socket",
+            topology if topology.is_encrypted() => "TLS on",
             _ => "TLS off",
         };
-        let at = match &self.settings.site {
-            Site::Watched(_) => format!(" at {}", places.join(", ")),
-            Site::Fixed(_) | Site::Cluster(_) => String::new(),
+        let at = match &self.settings.topology {
+            Topology::Sentinel(_) => format!(" at {}", addrs.join(", ")),
+            Topology::Fixed(_) | Topology::Cluster(_) => String::new(),
         };
-        Ok(format!("{what}, {role}{at}, {tls}, as user {user:?}"))
+        Ok(format!("{product}, {role}{at}, {tls}, as user {user:?}"))
     }
 
     pub(crate) async fn ping(&self) -> Result<Option<ServerTime>> {
@@ -67,47 +67,48 @@ impl Context {
             self.server_micros(keys.plain()).await.map(ServerTime::from_micros)
         };
         let time: error::Result<_> = time.await;
-        time.map(Some).map_err(self.failed(Op::Check, None))
+        time.map(Some).map_err(self.error_mapper(Op::Check, None))
     }
 
     pub(crate) async fn checkup(&self) -> Vec<Check> {
-        let mut checks = vec![self.check_rights().await];
-        match self.servers.all().await {
+        let mut checks = vec![self.check_permissions().await];
+        match self.router.all().await {
             Ok(nodes) => {
                 let (mut eviction, mut persistence, mut failover) = (Vec::new(), Vec::new(), Vec::new());
                 for node in &nodes {
-                    eviction.push(check_eviction(node).await.at(node));
-                    persistence.push(check_persistence(node).await.at(node));
-                    failover.push(self.check_failover(info(node, "replication").await.as_ref()).at(node));
+                    eviction.push(check_eviction(node).await.on_node(node));
+                    persistence.push(check_persistence(node).await.on_node(node));
+                    failover
+                        .push(self.check_failover(info(node, "replication").await.as_ref()).on_node(node));
                 }
                 checks.extend([eviction, persistence, failover].into_iter().filter_map(worst));
                 checks.extend(self.check_slots());
                 for node in &nodes {
-                    if let Some(lookout) = node.link.lookout() {
-                        checks.push(sentinels::check(lookout).await);
+                    if let Some(sentinel_client) = node.link.sentinel_client() {
+                        checks.push(sentinels::check(sentinel_client).await);
                         checks.push(self.check_old_master(node).await);
                     }
                 }
             }
-            Err(fail) => checks.push(Check::untold("nodes", &self.failed(Op::Check, None)(fail))),
+            Err(failure) => checks.push(Check::untold("nodes", &self.error_mapper(Op::Check, None)(failure))),
         }
-        checks.push(check_cleartext(&self.settings.site, self.settings.password.is_some()));
+        checks.push(check_cleartext(&self.settings.topology, self.settings.password.is_some()));
         checks.push(self.check_events().await);
-        checks.push(self.check_strangers().await);
+        checks.push(self.check_foreign_keys().await);
         checks.extend(self.quorum.as_ref().map(Quorum::check));
         checks
     }
 
     pub(crate) async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {
         let key = self.keys(name)?.plain().to_owned();
-        self.set_and_delete(&key).await.map_err(self.failed(Op::Check, Some(name)))?;
+        self.set_and_delete(&key).await.map_err(self.error_mapper(Op::Check, Some(name)))?;
         Ok(Some("SET NX PX and DEL"))
     }
 
     /// Checks that every cluster slot has a master.
     fn check_slots(&self) -> Option<Check> {
         const NAME: &str = "slots";
-        let uncovered = self.servers.uncovered()?;
+        let uncovered = self.router.uncovered_slots()?;
         if uncovered.is_empty() {
             return Some(Check::ok(NAME, "each slot of the cluster has a master"));
         }
@@ -122,31 +123,31 @@ impl Context {
         ))
     }
 
-    fn check_failover(&self, told: Option<&HashMap<String, String>>) -> Check {
+    fn check_failover(&self, fields: Option<&HashMap<String, String>>) -> Check {
         const NAME: &str = "failover";
-        let wanted = self.settings.min_replicas;
-        let Some(told) = told else {
+        let required = self.settings.min_replicas;
+        let Some(fields) = fields else {
             return Check::unknown(
                 NAME,
                 "cannot check: this user has no permission for INFO",
                 "run: redis-cli INFO replication",
             );
         };
-        let online = told.iter().filter(|(key, value)| {
+        let online = fields.iter().filter(|(key, value)| {
             let numbered = key.strip_prefix("slave").is_some_and(|at| at.parse::<u32>().is_ok());
             numbered && value.contains("state=online")
         });
         let online = u32::try_from(online.count()).unwrap_or(u32::MAX);
         let replicas = if online == 1 { "1 replica".to_owned() } else { format!("{online} replicas") };
-        if online < wanted {
+        if online < required {
             return Check::failed(
                 NAME,
                 Code::FAILOVER,
-                format!("{replicas} online, but min_replicas={wanted}: no lock can be granted"),
+                format!("{replicas} online, but min_replicas={required}: no lock can be granted"),
                 "restore the replicas, or lower min_replicas= in the URL",
             );
         }
-        match (online, wanted) {
+        match (online, required) {
             (0, _) => Check::ok(
                 NAME,
                 "no replicas: no failover to stale data, but locks are unavailable while the server is down",
@@ -160,7 +161,7 @@ impl Context {
             _ => Check::ok(
                 NAME,
                 format!(
-                    "{replicas}; a grant needs confirmation from {wanted}, so it survives a failover to a replica that confirmed it"
+                    "{replicas}; a grant needs confirmation from {required}, so it survives a failover to a replica that confirmed it"
                 ),
             ),
         }
@@ -170,14 +171,14 @@ impl Context {
     /// it.
     async fn check_old_master(&self, node: &Node) -> Check {
         const NAME: &str = "old_master";
-        let wanted = self.settings.min_replicas;
-        if wanted > 0 {
-            let says = format!("min_replicas={wanted}: a replaced master cannot grant locks");
+        let required = self.settings.min_replicas;
+        if required > 0 {
+            let says = format!("min_replicas={required}: a replaced master cannot grant locks");
             return Check::ok(NAME, says);
         }
         let fix = "CONFIG SET min-replicas-to-write 1 and min-replicas-max-lag 10 on every server, or min_replicas=1 in the URL";
         match config(node, "min-replicas-to-write").await.as_deref() {
-            None => Check::unknown(NAME, NOT_TOLD, "run: redis-cli CONFIG GET min-replicas-to-write"),
+            None => Check::unknown(NAME, NO_PERMISSION, "run: redis-cli CONFIG GET min-replicas-to-write"),
             Some("0") => {
                 let says = "min-replicas-to-write is 0: after a failover, a partitioned master keeps granting locks \
                             to the clients that can still reach it";
@@ -194,17 +195,17 @@ impl Context {
     /// configuration.
     async fn check_events(&self) -> Check {
         const NAME: &str = "events";
-        match self.hears_events().await {
+        match self.receives_events().await {
             Ok(true) => Check::ok(NAME, "on: a release by a third-party client is detected immediately"),
             Ok(false) => Check::ok(
                 NAME,
                 "off: a release by a third-party client is detected up to 1s later (notify-keyspace-events Kgx)",
             ),
-            Err(fail) if fail.is("NOPERM") => Check::ok(
+            Err(failure) if failure.is("NOPERM") => Check::ok(
                 NAME,
                 "not allowed: a release by a third-party client is detected up to 1s later (&__keyspace@*__:*)",
             ),
-            Err(fail) => Check::untold(NAME, &self.failed(Op::Check, None)(fail)),
+            Err(failure) => Check::untold(NAME, &self.error_mapper(Op::Check, None)(failure)),
         }
     }
 
@@ -212,57 +213,57 @@ impl Context {
     /// exists.
     async fn set_and_delete(&self, key: &str) -> error::Result<()> {
         let mut set = redis::cmd("SET");
-        set.arg(key).arg("leasehold").arg("NX").arg("PX").arg(BARE_TTL);
-        if self.servers.call(key, &set).await? == redis::Value::Nil {
+        set.arg(key).arg("leasehold").arg("NX").arg("PX").arg(PROBE_TTL);
+        if self.router.call(key, &set).await? == redis::Value::Nil {
             let message = format!("the key {key} is in use");
-            return Err(Fail::new(StoreErrorKind::Unavailable, message).help("try again in ten seconds"));
+            return Err(Failure::new(StoreErrorKind::Unavailable, message).help("try again in ten seconds"));
         }
-        self.servers.call(key, redis::cmd("DEL").arg(key)).await?;
+        self.router.call(key, redis::cmd("DEL").arg(key)).await?;
         Ok(())
     }
 
-    async fn hears_events(&self) -> error::Result<bool> {
+    async fn receives_events(&self) -> error::Result<bool> {
         let key = self.probe_keys()?.plain().to_owned();
-        let channel = channel_of(self.settings.database, &key);
+        let channel = keyspace_channel(self.settings.database, &key);
         // Keyspace events are published only on the node that stores the key.
-        let node = self.servers.node_of(&key).await?;
+        let node = self.router.node_for(&key).await?;
         let (_sink, mut events) = node.link.subscribe(&channel).await?;
         self.set_and_delete(&key).await?;
-        let gone = async {
+        let removed = async {
             while let Some(message) = events.next().await {
-                if message.get_payload::<String>().is_ok_and(|event| keyspace::is_end(&event)) {
+                if message.get_payload::<String>().is_ok_and(|event| keyspace::is_removal(&event)) {
                     return true;
                 }
             }
             false
         };
-        Ok(tokio::time::timeout(EVENT, gone).await.unwrap_or(false))
+        Ok(tokio::time::timeout(EVENT_TIMEOUT, removed).await.unwrap_or(false))
     }
 }
 
 /// Pings a server and returns its role and address.
-async fn greet(node: &Node) -> error::Result<(&'static str, String)> {
-    let live = node.link.live().await?;
-    match node.link.call_on(&live, &redis::cmd("PING")).await {
+async fn probe_role(node: &Node) -> error::Result<(&'static str, String)> {
+    let conn = node.link.connection().await?;
+    match node.link.call_on(&conn, &redis::cmd("PING")).await {
         // The permissions check reports missing permissions.
-        Err(fail) if !fail.is("NOPERM") => return Err(fail),
+        Err(failure) if !failure.is("NOPERM") => return Err(failure),
         _ => {}
     }
     // The handshake has already rejected replicas.
-    let role = match node.link.call_on(&live, &redis::cmd("ROLE")).await {
+    let role = match node.link.call_on(&conn, &redis::cmd("ROLE")).await {
         Ok(_) => "primary",
         Err(_) => "role unknown",
     };
-    Ok((role, live.place().to_string()))
+    Ok((role, conn.addr().to_string()))
 }
 
 /// Prefixes the message of a check that did not pass with the address of the cluster node.
-trait At {
-    fn at(self, node: &Node) -> Self;
+trait OnNode {
+    fn on_node(self, node: &Node) -> Self;
 }
 
-impl At for Check {
-    fn at(mut self, node: &Node) -> Self {
+impl OnNode for Check {
+    fn on_node(mut self, node: &Node) -> Self {
         if let Some(address) = node.address.as_ref().filter(|_| self.health != Health::Ok) {
             self.says = format!("{address}: {}", self.says);
         }
@@ -278,26 +279,26 @@ fn worst(checks: Vec<Check>) -> Option<Check> {
 async fn check_eviction(node: &Node) -> Check {
     const NAME: &str = "eviction";
     let Some(Eviction { policy, unlimited }) = Eviction::of(node).await else {
-        return Check::unknown(NAME, NOT_TOLD, "run: redis-cli CONFIG GET maxmemory-policy");
+        return Check::unknown(NAME, NO_PERMISSION, "run: redis-cli CONFIG GET maxmemory-policy");
     };
     if policy == "noeviction" {
         return Check::ok(NAME, "maxmemory-policy is noeviction: locks are never evicted");
     }
-    let yet = if unlimited { " (not while maxmemory is 0)" } else { "" };
+    let caveat = if unlimited { " (not while maxmemory is 0)" } else { "" };
     Check::failed(
         NAME,
         Code::EVICTION,
-        format!("maxmemory-policy is {policy}: Redis may evict a held lock{yet}"),
+        format!("maxmemory-policy is {policy}: Redis may evict a held lock{caveat}"),
         "CONFIG SET maxmemory-policy noeviction   (or use a dedicated server for locks)",
     )
 }
 
 async fn check_persistence(node: &Node) -> Check {
     const NAME: &str = "persistence";
-    let Some(saved) = info(node, "persistence").await else {
-        return Check::unknown(NAME, NOT_TOLD, "run: redis-cli INFO persistence");
+    let Some(persistence) = info(node, "persistence").await else {
+        return Check::unknown(NAME, NO_PERMISSION, "run: redis-cli INFO persistence");
     };
-    let is = |key: &str, value: &str| saved.get(key).is_some_and(|told| told == value);
+    let is = |key: &str, value: &str| persistence.get(key).is_some_and(|found| found == value);
     if is("aof_last_write_status", "err") || is("rdb_last_bgsave_status", "err") {
         let says = "the server cannot save its data, so it may reject writes";
         let fix = "check the server's log: common causes are a full disk or an unwritable directory";
@@ -334,17 +335,18 @@ async fn check_persistence(node: &Node) -> Check {
 }
 
 /// Checks whether a password is sent over the network unencrypted.
-fn check_cleartext(site: &Site, password: bool) -> Check {
+fn check_cleartext(topology: &Topology, password: bool) -> Check {
     const NAME: &str = "cleartext";
-    let stays_here = |place: &Place| match place {
-        Place::Unix(_) => true,
-        Place::Tcp { host, .. } => is_loopback(host),
+    let is_local = |addr: &ServerAddr| match addr {
+        ServerAddr::Unix(_) => true,
+        ServerAddr::Tcp { host, .. } => is_loopback(host),
     };
-    let password = password || matches!(site, Site::Watched(sentinels) if sentinels.password.is_some());
-    match site {
-        Site::Fixed(Place::Unix(_)) => Check::ok(NAME, "nothing goes over a network"),
-        site if site.is_encrypted() => Check::ok(NAME, "TLS: all traffic is encrypted"),
-        Site::Fixed(place) if stays_here(place) => Check::ok(NAME, "no TLS, and nothing leaves this machine"),
+    let password =
+        password || matches!(topology, Topology::Sentinel(sentinels) if sentinels.password.is_some());
+    match topology {
+        Topology::Fixed(ServerAddr::Unix(_)) => Check::ok(NAME, "nothing goes over a network"),
+        topology if topology.is_encrypted() => Check::ok(NAME, "TLS: all traffic is encrypted"),
+        Topology::Fixed(addr) if is_local(addr) => Check::ok(NAME, "no TLS, and nothing leaves this machine"),
         // Sentinels and cluster seeds can refer the client to remote servers, even if they are local
         // themselves.
         _ if password => Check::warning(
@@ -366,22 +368,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_in_clear_is_told_where_others_can_listen() {
-        let at = |host: &str, tls| Place::Tcp { host: host.to_owned(), port: 6379, tls };
-        for (place, password, health) in [
+    fn warns_about_cleartext_passwords_on_a_network() {
+        let at = |host: &str, tls| ServerAddr::Tcp { host: host.to_owned(), port: 6379, tls };
+        for (addr, password, health) in [
             (at("cache-1", None), true, Health::Warning),
             (at("10.0.0.7", None), true, Health::Warning),
             (at("cache-1", None), false, Health::Ok),
             (at("cache-1", Some(None)), true, Health::Ok),
             (at("localhost", None), true, Health::Ok),
             (at("::1", None), true, Health::Ok),
-            (Place::Unix("/run/redis.sock".into()), true, Health::Ok),
+            (ServerAddr::Unix("/run/redis.sock".into()), true, Health::Ok),
         ] {
-            let check = check_cleartext(&Site::Fixed(place.clone()), password);
-            assert_eq!((check.health, check.fix.is_some()), (health, health != Health::Ok), "{place:?}");
+            let check = check_cleartext(&Topology::Fixed(addr.clone()), password);
+            assert_eq!((check.health, check.fix.is_some()), (health, health != Health::Ok), "{addr:?}");
         }
-        let (places, password) = (vec![at("cache-1", None)], Some(leasehold_core::Secret::new("x")));
-        let sentinels = crate::config::Sentinels { places, master: "main".into(), user: None, password };
-        assert_eq!(check_cleartext(&Site::Watched(sentinels), false).health, Health::Warning);
+        let (addrs, password) = (vec![at("cache-1", None)], Some(leasehold_core::Secret::new("x")));
+        let sentinels = crate::config::Sentinels { addrs, master: "main".into(), user: None, password };
+        assert_eq!(check_cleartext(&Topology::Sentinel(sentinels), false).health, Health::Warning);
     }
 }

@@ -12,7 +12,7 @@ use redis::{ErrorKind, RedisError};
 
 /// A store error without the operation, lock name and store label, which the caller adds.
 #[derive(Debug, Clone)]
-pub(crate) struct Fail {
+pub(crate) struct Failure {
     kind: StoreErrorKind,
     message: String,
     help: Option<String>,
@@ -20,117 +20,117 @@ pub(crate) struct Fail {
     /// Overrides the code that follows from `kind`.
     code: Option<Code>,
     /// The Redis error code, such as `NOPERM`.
-    word: Option<String>,
+    redis_code: Option<String>,
     /// The slot and node address from a `MOVED` or `ASK` redirect.
-    elsewhere: Option<Box<(u16, String)>>,
+    redirect: Option<Box<(u16, String)>>,
     source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
-pub(crate) type Result<T, E = Fail> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// The kind, message and help text for one Redis error code.
-struct Said {
-    word: &'static str,
+struct KnownError {
+    redis_code: &'static str,
     kind: StoreErrorKind,
     message: &'static str,
     help: &'static str,
 }
 
-const SAID: &[Said] = &[
-    Said {
-        word: "READONLY",
+const KNOWN_ERRORS: &[KnownError] = &[
+    KnownError {
+        redis_code: "READONLY",
         kind: StoreErrorKind::Unavailable,
         message: "this server is a replica, or became one",
         help: "use the master's address in the URL, or use redis+sentinel: to find it",
     },
-    Said {
-        word: "LOADING",
+    KnownError {
+        redis_code: "LOADING",
         kind: StoreErrorKind::Unavailable,
         message: "the server is still loading its data",
         help: "try again when loading has finished",
     },
-    Said {
-        word: "BUSY",
+    KnownError {
+        redis_code: "BUSY",
         kind: StoreErrorKind::Unavailable,
         message: "the server is busy running a script",
         help: "`redis-cli SCRIPT KILL` stops a script that has not written anything yet",
     },
-    Said {
-        word: "OOM",
+    KnownError {
+        redis_code: "OOM",
         kind: StoreErrorKind::Full,
         message: "the server has reached maxmemory and accepts no more data",
         help: "give the server more memory; held locks can still be renewed and released",
     },
-    Said {
-        word: "MISCONF",
+    KnownError {
+        redis_code: "MISCONF",
         kind: StoreErrorKind::Unavailable,
         message: "the server refuses to write because it cannot save its data",
         help: "check the server's log for why BGSAVE fails: common causes are a full disk or an unwritable directory",
     },
-    Said {
-        word: "NOREPLICAS",
+    KnownError {
+        redis_code: "NOREPLICAS",
         kind: StoreErrorKind::Unavailable,
         message: "the server refuses to write because too few replicas are connected (min-replicas-to-write)",
         help: "check the replicas: `redis-cli INFO replication`",
     },
-    Said {
-        word: "MASTERDOWN",
+    KnownError {
+        redis_code: "MASTERDOWN",
         kind: StoreErrorKind::Unavailable,
         message: "this server is a replica that has lost its master",
         help: "use the master's address in the URL, or use redis+sentinel: to find it",
     },
-    Said {
-        word: "NOPERM",
+    KnownError {
+        redis_code: "NOPERM",
         kind: StoreErrorKind::Denied,
         message: "the user lacks a required permission",
         help: "docs/stores/redis.md lists the minimum permissions; `redis-cli ACL LOG` shows what was denied",
     },
-    Said {
-        word: "WRONGPASS",
+    KnownError {
+        redis_code: "WRONGPASS",
         kind: StoreErrorKind::Denied,
         message: "the user or the password is wrong, or the user is disabled",
         help: "check user and password: redis://user@host?password_file=/path",
     },
-    Said {
-        word: "NOAUTH",
+    KnownError {
+        redis_code: "NOAUTH",
         kind: StoreErrorKind::Denied,
         message: "the server requires a password",
         help: "add it to the URL: redis://user@host?password_file=/path",
     },
-    Said {
-        word: "DENIED",
+    KnownError {
+        redis_code: "DENIED",
         kind: StoreErrorKind::Denied,
         message: "the server is in protected mode and accepts only local connections",
         help: "set a password on the server, and add it to the URL: redis://user@host?password_file=/path",
     },
-    Said {
-        word: "MOVED",
+    KnownError {
+        redis_code: "MOVED",
         kind: StoreErrorKind::Protocol,
         message: "this server is a node of a Redis Cluster",
         help: "use redis+cluster: in the URL",
     },
-    Said {
+    KnownError {
         // A cluster node usually fails this way, because the token counter and the lock are in different
         // slots.
-        word: "CROSSSLOT",
+        redis_code: "CROSSSLOT",
         kind: StoreErrorKind::Protocol,
         message: "this server is a node of a Redis Cluster",
         help: "use redis+cluster: in the URL",
     },
-    Said {
-        word: "ASK",
+    KnownError {
+        redis_code: "ASK",
         kind: StoreErrorKind::Protocol,
         message: "this server is a node of a Redis Cluster",
         help: "use redis+cluster: in the URL",
     },
-    Said {
-        word: "TRYAGAIN",
+    KnownError {
+        redis_code: "TRYAGAIN",
         kind: StoreErrorKind::Unavailable,
         message: "the slot of this lock is being moved to another node of the cluster",
         help: "try again when the slot has moved; `redis-cli --cluster fix` completes an interrupted migration",
     },
-    Said {
-        word: "CLUSTERDOWN",
+    KnownError {
+        redis_code: "CLUSTERDOWN",
         kind: StoreErrorKind::Unavailable,
         message: "this server is a node of a Redis Cluster that is down",
         help: "check `redis-cli CLUSTER INFO`",
@@ -149,15 +149,15 @@ const CODE_BY_TEXT: &[(&str, &str)] = &[
     ("SELECT is not allowed in cluster mode", "CROSSSLOT"),
 ];
 
-impl Fail {
+impl Failure {
     pub(crate) fn new(kind: StoreErrorKind, message: impl Into<String>) -> Self {
         let (message, effect) = (message.into(), Effect::None);
-        Self { kind, message, help: None, effect, code: None, word: None, elsewhere: None, source: None }
+        Self { kind, message, help: None, effect, code: None, redis_code: None, redirect: None, source: None }
     }
 
     /// Creates the error for a lock key that holds a value of another Redis type.
     pub(crate) fn foreign(plain: &str, kind: &str) -> Self {
-        let whose = match kind {
+        let value_type = match kind {
             "hash" => "a hash (possibly a Redisson lock)",
             "zset" => "a sorted set (possibly a Symfony lock or a .NET semaphore)",
             "list" => "a list",
@@ -166,36 +166,41 @@ impl Fail {
         };
         Self::new(
             StoreErrorKind::Protocol,
-            format!("the key {plain} is {whose}: it does not belong to Leasehold and was left unchanged"),
+            format!(
+                "the key {plain} is {value_type}: it does not belong to Leasehold and was left unchanged"
+            ),
         )
         .help("use another name, or another prefix= in the URL")
     }
 
     /// Creates the error for a malformed response.
-    pub(crate) fn garbled(what: &str) -> Self {
+    pub(crate) fn malformed(what: &str) -> Self {
         Self::new(StoreErrorKind::Unexpected, format!("invalid response from the server: {what}")).unknown()
     }
 
     /// Classifies an error from the server or the connection.
     pub(crate) fn from_redis(error: &RedisError) -> Self {
-        let told = error.to_string();
-        let word = error.code().map(str::to_owned);
+        let description = error.to_string();
+        let redis_code = error.code().map(str::to_owned);
         // Up to Redis 6, an error inside a script is embedded in a generic script error.
-        let inner = |said: &&Said| told.contains(&format!("-{} ", said.word));
-        let by_word = |said: &&Said| word.as_deref() == Some(said.word);
-        let by_text =
-            |said: &&Said| CODE_BY_TEXT.iter().any(|(text, code)| *code == said.word && told.contains(text));
-        let said =
-            SAID.iter().find(by_word).or_else(|| SAID.iter().find(|said| inner(said) || by_text(said)));
-        if let Some(tls::Said { kind, message, help }) = tls::said(error) {
+        let embedded = |known: &&KnownError| description.contains(&format!("-{} ", known.redis_code));
+        let by_code = |known: &&KnownError| redis_code.as_deref() == Some(known.redis_code);
+        let by_text = |known: &&KnownError| {
+            CODE_BY_TEXT.iter().any(|(text, code)| *code == known.redis_code && description.contains(text))
+        };
+        let known = KNOWN_ERRORS
+            .iter()
+            .find(by_code)
+            .or_else(|| KNOWN_ERRORS.iter().find(|known| embedded(known) || by_text(known)));
+        if let Some(tls::TlsFailure { kind, message, help }) = tls::describe(error) {
             // A TLS error can surface after a request was written, so the outcome is reported as unknown.
             return Self {
                 source: Some(Arc::new(error.clone())),
                 ..Self::new(kind, message).help(help).unknown()
             };
         }
-        let fail = match said {
-            Some(said) => Self::new(said.kind, said.message).help(said.help),
+        let failure = match known {
+            Some(known) => Self::new(known.kind, known.message).help(known.help),
             None if error.kind() == ErrorKind::AuthenticationFailed => {
                 Self::new(StoreErrorKind::Denied, "the server rejected the user or password")
                     .help("check user and password: redis://user@host?password_file=/path")
@@ -207,29 +212,30 @@ impl Fail {
                     .unknown()
             }
             None if error.kind() == ErrorKind::InvalidClientConfig => {
-                Self::new(StoreErrorKind::Unexpected, told.clone())
+                Self::new(StoreErrorKind::Unexpected, description.clone())
             }
-            None if told.contains("DB index is out of range") => Self::new(
+            None if description.contains("DB index is out of range") => Self::new(
                 StoreErrorKind::Denied,
                 "the server has no database with this number",
             )
             .help("use a lower number in the URL; `redis-cli CONFIG GET databases` shows how many there are"),
             None if error.is_io_error() || error.is_connection_dropped() || error.is_timeout() => {
-                Self::new(StoreErrorKind::Unavailable, format!("the connection failed: {told}")).unknown()
+                Self::new(StoreErrorKind::Unavailable, format!("the connection failed: {description}"))
+                    .unknown()
             }
-            None if told.contains("max number of clients") => {
+            None if description.contains("max number of clients") => {
                 Self::new(StoreErrorKind::Unavailable, "the server has too many clients")
                     .help("raise maxclients on the server")
             }
-            None => Self::new(StoreErrorKind::Unexpected, told.clone()),
+            None => Self::new(StoreErrorKind::Unexpected, description.clone()),
         };
-        let word = said.map(|said| said.word.to_owned()).or(word);
-        let elsewhere = error.redirect_node().map(|(node, slot)| Box::new((slot, node.to_owned())));
-        Self { word, elsewhere, source: Some(Arc::new(error.clone())), ..fail }
+        let redis_code = known.map(|known| known.redis_code.to_owned()).or(redis_code);
+        let redirect = error.redirect_node().map(|(node, slot)| Box::new((slot, node.to_owned())));
+        Self { redis_code, redirect, source: Some(Arc::new(error.clone())), ..failure }
     }
 
     /// Creates the error for a slot migration that did not finish within the timeout.
-    pub(crate) fn in_two_places(slot: u16, waited: Duration) -> Self {
+    pub(crate) fn migration_timeout(slot: u16, waited: Duration) -> Self {
         let message =
             format!("slot {slot} is being moved, and the migration did not finish within {waited:?}");
         Self::new(StoreErrorKind::Unavailable, message).help(
@@ -238,8 +244,8 @@ impl Fail {
     }
 
     /// Replaces the "cluster support disabled" error with a hint about the URL scheme.
-    pub(crate) fn no_cluster(self) -> Self {
-        if self.tells("cluster support disabled") {
+    pub(crate) fn explain_not_cluster(self) -> Self {
+        if self.source_contains("cluster support disabled") {
             let message = "this server is not a node of a Redis Cluster";
             return Self::new(StoreErrorKind::Protocol, message).help("use redis: in the URL");
         }
@@ -263,8 +269,8 @@ impl Fail {
     }
 
     /// Sets the Redis error code for an error that the client detected itself.
-    pub(crate) fn word(mut self, word: &str) -> Self {
-        self.word = Some(word.to_owned());
+    pub(crate) fn redis_code(mut self, redis_code: &str) -> Self {
+        self.redis_code = Some(redis_code.to_owned());
         self
     }
 
@@ -304,24 +310,24 @@ impl Fail {
     }
 
     /// Returns whether a permission error concerns a key rather than a command.
-    pub(crate) fn tells_of_a_key(&self) -> bool {
-        self.tells("permissions to access")
+    pub(crate) fn is_key_denied(&self) -> bool {
+        self.source_contains("permissions to access")
     }
 
     /// Returns the slot and node address of a redirect.
-    pub(crate) fn elsewhere(&self) -> Option<(u16, &str)> {
-        self.elsewhere.as_deref().map(|(slot, node)| (*slot, node.as_str()))
+    pub(crate) fn redirect(&self) -> Option<(u16, &str)> {
+        self.redirect.as_deref().map(|(slot, node)| (*slot, node.as_str()))
     }
 
     /// Returns whether the server is unavailable, so that a later retry may succeed.
-    pub(crate) fn is_away(&self) -> bool {
+    pub(crate) fn is_unavailable(&self) -> bool {
         self.kind == StoreErrorKind::Unavailable
     }
 
     /// Returns whether a script accessed a key that has already migrated to another node. A script's first
     /// steps only remove expired entries, so it is safe to retry.
-    pub(crate) fn is_half_moved(&self) -> bool {
-        self.tells("non local key")
+    pub(crate) fn is_key_migrated(&self) -> bool {
+        self.source_contains("non local key")
     }
 
     /// Returns the kind of the underlying I/O error, if there is one.
@@ -332,7 +338,7 @@ impl Fail {
 
     /// Whether this is an error reply from the server.
     pub(crate) fn is_reply(&self) -> bool {
-        self.word.is_some()
+        self.redis_code.is_some()
     }
 
     /// Whether the connection was closed or reset, as opposed to refused or silent.
@@ -343,22 +349,22 @@ impl Fail {
 
     /// Returns whether the server does not support the command.
     pub(crate) fn is_unknown_command(&self) -> bool {
-        self.tells("unknown command")
+        self.source_contains("unknown command")
     }
 
-    /// Returns whether the underlying error's text contains `words`.
-    fn tells(&self, words: &str) -> bool {
+    /// Returns whether the underlying error's text contains `text`.
+    fn source_contains(&self, text: &str) -> bool {
         let source = self.source.as_ref().map(ToString::to_string);
-        source.is_some_and(|told| told.contains(words))
+        source.is_some_and(|description| description.contains(text))
     }
 
-    /// Returns whether the Redis error code is `word`.
-    pub(crate) fn is(&self, word: &str) -> bool {
-        self.word.as_deref() == Some(word)
+    /// Returns whether the Redis error code is `redis_code`.
+    pub(crate) fn is(&self, redis_code: &str) -> bool {
+        self.redis_code.as_deref() == Some(redis_code)
     }
 
     pub(crate) fn into_error(self, op: Op, name: Option<&LockName>, store: &str) -> Error {
-        let Self { kind, message, help, effect, code, word: _, elsewhere: _, source } = self;
+        let Self { kind, message, help, effect, code, redis_code: _, redirect: _, source } = self;
         let mut error = StoreError::new(kind, op, store).saying(message);
         error.name = name.cloned();
         error.effect = effect;
@@ -369,7 +375,7 @@ impl Fail {
     }
 }
 
-impl From<RedisError> for Fail {
+impl From<RedisError> for Failure {
     fn from(error: RedisError) -> Self {
         Self::from_redis(&error)
     }
@@ -379,26 +385,26 @@ impl From<RedisError> for Fail {
 mod tests {
     use super::*;
 
-    fn told(word: &str, detail: &str) -> Fail {
-        Fail::from_redis(&redis::make_extension_error(word.to_owned(), Some(detail.to_owned())))
+    fn server_error(redis_code: &str, detail: &str) -> Failure {
+        Failure::from_redis(&redis::make_extension_error(redis_code.to_owned(), Some(detail.to_owned())))
     }
 
     #[test]
-    fn each_refusal_has_its_kind_and_says_what_to_do() {
-        for said in SAID {
-            let fail = told(said.word, "some detail");
-            assert_eq!((fail.kind, fail.effect), (said.kind, Effect::None), "{}", said.word);
-            assert!(fail.help.is_some());
+    fn known_errors_have_a_kind_and_help() {
+        for known in KNOWN_ERRORS {
+            let failure = server_error(known.redis_code, "some detail");
+            assert_eq!((failure.kind, failure.effect), (known.kind, Effect::None), "{}", known.redis_code);
+            assert!(failure.help.is_some());
         }
     }
 
     #[test]
-    fn an_error_inside_a_script_of_an_old_server_is_recognised() {
-        let fail = told(
+    fn recognises_errors_inside_redis_6_scripts() {
+        let failure = server_error(
             "ERR",
             "Error running script (call to f_1): @user_script:1: @user_script: 1: -OOM command not allowed",
         );
-        assert_eq!(fail.kind, StoreErrorKind::Full);
-        assert!(fail.is("OOM"));
+        assert_eq!(failure.kind, StoreErrorKind::Full);
+        assert!(failure.is("OOM"));
     }
 }

@@ -9,9 +9,9 @@ use leasehold_core::{Claim, ClaimId, LockDelay, LockMode, LockName, MarkerKind, 
 use redis::Value;
 
 use crate::conn::cluster::slots::{Address, Slots};
-use crate::schema::claim::Stated;
-use crate::schema::keys::{Keys, is_ours, plain_of, slot};
-use crate::state::Looked;
+use crate::schema::claim::ClaimReply;
+use crate::schema::keys::{Keys, is_own_value, plain_key_of, slot};
+use crate::state::LockState;
 
 /// The key prefixes to test: the default, an empty one, and two with braces.
 const PREFIXES: [&str; 4] = ["lock:", "", "{app}:", "a}"];
@@ -26,7 +26,7 @@ pub fn names(input: &[u8]) {
         for keys in names.iter().filter_map(|name| Keys::of(prefix, name).ok()) {
             let all = keys_of(&keys);
             assert!(all.iter().all(|key| slot(key) == slot(keys.plain())), "{all:?}");
-            assert_eq!(plain_of(&keys.line()[4]), Some(keys.plain()));
+            assert_eq!(plain_key_of(&keys.queue_keys()[4]), Some(keys.plain()));
             for key in all {
                 assert!(!seen.contains(&key), "{key:?} belongs to two of {names:?}");
                 seen.insert(key);
@@ -36,48 +36,48 @@ pub fn names(input: &[u8]) {
 }
 
 fn keys_of(keys: &Keys) -> Vec<String> {
-    let marks =
-        [MarkerKind::Once, MarkerKind::Overdue, MarkerKind::Pause].map(|kind| keys.marks(kind.word()));
-    let own = [keys.tombstone(ClaimId::from_bytes([7; 16])), keys.proposals()];
-    keys.line().into_iter().chain(own).chain(marks).collect()
+    let markers =
+        [MarkerKind::Once, MarkerKind::Overdue, MarkerKind::Pause].map(|kind| keys.markers(kind.word()));
+    let own = [keys.tombstone(ClaimId::from_bytes([7; 16])), keys.proposal_counter()];
+    keys.queue_keys().into_iter().chain(own).chain(markers).collect()
 }
 
 /// Checks that any response to an inspection, a claim or `CLUSTER SLOTS` is either parsed or rejected, and
 /// that a third-party value is never mistaken for a lease or displayed in full.
 pub fn answers(input: &[u8]) {
-    let (Ok(name), answer) = (LockName::parse("report:daily"), value(input)) else { return };
+    let (Ok(name), reply) = (LockName::parse("report:daily"), value(input)) else { return };
     let Ok(keys) = Keys::of("lock:", &name) else { return };
-    if let Ok(looked) = Looked::parse(&name, keys.plain(), answer.clone()) {
-        look(&name, &looked, &answer);
+    if let Ok(lock_state) = LockState::parse(&name, keys.plain(), reply.clone()) {
+        check_state(&name, &lock_state, &reply);
     }
     let claim = claim(name);
-    if let Ok(Ok(stated)) = Stated::parse(&claim, &keys, answer.clone()) {
-        if let State::Closed(closure) = &stated.state {
-            assert!(stated.retry.is_some_and(|retry| retry <= closure.left));
+    if let Ok(Ok(claim_reply)) = ClaimReply::parse(&claim, &keys, reply.clone()) {
+        if let State::Closed(cooldown) = &claim_reply.state {
+            assert!(claim_reply.retry.is_some_and(|retry| retry <= cooldown.left));
         }
-        let standing = stated.standing(&claim, 1);
-        assert!(standing.server_time.is_some());
+        let status = claim_reply.into_status(&claim, 1);
+        assert!(status.server_time.is_some());
     }
-    let asked = Address { host: "asked".to_owned(), port: 6379 };
-    if let Ok(slots) = Slots::parse(answer, &asked) {
+    let source = Address { host: "asked".to_owned(), port: 6379 };
+    if let Ok(slots) = Slots::parse(reply, &source) {
         let masters = slots.masters();
         assert_eq!(slots.is_empty(), masters.is_empty());
         assert!((0..16_384).filter_map(|slot| slots.owner(slot)).all(|owner| masters.contains(owner)));
     }
 }
 
-fn look(name: &LockName, looked: &Looked, answer: &Value) {
-    let snapshot = looked.snapshot(name);
-    assert!(looked.line.members.is_sorted_by_key(|member| member.place));
+fn check_state(name: &LockName, lock_state: &LockState, reply: &Value) {
+    let snapshot = lock_state.snapshot(name);
+    assert!(lock_state.queue.members.is_sorted_by_key(|entry| entry.place));
     assert!(snapshot.holders.iter().chain(&snapshot.waiters).all(|entry| entry.age < Duration::MAX));
-    let Value::Array(parts) = answer else { return };
-    let Some(Value::BulkString(stands)) = parts.get(2) else { return };
-    let stands = String::from_utf8_lossy(stands);
-    let start: String = stands.chars().take(33).collect();
-    if !stands.is_empty() && !is_ours(&start) {
-        assert!(looked.foreign.is_some(), "{stands:?} was taken for ours");
+    let Value::Array(parts) = reply else { return };
+    let Some(Value::BulkString(current)) = parts.get(2) else { return };
+    let current = String::from_utf8_lossy(current);
+    let start: String = current.chars().take(33).collect();
+    if !current.is_empty() && !is_own_value(&start) {
+        assert!(lock_state.foreign.is_some(), "{current:?} was mistaken for a lease");
         let shown = format!("{:?}", snapshot.holders.first());
-        assert!(stands.chars().count() <= 12 || !shown.contains(&*stands), "{shown}");
+        assert!(current.chars().count() <= 12 || !shown.contains(&*current), "{shown}");
     }
 }
 
@@ -133,12 +133,12 @@ mod tests {
     use leasehold_conformance::corpus::hold;
 
     #[test]
-    fn names_have_keys_of_their_own() {
+    fn names_have_distinct_keys() {
         hold("names", super::names);
     }
 
     #[test]
-    fn any_answer_is_understood_or_refused() {
+    fn any_reply_is_parsed_or_rejected() {
         hold("redis", super::answers);
     }
 }

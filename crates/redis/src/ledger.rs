@@ -12,96 +12,100 @@ use leasehold_core::{
 };
 
 use crate::conn::commands::Eviction;
-use crate::error::{self, Fail};
+use crate::error::{self, Failure};
 use crate::ops::Context;
-use crate::schema::reply::{self, Answer, number};
-use crate::schema::script::{MARK, UNMARK};
+use crate::schema::reply::{self, Reply, number};
+use crate::schema::script::{REMOVE_MARKER, SET_MARKER};
 
 /// The error code for a marker that this version cannot read, as in marker_format.lua.
 const UNKNOWN_FORMAT: &str = "MARKERFORMAT";
 /// The field separator in a record. Lock names and record kinds cannot contain it.
-const MARK_OFF: char = '\u{1f}';
+const SEPARATOR: char = '\u{1f}';
 
 impl Context {
     /// Converts a failure of a marker operation. An unreadable marker is reported with its key.
-    fn marker_failed(&self, name: &LockName, key: &str) -> impl Fn(Fail) -> Error {
-        move |fail| {
-            let fail = if fail.is(UNKNOWN_FORMAT) || fail.is("WRONGTYPE") {
+    fn marker_error(&self, name: &LockName, key: &str) -> impl Fn(Failure) -> Error {
+        move |failure| {
+            let failure = if failure.is(UNKNOWN_FORMAT) || failure.is("WRONGTYPE") {
                 let message = format!("the key {key} holds a marker in an unknown format");
-                Fail::new(StoreErrorKind::Protocol, message)
+                Failure::new(StoreErrorKind::Protocol, message)
                     .code(Code::NEWER_SCHEMA)
                     .help("a newer Leasehold uses this server: update this program too")
             } else {
-                fail
+                failure
             };
-            self.failed(Op::Ledger, Some(name))(fail)
+            self.error_mapper(Op::Ledger, Some(name))(failure)
         }
     }
 
     pub(crate) async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
         let Marker { kind, name, key, by, text, lasting, age: _ } = mark;
-        let marks = self.keys(name)?.marks(kind.word());
-        let fails = self.marker_failed(name, &marks);
+        let markers = self.keys(name)?.markers(kind.word());
+        let to_error = self.marker_error(name, &markers);
         let lasting = (*lasting).min(MAX_DURATION).as_micros().to_string();
-        let by = by.replace(['|', MARK_OFF], " ");
+        let by = by.replace(['|', SEPARATOR], " ");
         let args = [key.clone(), lasting, by, text.clone()].map(String::into_bytes);
-        let made = async {
-            let (visit, value) = self.servers.visit(&MARK, slice::from_ref(&marks), &args).await?;
-            self.await_replicas(&visit).await?;
-            let mut answer = Answer::new(value)?;
-            let now = answer.natural()?;
-            match answer.next() {
-                Ok(standing) => mark_of(*kind, name, key, &reply::text(standing)?, now),
+        let request = async {
+            let (attempt, value) =
+                self.router.run_routed(&SET_MARKER, slice::from_ref(&markers), &args).await?;
+            self.await_replicas(&attempt).await?;
+            let mut reply = Reply::new(value)?;
+            let now = reply.unsigned()?;
+            match reply.next() {
+                Ok(existing) => parse_marker(*kind, name, key, &reply::text(existing)?, now),
                 Err(_) => Ok(None),
             }
         };
-        let standing: error::Result<Option<Marker>> = made.await;
-        Ok(standing
-            .map_err(fails)?
+        let existing: error::Result<Option<Marker>> = request.await;
+        Ok(existing
+            .map_err(to_error)?
             .map_or(MarkerOutcome::Made, |mark| MarkerOutcome::Already(Box::new(mark))))
     }
 
     pub(crate) async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        let marks = self.keys(name)?.marks(kind.word());
+        let markers = self.keys(name)?.markers(kind.word());
         let found = async {
-            let now = self.server_micros(&marks).await?;
-            let all = self.servers.call(&marks, redis::cmd("HGETALL").arg(&marks)).await?;
-            let all = Answer::new(all)?.texts()?;
-            let marks = all.chunks_exact(2).map(|pair| mark_of(kind, name, &pair[0], &pair[1], now));
-            let mut marks: Vec<Marker> = marks.filter_map(Result::transpose).collect::<error::Result<_>>()?;
-            marks.sort_by(|a, b| (a.age, &a.key).cmp(&(b.age, &b.key)));
-            Ok::<_, Fail>(marks)
+            let now = self.server_micros(&markers).await?;
+            let all = self.router.call(&markers, redis::cmd("HGETALL").arg(&markers)).await?;
+            let all = Reply::new(all)?.strings()?;
+            let markers = all.chunks_exact(2).map(|pair| parse_marker(kind, name, &pair[0], &pair[1], now));
+            let mut markers: Vec<Marker> =
+                markers.filter_map(Result::transpose).collect::<error::Result<_>>()?;
+            markers.sort_by(|a, b| (a.age, &a.key).cmp(&(b.age, &b.key)));
+            Ok::<_, Failure>(markers)
         };
-        found.await.map_err(self.marker_failed(name, &marks))
+        found.await.map_err(self.marker_error(name, &markers))
     }
 
     pub(crate) async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
-        let marks = self.keys(name)?.marks(kind.word());
+        let markers = self.keys(name)?.markers(kind.word());
         // Check and remove in one script. Otherwise a marker set in between would be removed without being
         // reported.
-        let taken = async {
-            let taken =
-                self.servers.run(&UNMARK, slice::from_ref(&marks), &[key.as_bytes().to_vec()]).await?;
-            Ok::<_, Fail>(number(&taken)? == 1)
+        let removed = async {
+            let removed = self
+                .router
+                .run(&REMOVE_MARKER, slice::from_ref(&markers), &[key.as_bytes().to_vec()])
+                .await?;
+            Ok::<_, Failure>(number(&removed)? == 1)
         };
-        taken.await.map_err(self.marker_failed(name, &marks))
+        removed.await.map_err(self.marker_error(name, &markers))
     }
 
     pub(crate) async fn record(&self, record: &Record) -> Result<RecordId> {
-        self.write_record(record).await.map_err(self.failed(Op::Ledger, Some(&record.name)))
+        self.write_record(record).await.map_err(self.error_mapper(Op::Ledger, Some(&record.name)))
     }
 
     pub(crate) async fn records(
         &self,
         name: Option<&LockName>,
         after: RecordId,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
-        self.read_records(name, after, most).await.map_err(self.failed(Op::Ledger, name))
+        self.read_records(name, after, limit).await.map_err(self.error_mapper(Op::Ledger, name))
     }
 
     pub(crate) async fn eviction_policy(&self) -> Option<String> {
-        let nodes = self.servers.all().await.ok()?;
+        let nodes = self.router.all().await.ok()?;
         let settings = join_all(nodes.iter().map(|node| Eviction::of(node))).await;
         let evicting = settings.into_iter().flatten().find(Eviction::may_evict)?;
         Some(format!("maxmemory-policy {}", evicting.policy))
@@ -109,26 +113,26 @@ impl Context {
 }
 
 /// Parses a stored marker. Returns `None` if it has expired.
-fn mark_of(
+fn parse_marker(
     kind: MarkerKind,
     name: &LockName,
     key: &str,
-    written: &str,
+    value: &str,
     now: u64,
 ) -> error::Result<Option<Marker>> {
-    let mut parts = written.splitn(4, '|');
+    let mut parts = value.splitn(4, '|');
     let mut number = || parts.next()?.parse::<u64>().ok();
-    let (Some(made), Some(till), Some(by), Some(text)) = (number(), number(), parts.next(), parts.next())
+    let (Some(made), Some(until), Some(by), Some(text)) = (number(), number(), parts.next(), parts.next())
     else {
-        return Err(Fail::garbled("malformed marker").word(UNKNOWN_FORMAT));
+        return Err(Failure::malformed("malformed marker").redis_code(UNKNOWN_FORMAT));
     };
-    Ok((till > now).then(|| Marker {
+    Ok((until > now).then(|| Marker {
         kind,
         name: name.clone(),
         key: key.to_owned(),
         by: by.to_owned(),
         text: text.to_owned(),
-        lasting: Duration::from_micros(till - now),
+        lasting: Duration::from_micros(until - now),
         age: Duration::from_micros(now.saturating_sub(made)),
     }))
 }

@@ -19,19 +19,19 @@ use self::batch::Batches;
 use crate::config::Settings;
 use crate::conn::dial::Dialer;
 use crate::conn::quorum::Quorum;
-use crate::conn::router::Servers;
-use crate::error::{self, Fail};
+use crate::conn::router::Router;
+use crate::error::{self, Failure};
 use crate::schema::keys::Keys;
-use crate::schema::reply::Answer;
-use crate::watch::registry::Wakes;
+use crate::schema::reply::Reply;
+use crate::watch::registry::Waiters;
 
 /// The settings, connections and waiters that all operations of one store use.
 pub(crate) struct Context {
     pub(crate) settings: Settings,
-    pub(crate) servers: Servers,
+    pub(crate) router: Router,
     /// The Redlock quorum that this server is a node of, if any.
     pub(crate) quorum: Option<Quorum>,
-    wakes: Arc<Wakes>,
+    waiters: Arc<Waiters>,
     batches: Batches,
     clock: Clock,
 }
@@ -44,17 +44,17 @@ impl Context {
         quorum: Option<Quorum>,
         clock: Clock,
     ) -> Result<Self> {
-        let fails = |fail: Fail| fail.into_error(Op::Open, None, &settings.label);
-        let wakes = Arc::new(Wakes::new().map_err(fails)?);
-        let servers =
-            Servers::new(&settings, dialer, quorum.clone(), &clock, wakes.clone()).map_err(fails)?;
-        Ok(Self { settings, servers, quorum, wakes, batches: Batches::default(), clock })
+        let to_error = |failure: Failure| failure.into_error(Op::Open, None, &settings.label);
+        let waiters = Arc::new(Waiters::new().map_err(to_error)?);
+        let router =
+            Router::new(&settings, dialer, quorum.clone(), &clock, waiters.clone()).map_err(to_error)?;
+        Ok(Self { settings, router, quorum, waiters, batches: Batches::default(), clock })
     }
 
     /// Closes all subscriptions and connections.
     pub(crate) async fn close(&self) {
-        self.wakes.close();
-        self.servers.close().await;
+        self.waiters.close();
+        self.router.close().await;
     }
 
     pub(crate) fn keys(&self, name: &LockName) -> Result<Keys> {
@@ -65,37 +65,37 @@ impl Context {
         &self.settings.prefix
     }
 
-    pub(crate) fn failed(&self, op: Op, name: Option<&LockName>) -> impl Fn(Fail) -> Error {
-        move |fail| fail.into_error(op, name, &self.settings.label)
+    pub(crate) fn error_mapper(&self, op: Op, name: Option<&LockName>) -> impl Fn(Failure) -> Error {
+        move |failure| failure.into_error(op, name, &self.settings.label)
     }
 
     /// Converts a duration reported by the server to a deadline on the local clock.
-    pub(crate) fn after(&self, wait: Duration) -> BootTime {
+    pub(crate) fn deadline_after(&self, wait: Duration) -> BootTime {
         self.clock.now().after(wait)
     }
 
     /// Returns whether direct handoff and batching are allowed. Grants that need replica confirmation or are
     /// subject to `restart_delay` must be requested individually, and a cluster has no single token counter.
-    pub(crate) fn passes_on(&self) -> bool {
-        let Self { settings, servers, .. } = self;
-        !servers.is_cluster() && settings.min_replicas == 0 && settings.restart_delay.is_zero()
+    pub(crate) fn allows_fast_paths(&self) -> bool {
+        let Self { settings, router, .. } = self;
+        !router.is_cluster() && settings.min_replicas == 0 && settings.restart_delay.is_zero()
     }
 
     /// Returns the extra keys that a script must declare, which is none outside a cluster. See
-    /// [`Keys::untold`].
-    pub(crate) fn untold(&self, keys: &Keys, ids: &[ClaimId]) -> Vec<String> {
-        if self.servers.is_cluster() { keys.untold(ids) } else { Vec::new() }
+    /// [`Keys::extra_keys`].
+    pub(crate) fn extra_keys(&self, keys: &Keys, ids: &[ClaimId]) -> Vec<String> {
+        if self.router.is_cluster() { keys.extra_keys(ids) } else { Vec::new() }
     }
 
     /// Returns the time on the server that stores `key`, in microseconds.
     pub(crate) async fn server_micros(&self, key: &str) -> error::Result<u64> {
-        let mut time = Answer::new(self.servers.call(key, &redis::cmd("TIME")).await?)?;
-        Ok(time.natural()? * 1_000_000 + time.natural()?)
+        let mut time = Reply::new(self.router.call(key, &redis::cmd("TIME")).await?)?;
+        Ok(time.unsigned()? * 1_000_000 + time.unsigned()?)
     }
 }
 
 impl Drop for Context {
     fn drop(&mut self) {
-        self.wakes.close();
+        self.waiters.close();
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold_core::{Clock, Result, Scheme, StoreUrl, UrlError};
 
-use crate::config::{LONGEST_TTL, PORT, Settings};
+use crate::config::{DEFAULT_PORT, MAX_TTL, Settings};
 use crate::conn::dial::Dialer;
 use crate::conn::quorum::Quorum;
 use crate::store::RedisStore;
@@ -15,8 +15,8 @@ use crate::store::RedisStore;
 const NODE_TIMEOUT: Duration = Duration::from_millis(500);
 const NODE_TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(10);
 /// The default maximum TTL.
-const USUAL_LONGEST_TTL: Duration = Duration::from_secs(600);
-const SHORTEST_TTL: Duration = Duration::from_secs(1);
+const DEFAULT_MAX_TTL: Duration = Duration::from_secs(600);
+const MIN_TTL: Duration = Duration::from_secs(1);
 
 /// The servers of a `redlock+redis:` URL and their shared settings.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl RedisNodes {
     pub fn open_with(url: &StoreUrl, clock: &Clock) -> Result<Self> {
         // Destructured in full, so that a new URL field causes a compile error here.
         let StoreUrl { scheme, user, password, hosts, path, options } = url;
-        let one = match scheme {
+        let node_scheme = match scheme {
             Scheme::RedlockRedis => Scheme::Redis,
             Scheme::RedlockRediss => Scheme::Rediss,
             _ => {
@@ -62,26 +62,27 @@ impl RedisNodes {
                         four tolerate no more failures than three";
             return Err(UrlError::new(message, help).into());
         }
-        url.each_once(PORT, "host", "list each server once: a duplicate would vote twice")?;
+        url.each_once(DEFAULT_PORT, "host", "list each server once: a duplicate would vote twice")?;
         let help = "10ms to 10s, such as node_timeout=500ms";
         let node_timeout = url.span("node_timeout", NODE_TIMEOUT, NODE_TIMEOUTS, help)?;
         let help = "1s to 24h, such as longest_ttl=10m";
-        let longest_ttl = url.span("longest_ttl", USUAL_LONGEST_TTL, SHORTEST_TTL..=LONGEST_TTL, help)?;
+        let longest_ttl = url.span("longest_ttl", DEFAULT_MAX_TTL, MIN_TTL..=MAX_TTL, help)?;
         let epoch = options.get("epoch").map_or(Ok(0), |text| {
             let help = "write a number that increases whenever the node list changes, such as epoch=2";
             text.parse().map_err(|_| UrlError::new(format!("epoch={text:?} is not a number"), help))
         })?;
         let mut quorum = None;
         // Each node gets only the single-server options. The quorum options are for the caller.
-        let mut of_each = options.clone();
-        of_each.retain(|option, _| one.options().contains(&&**option));
+        let mut node_options = options.clone();
+        node_options.retain(|option, _| node_scheme.options().contains(&&**option));
         let millis = |span: Duration| format!("{}ms", span.as_millis());
-        of_each.insert("timeout".to_owned(), millis(node_timeout));
-        of_each.entry("restart_delay".to_owned()).or_insert_with(|| millis(longest_ttl));
+        node_options.insert("timeout".to_owned(), millis(node_timeout));
+        node_options.entry("restart_delay".to_owned()).or_insert_with(|| millis(longest_ttl));
         let mut open = |host: &leasehold_core::Endpoint| {
             let (user, password, path) = (user.clone(), password.clone(), path.clone());
-            let (hosts, options) = (vec![host.clone()], of_each.clone());
-            let settings = Settings::parse(&StoreUrl { scheme: one, user, password, hosts, path, options })?;
+            let (hosts, options) = (vec![host.clone()], node_options.clone());
+            let settings =
+                Settings::parse(&StoreUrl { scheme: node_scheme, user, password, hosts, path, options })?;
             let quorum = quorum.get_or_insert_with(|| Quorum::new(&url.hosts, &settings.prefix, epoch));
             RedisStore::new(settings, &Dialer::default(), Some(quorum.clone()), clock.clone())
         };
@@ -102,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn each_host_is_a_server_with_all_that_the_url_says() {
+    fn each_node_gets_the_url_options() {
         let nodes =
             parse("redlock+redis://me:pw@a:1,a:2,b/3?prefix=app:&node_timeout=200ms&longest_ttl=1m").unwrap();
         assert_eq!(
@@ -116,14 +117,14 @@ mod tests {
             let settings = &store.0.settings;
             assert_eq!((settings.prefix.as_str(), settings.user.as_deref()), ("app:", Some("me")));
             assert_eq!(settings.timeout, nodes.node_timeout);
-            assert_eq!(settings.restart_delay, nodes.longest_ttl, "as long as what it may have forgotten");
+            assert_eq!(settings.restart_delay, nodes.longest_ttl, "the delay defaults to the longest TTL");
         }
         let durable = parse("redlock+redis://a,b,c?restart_delay=0s").unwrap();
         assert!(durable.stores.iter().all(|store| store.0.settings.restart_delay.is_zero()));
     }
 
     #[test]
-    fn what_makes_no_quorum_says_what_does() {
+    fn invalid_quorum_urls_have_help() {
         for (bad, says) in [
             ("redlock+redis://a", "invalid quorum of 1 host"),
             ("redlock+redis://a,b", "invalid quorum of 2 hosts"),

@@ -1,5 +1,5 @@
-//! Parses a lock's stored state into a core `Line`, so that inspection and waiting use the shared queue state
-//! machine.
+//! Parses a lock's stored state into a core `Queue`, so that inspection and waiting use the shared queue
+//! state machine.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -12,83 +12,84 @@ use leasehold_core::{
 };
 use redis::Value;
 
-use crate::error::{Fail, Result};
-use crate::schema::keys::{OCCUPIED, id_of};
+use crate::error::{Failure, Result};
+use crate::schema::keys::{OCCUPIED, parse_id};
 use crate::schema::owner;
-use crate::schema::reply::{Answer, number, text};
+use crate::schema::reply::{Reply, number, text};
 
 /// The remaining time reported for a key without a TTL.
-const FOR_EVER: Duration = Duration::MAX;
+const FOREVER: Duration = Duration::MAX;
 
 /// The state of one lock at one moment.
 #[derive(Debug)]
-pub(crate) struct Looked {
+pub(crate) struct LockState {
     pub(crate) at: Moment,
-    pub(crate) line: Queue,
+    pub(crate) queue: Queue,
     /// Whether the holders' placeholder is gone. They have lost the lock, and no claim is admitted until
     /// their leases end.
-    pub(crate) broken: bool,
+    pub(crate) placeholder_lost: bool,
     /// A third-party value in the plain key, with its remaining TTL if it has one.
     pub(crate) foreign: Option<(String, Option<Duration>)>,
     /// When the cooldown ends.
-    shut_until: Option<BootTime>,
+    cooldown_until: Option<BootTime>,
     /// The next expiry among Leasehold's own entries.
-    next_lapse: Option<BootTime>,
+    next_expiry: Option<BootTime>,
 }
 
-impl Looked {
-    /// Parses the response of the `LOOK` script.
+impl LockState {
+    /// Parses the response of the `INSPECT` script.
     pub(crate) fn parse(name: &LockName, plain: &str, value: Value) -> Result<Self> {
-        let mut answer = Answer::new(value)?;
-        if answer.text()? == "T" {
-            answer.next()?;
-            return Err(Fail::foreign(plain, &answer.text()?));
+        let mut reply = Reply::new(value)?;
+        if reply.text()? == "T" {
+            reply.next()?;
+            return Err(Failure::foreign(plain, &reply.text()?));
         }
-        let now = answer.natural()?;
+        let now = reply.unsigned()?;
         let at = Moment { boot: boot(now), wall: ServerTime::from_micros(now) };
-        let stands = answer.text()?;
-        let left = answer.number()?;
-        let places = pairs(answer.next()?)?;
-        let holders = pairs(answer.next()?)?;
-        let ends: HashMap<String, u64> = pairs(answer.next()?)?.into_iter().collect();
-        let info = Answer::new(answer.next()?)?.texts()?;
-        let info: HashMap<&str, &str> =
-            info.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
+        let current = reply.text()?;
+        let left = reply.number()?;
+        let waiters = scored_members(reply.next()?)?;
+        let holders = scored_members(reply.next()?)?;
+        let deadlines: HashMap<String, u64> = scored_members(reply.next()?)?.into_iter().collect();
+        let index = Reply::new(reply.next()?)?.strings()?;
+        let index: HashMap<&str, &str> =
+            index.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
 
-        let mut line = Queue { shut: info.get("s").and_then(|text| shut(text, now)), ..Queue::default() };
+        let mut queue =
+            Queue { shut: index.get("s").and_then(|text| parse_cooldown(text, now)), ..Queue::default() };
         let mut foreign = None;
         // Redis keeps a key through the millisecond in which it expires.
         let left = u64::try_from(left).ok().map(|left| (left + 1).saturating_mul(1000));
-        match leased(&stands, now, left.unwrap_or(0)) {
-            Some(member) => line.members.push(member),
-            None if stands == OCCUPIED || stands.is_empty() => {}
-            None => foreign = Some((stands.clone(), left.map(Duration::from_micros))),
+        match parse_plain_lease(&current, now, left.unwrap_or(0)) {
+            Some(entry) => queue.members.push(entry),
+            None if current == OCCUPIED || current.is_empty() => {}
+            None => foreign = Some((current.clone(), left.map(Duration::from_micros))),
         }
-        for (text, place) in &places {
-            line.members.extend(waiting(text, *place, &ends, &info));
+        for (text, place) in &waiters {
+            queue.members.extend(parse_waiter(text, *place, &deadlines, &index));
         }
-        let first = line.members.len();
+        let first = queue.members.len();
         for (text, place) in &holders {
-            line.members.extend(holding(text, *place, &ends, &info));
+            queue.members.extend(parse_holder(text, *place, &deadlines, &index));
         }
-        let broken =
-            stands != OCCUPIED && line.members.iter().skip(first).any(|member| member.until > at.boot);
-        line.members.sort_by_key(|member| member.place);
+        let placeholder_lost =
+            current != OCCUPIED && queue.members.iter().skip(first).any(|entry| entry.until > at.boot);
+        queue.members.sort_by_key(|entry| entry.place);
         // The state machine accounts for entries that have expired but have not been removed yet.
-        let law = line.snapshot(at, name);
-        let shut_until = law.closed.map(|closure| at.boot.after(closure.left));
-        let next_lapse = Watch::parse(&law.cursor).and_then(|watch| match line.rule(at.boot, watch) {
+        let snapshot = queue.snapshot(at, name);
+        let cooldown_until = snapshot.closed.map(|cooldown| at.boot.after(cooldown.left));
+        let next_expiry = Watch::parse(&snapshot.cursor).and_then(|watch| match queue.rule(at.boot, watch) {
             Readiness::NotBefore(until) => Some(until),
             Readiness::Ready | Readiness::NotYet => None,
         });
-        Ok(Self { at, line, broken, foreign, shut_until, next_lapse })
+        Ok(Self { at, queue, placeholder_lost, foreign, cooldown_until, next_expiry })
     }
 
     /// Returns a snapshot of the lock, including any third-party holder.
     pub(crate) fn snapshot(&self, name: &LockName) -> Snapshot {
-        let mut snapshot = self.line.snapshot(self.at, name);
+        let mut snapshot = self.queue.snapshot(self.at, name);
         if let Some((value, left)) = &self.foreign {
-            snapshot.holders.insert(0, stranger(value, *left));
+            snapshot.holders.insert(0, foreign_entry(value, *left));
         }
         snapshot.cursor = self.cursor();
         snapshot
@@ -97,18 +98,18 @@ impl Looked {
     /// Returns a cursor that changes when the holders, the waiters or the cooldown change.
     pub(crate) fn cursor(&self) -> Cursor {
         let mut hasher = DefaultHasher::new();
-        let live = self.line.members.iter().filter(|member| member.until > self.at.boot);
-        for QueueEntry { id, share, wanted, held, .. } in live {
+        let unexpired = self.queue.members.iter().filter(|entry| entry.until > self.at.boot);
+        for QueueEntry { id, share, wanted, held, .. } in unexpired {
             (id, share, wanted, held.is_some()).hash(&mut hasher);
         }
-        self.shut_until.hash(&mut hasher);
+        self.cooldown_until.hash(&mut hasher);
         self.foreign.as_ref().map(|(value, _)| value).hash(&mut hasher);
         Cursor::new([&b"l"[..], &hasher.finish().to_be_bytes()].concat())
     }
 
     /// Returns the time until the next expiry, including that of a third-party holder.
-    pub(crate) fn next_lapse(&self) -> Option<Duration> {
-        let ours = self.next_lapse.map(|until| until.since(self.at.boot));
+    pub(crate) fn next_expiry(&self) -> Option<Duration> {
+        let ours = self.next_expiry.map(|until| until.since(self.at.boot));
         let foreign = self.foreign.as_ref().and_then(|(_, left)| *left);
         ours.into_iter().chain(foreign).min()
     }
@@ -120,8 +121,8 @@ fn boot(micros: u64) -> BootTime {
     BootTime::from_nanos(micros.saturating_mul(1000))
 }
 
-fn pairs(value: Value) -> Result<Vec<(String, u64)>> {
-    let flat: Vec<Value> = Answer::new(value)?.rest().collect();
+fn scored_members(value: Value) -> Result<Vec<(String, u64)>> {
+    let flat: Vec<Value> = Reply::new(value)?.rest().collect();
     let pair = |pair: &[Value]| {
         let score = match &pair[1] {
             Value::BulkString(bytes) => {
@@ -130,19 +131,19 @@ fn pairs(value: Value) -> Result<Vec<(String, u64)>> {
             }
             other => number(other).ok().and_then(|number| u64::try_from(number).ok()),
         };
-        Ok((text(pair[0].clone())?, score.ok_or_else(|| Fail::garbled("a score is not a number"))?))
+        Ok((text(pair[0].clone())?, score.ok_or_else(|| Failure::malformed("a score is not a number"))?))
     };
     flat.chunks_exact(2).map(pair).collect()
 }
 
 /// Parses a plain lease. Returns `None` if Leasehold did not write the value.
-fn leased(value: &str, now: u64, left: u64) -> Option<QueueEntry> {
+fn parse_plain_lease(value: &str, now: u64, left: u64) -> Option<QueueEntry> {
     let mut parts = value.splitn(11, '|');
-    let id = id_of(parts.next()?)?;
+    let id = parse_id(parts.next()?)?;
     let mut number = || parts.next()?.parse::<u64>().ok();
     let (place, first, run) = (number()?, number()?, number()?);
     let (ttl, since, reshape) = (number()?, number()?, number()?);
-    let owner = owner::owner_of(parts.next()?);
+    let owner = owner::parse_owner(parts.next()?);
     let token = parts.next()?.parse().ok()?;
     let tenure = parts.next()?.parse().ok()?;
     let note = Note::parse(parts.next()?).ok()?;
@@ -178,62 +179,62 @@ fn leased(value: &str, now: u64, left: u64) -> Option<QueueEntry> {
 
 /// Infers from a lease's expiry when it was last renewed or granted, the only operations that set the expiry.
 fn renewed(since: BootTime, until: BootTime, ttl: Duration) -> BootTime {
-    let grain = Duration::from_millis(1);
-    let as_granted = until <= since.after(ttl.min(SHORT_GRANT) + grain);
+    let resolution = Duration::from_millis(1);
+    let as_granted = until <= since.after(ttl.min(SHORT_GRANT) + resolution);
     if as_granted { since } else { until.before(ttl).max(since) }
 }
 
-fn waiting(
+fn parse_waiter(
     text: &str,
     place: u64,
-    ends: &HashMap<String, u64>,
-    info: &HashMap<&str, &str>,
+    deadlines: &HashMap<String, u64>,
+    index: &HashMap<&str, &str>,
 ) -> Option<QueueEntry> {
-    let mut member = member(text, place, ends, info)?;
-    member.renewed = member.until.before(WAITER_TTL);
-    Some(member)
+    let mut entry = parse_entry(text, place, deadlines, index)?;
+    entry.renewed = entry.until.before(WAITER_TTL);
+    Some(entry)
 }
 
-fn holding(
+fn parse_holder(
     text: &str,
     place: u64,
-    ends: &HashMap<String, u64>,
-    info: &HashMap<&str, &str>,
+    deadlines: &HashMap<String, u64>,
+    index: &HashMap<&str, &str>,
 ) -> Option<QueueEntry> {
-    let mut member = member(text, place, ends, info)?;
+    let mut entry = parse_entry(text, place, deadlines, index)?;
     let key = format!("g{}", text.get(..32)?);
-    let mut parts = info.get(key.as_str())?.split('|');
+    let mut parts = index.get(key.as_str())?.split('|');
     let mut number = || parts.next()?.parse::<u64>().ok();
     let (first, run, renewals, token, tenure) = (number()?, number()?, number()?, number()?, number()?);
-    member.renewed = renewed(member.since, member.until, member.ttl);
-    member.held = Some(Held {
+    entry.renewed = renewed(entry.since, entry.until, entry.ttl);
+    entry.held = Some(Held {
         token: Token::new(token)?,
         first: Token::new(first)?,
         run: u32::try_from(run).ok()?,
-        since: member.since,
+        since: entry.since,
         renewals: u32::try_from(renewals).unwrap_or(u32::MAX),
         tenure: u32::try_from(tenure).ok()?,
     });
-    Some(member)
+    Some(entry)
 }
 
 /// Parses a queue entry: id, turn, share, wanted share, ttl, delay, at_least, reshape, since.
-fn member(
+fn parse_entry(
     text: &str,
     place: u64,
-    ends: &HashMap<String, u64>,
-    info: &HashMap<&str, &str>,
+    deadlines: &HashMap<String, u64>,
+    index: &HashMap<&str, &str>,
 ) -> Option<QueueEntry> {
     let hex = |from: usize| u64::from_str_radix(text.get(from..from + 8)?, 16).ok();
     let millis = |from: usize| hex(from).map(Duration::from_millis);
-    let written = text.get(..32)?;
-    let (owner, note) = info.get(written)?.split_once('|')?;
-    let until = boot(*ends.get(written)?);
+    let hex_id = text.get(..32)?;
+    let (owner, note) = index.get(hex_id)?.split_once('|')?;
+    let until = boot(*deadlines.get(hex_id)?);
     Some(QueueEntry {
-        id: id_of(written)?,
-        owner: owner::owner_of(owner),
-        share: owner::share(hex(33)?, hex(41)?)?,
-        wanted: owner::share(hex(49)?, hex(57)?),
+        id: parse_id(hex_id)?,
+        owner: owner::parse_owner(owner),
+        share: owner::lock_mode(hex(33)?, hex(41)?)?,
+        wanted: owner::lock_mode(hex(49)?, hex(57)?),
         reshape: u32::try_from(hex(89)?).ok()?,
         turn: if text.get(32..33)? == "F" { QueuePolicy::Fifo } else { QueuePolicy::Any },
         ttl: millis(65)?,
@@ -249,18 +250,18 @@ fn member(
     })
 }
 
-fn shut(text: &str, now: u64) -> Option<StoredCooldown> {
+fn parse_cooldown(text: &str, now: u64) -> Option<StoredCooldown> {
     let mut parts = text.splitn(4, '|');
-    let till: u64 = parts.next()?.parse().ok()?;
+    let until: u64 = parts.next()?.parse().ok()?;
     let lasting: u64 = parts.next()?.parse().ok()?;
-    let by = owner::owner_of(parts.next()?);
+    let by = owner::parse_owner(parts.next()?);
     let note = Note::parse(parts.next()?).ok()?;
-    Some(StoredCooldown { until: boot(till.min(now.saturating_add(lasting))), by, note })
+    Some(StoredCooldown { until: boot(until.min(now.saturating_add(lasting))), by, note })
 }
 
 /// Builds the entry for a third-party holder. Only its value is known, which may be a secret and is therefore
 /// truncated.
-fn stranger(value: &str, left: Option<Duration>) -> Entry {
+fn foreign_entry(value: &str, left: Option<Duration>) -> Entry {
     let shown: String = value.chars().filter(|c| !c.is_control()).take(8).collect();
     let note = match left {
         Some(_) => "another client owns this key",
@@ -284,7 +285,7 @@ fn stranger(value: &str, left: Option<Duration>) -> Entry {
         age: Duration::ZERO,
         renewed: Duration::ZERO,
         renewals: 0,
-        left: left.unwrap_or(FOR_EVER),
-        ttl: left.unwrap_or(FOR_EVER),
+        left: left.unwrap_or(FOREVER),
+        ttl: left.unwrap_or(FOREVER),
     }
 }

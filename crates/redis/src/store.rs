@@ -92,7 +92,7 @@ impl Store for RedisStore {
     /// A claim and a renewal take one round trip each, so the usual entry and grant last long enough, provided the
     /// grant starts with the waiter's own request and not with another client's release.
     async fn claim_with_allowance(&self, claim: &Claim, _allowance: Duration) -> Result<ClaimStatus> {
-        self.0.claim_alone(claim, false).await
+        self.0.acquire_unbatched(claim, false).await
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
@@ -107,8 +107,8 @@ impl Store for RedisStore {
         self.0.renew(batch).await
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
-        self.0.release(name, id, leave).await
+    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
+        self.0.release(name, id, mode).await
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
@@ -120,7 +120,7 @@ impl Store for RedisStore {
     }
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        self.0.list(prefix, after).await.map_err(self.0.failed(Op::List, None))
+        self.0.list(prefix, after).await.map_err(self.0.error_mapper(Op::List, None))
     }
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
@@ -132,7 +132,7 @@ impl Store for RedisStore {
     }
 
     async fn doubt(&self) -> SuspectedLoss {
-        self.0.servers.doubt().await
+        self.0.router.suspected_loss().await
     }
 
     fn doctor(&self) -> Option<&dyn Doctor> {
@@ -186,9 +186,9 @@ impl Ledger for RedisStore {
         &self,
         name: Option<&LockName>,
         after: RecordId,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
-        self.0.records(name, after, most).await
+        self.0.records(name, after, limit).await
     }
 
     async fn eviction_policy(&self) -> Option<String> {

@@ -12,41 +12,41 @@ mod integration {
     pub(crate) mod support;
 }
 
-use integration::support::pool::{self, Borrowed};
-use integration::support::server::missing;
-use integration::support::setup::Way;
+use integration::support::pool::{self, Pooled};
+use integration::support::server::skip_reason;
+use integration::support::setup::Setup;
 use integration::support::synced::synced;
 
 fn main() -> ExitCode {
-    let more = |name, prefix, way| suite(name, way).called(prefix).a_tenth();
-    let ended = Suite::all([
-        suite("redis", Way::Plain),
-        suite("redis in real time", Way::RealTime).called("real_time"),
-        more("redis at a socket", "socket", Way::Socket),
-        more("redis over TLS", "tls", Way::Tls),
-        more("redis with the least rights", "least_rights", Way::LeastRights),
-        more("a redis cluster", "cluster", Way::Cluster),
-        more("a redis cluster, in one slot", "one_slot", Way::OneSlot),
-        more("redis found by sentinels", "sentinel", Way::Sentinel),
+    let variant = |name, prefix, setup| suite(name, setup).called(prefix).a_tenth();
+    let exit_code = Suite::all([
+        suite("redis", Setup::Plain),
+        suite("redis in real time", Setup::RealTime).called("real_time"),
+        variant("redis over a Unix socket", "socket", Setup::Socket),
+        variant("redis over TLS", "tls", Setup::Tls),
+        variant("redis with minimum permissions", "least_rights", Setup::MinPermissions),
+        variant("a redis cluster", "cluster", Setup::Cluster),
+        variant("a redis cluster, in one slot", "one_slot", Setup::OneSlot),
+        variant("redis through Sentinel", "sentinel", Setup::Sentinel),
     ]);
-    pool::end();
-    ended
+    pool::clear();
+    exit_code
 }
 
-fn suite(name: &str, way: Way) -> Suite {
-    Suite::new(name, move || async move { fixture(way) }).unless(missing()).as_one()
+fn suite(name: &str, setup: Setup) -> Suite {
+    Suite::new(name, move || async move { fixture(setup) }).unless(skip_reason()).as_one()
 }
 
-fn fixture(way: Way) -> Check<Fixture> {
-    let (borrowed, server) = Borrowed::or_start(way, || way.start())?;
-    if way == Way::RealTime {
-        let url = server.url(way).parse()?;
-        return Ok(Fixture::new(RedisStore::open(&url)?).second(RedisStore::open(&url)?).guard(borrowed));
+fn fixture(setup: Setup) -> Check<Fixture> {
+    let (pooled, server) = Pooled::or_start(setup, || setup.start())?;
+    if setup == Setup::RealTime {
+        let url = server.url(setup).parse()?;
+        return Ok(Fixture::new(RedisStore::open(&url)?).second(RedisStore::open(&url)?).guard(pooled));
     }
     let clock = Clock::frozen();
     server.set_time(clock.wall_micros());
-    let (store, second) = (synced(&server, way, &clock), synced(&server, way, &clock));
+    let (store, second) = (synced(&server, setup, &clock), synced(&server, setup, &clock));
     // The guard is dropped last, after every other reference to the server.
-    let fixture = Fixture::new(store).second(second).clock(clock).one_clock().guard(borrowed);
-    Ok(if matches!(way, Way::Cluster | Way::OneSlot) { fixture } else { fixture.passes_on() })
+    let fixture = Fixture::new(store).second(second).clock(clock).one_clock().guard(pooled);
+    Ok(if matches!(setup, Setup::Cluster | Setup::OneSlot) { fixture } else { fixture.passes_on() })
 }

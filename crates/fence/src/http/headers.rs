@@ -71,7 +71,8 @@ impl LeaseHeaders {
     ///
     /// Returns an error if only one header is present, or if either is duplicated or invalid.
     pub fn read(headers: &HeaderMap) -> Result<Option<Self>, BadHeaders> {
-        let (name, token) = match (only(headers, &LEASE_NAME)?, only(headers, &LEASE_TOKEN)?) {
+        let (name, token) = match (single_value(headers, &LEASE_NAME)?, single_value(headers, &LEASE_TOKEN)?)
+        {
             (None, None) => return Ok(None),
             (Some(name), Some(token)) => (name, token),
             (None, Some(_)) => return Err(BadHeaders("Lease-Token without Lease-Name")),
@@ -88,7 +89,10 @@ impl LeaseHeaders {
 }
 
 /// Returns a header's value. Rejects duplicates, because different readers could pick different values.
-fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a HeaderValue>, BadHeaders> {
+fn single_value<'a>(
+    headers: &'a HeaderMap,
+    name: &HeaderName,
+) -> Result<Option<&'a HeaderValue>, BadHeaders> {
     let mut values = headers.get_all(name).iter();
     let first = values.next();
     if values.next().is_some() { Err(BadHeaders("a Lease header appears twice")) } else { Ok(first) }
@@ -118,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn every_name_of_a_lock_arrives_as_it_was() {
+    fn lock_names_round_trip() {
         for name in ["order:17", "a b", "100%", "%20", "Größe", " edge ", "\u{2028}"] {
             let lease = LeaseHeaders::new(LockName::parse(name).unwrap(), Token::new(7).unwrap());
             let mut headers = headers(&[("lease-token", "1")]);
@@ -129,9 +133,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_lease_is_refused_and_not_taken_for_none() {
+    fn rejects_invalid_headers() {
         assert_eq!(LeaseHeaders::read(&headers(&[("accept", "*/*")])), Ok(None));
-        for wrong in [
+        for invalid in [
             &[("lease-name", "a")][..],
             &[("lease-token", "1")],
             &[("lease-name", "a"), ("lease-token", "0")],
@@ -141,7 +145,7 @@ mod tests {
             &[("lease-name", "%ff"), ("lease-token", "1")],
             &[("lease-name", "%00"), ("lease-token", "1")],
         ] {
-            assert!(LeaseHeaders::read(&headers(wrong)).is_err(), "{wrong:?}");
+            assert!(LeaseHeaders::read(&headers(invalid)).is_err(), "{invalid:?}");
         }
         let mut twice = headers(&[("lease-name", "a"), ("lease-token", "1")]);
         twice.append(LEASE_TOKEN, HeaderValue::from_static("2"));

@@ -36,7 +36,7 @@ pub trait Keeper: Send + Sync + 'static {
 /// locks, as they do within one store, so use a separate layer for each store.
 #[derive(Debug)]
 pub struct MemoryKeeper {
-    most: usize,
+    capacity: usize,
     seen: Mutex<Seen>,
 }
 
@@ -46,7 +46,7 @@ struct Seen {
     /// The same entries, ordered by token.
     by_token: BTreeSet<(Token, LockName)>,
     /// The highest evicted token.
-    forgotten: Option<Token>,
+    evicted: Option<Token>,
 }
 
 impl MemoryKeeper {
@@ -54,13 +54,13 @@ impl MemoryKeeper {
     /// name.
     #[must_use]
     pub fn new(locks: usize) -> Self {
-        Self { most: locks, seen: Mutex::default() }
+        Self { capacity: locks, seen: Mutex::default() }
     }
 
-    fn note(&self, name: &LockName, token: Token) -> Token {
+    fn record(&self, name: &LockName, token: Token) -> Token {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let Seen { highest, by_token, forgotten } = &mut *seen;
-        let before = highest.get(name).copied().or(*forgotten);
+        let Seen { highest, by_token, evicted } = &mut *seen;
+        let before = highest.get(name).copied().or(*evicted);
         if let Some(before) = before.filter(|before| *before > token) {
             return before;
         }
@@ -68,11 +68,11 @@ impl MemoryKeeper {
             by_token.remove(&(before, name.clone()));
         }
         by_token.insert((token, name.clone()));
-        if highest.len() > self.most
+        if highest.len() > self.capacity
             && let Some((lowest, name)) = by_token.pop_first()
         {
             highest.remove(&name);
-            *forgotten = (*forgotten).max(Some(lowest));
+            *evicted = (*evicted).max(Some(lowest));
         }
         token
     }
@@ -87,7 +87,7 @@ impl Default for MemoryKeeper {
 
 impl Keeper for MemoryKeeper {
     async fn show(&self, name: &LockName, token: Token) -> Result<Token, KeeperError> {
-        Ok(self.note(name, token))
+        Ok(self.record(name, token))
     }
 }
 
@@ -96,10 +96,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_it_has_no_room_for_stays_refused() {
+    fn evicted_tokens_stay_rejected() {
         let keeper = MemoryKeeper::new(2);
         let show = |name: &str, token: u64| {
-            keeper.note(&LockName::parse(name).unwrap(), Token::new(token).unwrap()).get()
+            keeper.record(&LockName::parse(name).unwrap(), Token::new(token).unwrap()).get()
         };
         assert_eq!((show("a", 10), show("a", 9), show("a", 10), show("a", 11)), (10, 10, 10, 11));
         assert_eq!((show("b", 20), show("c", 30)), (20, 30));

@@ -8,7 +8,7 @@ use http::{HeaderMap, Method, Request, Response};
 
 use super::headers::LeaseHeaders;
 use super::keeper::{Keeper, MemoryKeeper};
-use super::rejection::Refusal;
+use super::rejection::Rejection;
 
 /// A layer that rejects requests with stale tokens. It works with axum and any other tower service whose
 /// response body can be built from a `String`.
@@ -58,22 +58,22 @@ impl<K: Keeper> FenceLayer<K> {
     }
 
     /// Checks the token against the keeper.
-    async fn admit(&self, lease: &LeaseHeaders) -> Result<(), Refusal> {
+    async fn admit(&self, lease: &LeaseHeaders) -> Result<(), Rejection> {
         let token = lease.token();
         match self.keeper.show(lease.name(), token).await {
-            Ok(highest) if highest > token => Err(Refusal::Late { token, highest }),
+            Ok(highest) if highest > token => Err(Rejection::Stale { token, highest }),
             Ok(_) => Ok(()),
-            Err(_) => Err(Refusal::Unknown),
+            Err(_) => Err(Rejection::KeeperFailed),
         }
     }
 }
 
 impl<K> FenceLayer<K> {
     /// Parses the lease headers, and rejects the request if they are required but missing.
-    fn read(&self, method: &Method, headers: &HeaderMap) -> Result<Option<LeaseHeaders>, Refusal> {
+    fn read(&self, method: &Method, headers: &HeaderMap) -> Result<Option<LeaseHeaders>, Rejection> {
         match LeaseHeaders::read(headers) {
-            Ok(None) if self.required && !method.is_safe() => Err(Refusal::NoLease),
-            read => read.map_err(Refusal::Bad),
+            Ok(None) if self.required && !method.is_safe() => Err(Rejection::NoLease),
+            read => read.map_err(Rejection::BadHeaders),
         }
     }
 }
@@ -140,11 +140,11 @@ where
         Box::pin(async move {
             let lease = match read {
                 Ok(lease) => lease,
-                Err(refusal) => return Ok(refusal.response()),
+                Err(rejection) => return Ok(rejection.response()),
             };
             if let Some(lease) = lease {
-                if let Err(refusal) = fence.admit(&lease).await {
-                    return Ok(refusal.response());
+                if let Err(rejection) = fence.admit(&lease).await {
+                    return Ok(rejection.response());
                 }
                 request.extensions_mut().insert(lease);
             }

@@ -8,23 +8,23 @@ use super::headers::BadHeaders;
 
 /// The reason for rejecting a request.
 #[derive(Debug)]
-pub(super) enum Refusal {
+pub(super) enum Rejection {
     /// The token is stale.
-    Late {
+    Stale {
         token: Token,
         highest: Token,
     },
     /// A write request has no lease headers.
     NoLease,
-    Bad(BadHeaders),
+    BadHeaders(BadHeaders),
     /// The keeper failed, so the token could not be checked.
-    Unknown,
+    KeeperFailed,
 }
 
-impl Refusal {
+impl Rejection {
     pub(super) fn response<B: From<String>>(&self) -> Response<B> {
         let (status, title, detail) = match self {
-            Self::Late { token, highest } => (
+            Self::Stale { token, highest } => (
                 StatusCode::PRECONDITION_FAILED,
                 "stale fencing token",
                 format!(
@@ -37,8 +37,10 @@ impl Refusal {
                 "a lease is required",
                 "Send the lock name as Lease-Name and the fencing token as Lease-Token.".to_owned(),
             ),
-            Self::Bad(error) => (StatusCode::BAD_REQUEST, "invalid lease headers", format!("{error}.")),
-            Self::Unknown => (
+            Self::BadHeaders(error) => {
+                (StatusCode::BAD_REQUEST, "invalid lease headers", format!("{error}."))
+            }
+            Self::KeeperFailed => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "cannot check the fencing token",
                 "The request was not executed. Try again.".to_owned(),

@@ -11,14 +11,14 @@ use std::time::Duration;
 use leasehold_core::Clock;
 
 /// The timeout for a condition, long enough for a slow machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns once the condition holds.
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let clock = Clock::system();
-    let end = clock.now().after(PATIENCE);
+    let end = clock.now().after(TIMEOUT);
     while !holds() {
-        assert!(clock.now() < end, "in vain: {what}");
+        assert!(clock.now() < end, "timed out waiting for: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -6,7 +6,7 @@ use redis::Value;
 
 use crate::conn::router::Node;
 use crate::error::Result;
-use crate::schema::reply::{Answer, text};
+use crate::schema::reply::{Reply, text};
 
 /// Returns the next cursor and one page of keys. Skips keys that are not UTF-8, which cannot be lock names.
 pub(crate) async fn scan(
@@ -17,9 +17,9 @@ pub(crate) async fn scan(
 ) -> Result<(String, Vec<String>)> {
     let mut scan = redis::cmd("SCAN");
     scan.arg(cursor).arg("MATCH").arg(pattern).arg("COUNT").arg(count);
-    let mut answer = Answer::new(node.link.call(&scan).await?)?;
-    let cursor = answer.text()?;
-    let keys = Answer::new(answer.next()?)?.rest().filter_map(|key| match key {
+    let mut reply = Reply::new(node.link.call(&scan).await?)?;
+    let cursor = reply.text()?;
+    let keys = Reply::new(reply.next()?)?.rest().filter_map(|key| match key {
         Value::BulkString(bytes) => String::from_utf8(bytes).ok(),
         _ => None,
     });
@@ -28,19 +28,19 @@ pub(crate) async fn scan(
 
 /// Returns a section of `INFO`, or `None` if the request fails, for example for lack of permission.
 pub(crate) async fn info(node: &Node, section: &str) -> Option<HashMap<String, String>> {
-    let told = text(node.link.call(redis::cmd("INFO").arg(section)).await.ok()?).ok()?;
+    let reply = text(node.link.call(redis::cmd("INFO").arg(section)).await.ok()?).ok()?;
     let pair = |line: &str| {
         let (key, value) = line.trim().split_once(':')?;
         Some((key.to_owned(), value.to_owned()))
     };
-    Some(told.lines().filter_map(pair).collect())
+    Some(reply.lines().filter_map(pair).collect())
 }
 
 /// Returns a configuration value, or `None` if the request fails, for example for lack of permission.
 pub(crate) async fn config(node: &Node, setting: &str) -> Option<String> {
     let mut get = redis::cmd("CONFIG");
     get.arg("GET").arg(setting);
-    Answer::new(node.link.call(&get).await.ok()?).ok()?.texts().ok()?.into_iter().nth(1)
+    Reply::new(node.link.call(&get).await.ok()?).ok()?.strings().ok()?.into_iter().nth(1)
 }
 
 /// A server's eviction settings.

@@ -17,13 +17,13 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use crate::config::Place;
+use crate::config::ServerAddr;
 use crate::conn::dial::{Dialer, Wire, keepalive};
-use crate::error::{Fail, Result};
+use crate::error::{Failure, Result};
 
 /// The capacity of the outgoing request buffer. The library's default of 50 is less than the client's thread
 /// can produce in one scheduler turn, and each request beyond it would cost an extra wake-up.
-const UNSENT: usize = 256;
+const SEND_BUFFER: usize = 256;
 
 /// Builds the login settings: user, password and database.
 pub(crate) fn login(user: Option<&str>, password: Option<&Secret>, database: i64) -> RedisConnectionInfo {
@@ -39,30 +39,30 @@ pub(crate) fn login(user: Option<&str>, password: Option<&Secret>, database: i64
 
 /// The options for connecting to a server.
 #[derive(Debug, Clone)]
-pub(crate) struct Manner {
+pub(crate) struct ConnectOptions {
     pub(crate) login: RedisConnectionInfo,
     /// The timeout for one request.
-    pub(crate) limit: Duration,
+    pub(crate) request_timeout: Duration,
     pub(crate) dialer: Dialer,
 }
 
 /// A connection factory for one server.
-pub(crate) struct Door {
+pub(crate) struct Connector {
     client: Client,
-    place: Place,
-    limit: Duration,
+    addr: ServerAddr,
+    request_timeout: Duration,
     dialer: Dialer,
     /// Whether the server has ever replied, which shows that the URL's scheme is right.
     reached: AtomicBool,
 }
 
-impl Door {
-    pub(crate) fn to(place: &Place, manner: &Manner) -> Result<Self> {
-        let Manner { login, limit, dialer } = manner.clone();
-        let (addr, ca) = match place {
-            Place::Unix(path) => (ConnectionAddr::Unix(path.clone()), None),
-            Place::Tcp { host, port, tls: None } => (ConnectionAddr::Tcp(host.clone(), *port), None),
-            Place::Tcp { host, port, tls: Some(ca) } => {
+impl Connector {
+    pub(crate) fn new(addr: &ServerAddr, options: &ConnectOptions) -> Result<Self> {
+        let ConnectOptions { login, request_timeout, dialer } = options.clone();
+        let (target, ca) = match addr {
+            ServerAddr::Unix(path) => (ConnectionAddr::Unix(path.clone()), None),
+            ServerAddr::Tcp { host, port, tls: None } => (ConnectionAddr::Tcp(host.clone(), *port), None),
+            ServerAddr::Tcp { host, port, tls: Some(ca) } => {
                 // The library panics without a crypto provider. Keep the application's provider if it has
                 // installed one.
                 if rustls::crypto::CryptoProvider::get_default().is_none() {
@@ -74,23 +74,23 @@ impl Door {
         };
         let tcp = TcpSettings::default().set_nodelay(true).set_keepalive(keepalive());
         let info: ConnectionInfo =
-            addr.into_connection_info()?.set_redis_settings(login).set_tcp_settings(tcp);
+            target.into_connection_info()?.set_redis_settings(login).set_tcp_settings(tcp);
         let client = match ca {
             None => Client::open(info),
             Some(root_cert) => Client::build_with_tls(info, TlsCertificates { client_tls: None, root_cert }),
         };
-        let client = client.map_err(|error| advised(error.into(), place))?;
-        Ok(Self { client, place: place.clone(), limit, dialer, reached: AtomicBool::new(false) })
+        let client = client.map_err(|error| with_connect_help(error.into(), addr))?;
+        Ok(Self { client, addr: addr.clone(), request_timeout, dialer, reached: AtomicBool::new(false) })
     }
 
     /// Returns the server's address.
-    pub(crate) fn place(&self) -> &Place {
-        &self.place
+    pub(crate) fn addr(&self) -> &ServerAddr {
+        &self.addr
     }
 
     /// Marks a failure during connection setup as having had no effect, and adds help text if it has none.
-    pub(crate) fn failed(&self, fail: Fail) -> Fail {
-        advised(fail, &self.place)
+    pub(crate) fn setup_error(&self, failure: Failure) -> Failure {
+        with_connect_help(failure, &self.addr)
     }
 
     /// Passes on the result of a new connection's first requests. A failure that only looks like an outage becomes a
@@ -101,17 +101,17 @@ impl Door {
                 self.reached.store(true, Ordering::Relaxed);
                 Ok(value)
             }
-            Err(fail) if fail.is_away() && !fail.is_reply() => {
-                Err(Box::pin(self.misconfiguration(&fail)).await.unwrap_or(fail))
+            Err(failure) if failure.is_unavailable() && !failure.is_reply() => {
+                Err(Box::pin(self.misconfiguration(&failure)).await.unwrap_or(failure))
             }
-            Err(fail) => Err(fail),
+            Err(failure) => Err(failure),
         }
     }
 
-    async fn misconfiguration(&self, fail: &Fail) -> Option<Fail> {
-        let denied = |message: &str, help: &str| Fail::new(StoreErrorKind::Denied, message).help(help);
-        let Place::Tcp { host, port, tls } = &self.place else {
-            return (fail.io_kind() == Some(io::ErrorKind::PermissionDenied)).then(|| {
+    async fn misconfiguration(&self, failure: &Failure) -> Option<Failure> {
+        let denied = |message: &str, help: &str| Failure::new(StoreErrorKind::Denied, message).help(help);
+        let ServerAddr::Tcp { host, port, tls } = &self.addr else {
+            return (failure.io_kind() == Some(io::ErrorKind::PermissionDenied)).then(|| {
                 denied(
                     "this user has no permission to open the socket",
                     "check its permissions (unixsocketperm) and its directory's",
@@ -119,14 +119,14 @@ impl Door {
             });
         };
         // A TLS server hangs up on a plaintext client; a plaintext server usually leaves a TLS client waiting.
-        if self.reached.load(Ordering::Relaxed) || (tls.is_none() && !fail.is_disconnect()) {
+        if self.reached.load(Ordering::Relaxed) || (tls.is_none() && !failure.is_disconnect()) {
             return None;
         }
         let dialer = if tls.is_some() { Dialer::default() } else { self.dialer.clone() };
         let probe = async { speaks_tls(dialer.0.dial(host, *port).await.ok()?).await };
         // A connection attempt may take twice the timeout, and the failure may already have used half of
         // that.
-        match (tls.is_some(), timeout(self.limit * 3 / 4, probe).await.ok()??) {
+        match (tls.is_some(), timeout(self.request_timeout * 3 / 4, probe).await.ok()??) {
             (false, true) => Some(denied("this port requires TLS", "write rediss:// in the URL")),
             (true, false) => Some(denied(
                 "this port does not use TLS",
@@ -137,90 +137,93 @@ impl Door {
     }
 
     /// Returns the error for a connection timeout.
-    pub(crate) fn silent(&self) -> Fail {
-        let message = format!("no connection within {:?}", self.limit);
-        Fail::new(StoreErrorKind::Unavailable, message).help(self.place.advice())
+    pub(crate) fn timeout_error(&self) -> Failure {
+        let message = format!("no connection within {:?}", self.request_timeout);
+        Failure::new(StoreErrorKind::Unavailable, message).help(self.addr.connect_help())
     }
 
-    /// Opens a connection and calls `ended` as soon as it closes, so that holders find out before their next
-    /// renewal. `ended` is never called for TLS connections, which the library opens and drives itself.
+    /// Opens a connection and calls `on_close` as soon as it closes, so that holders find out before their next
+    /// renewal. `on_close` is never called for TLS connections, which the library opens and drives itself.
     pub(crate) async fn open(
         &self,
-        ended: impl FnOnce() + Send + 'static,
+        on_close: impl FnOnce() + Send + 'static,
     ) -> RedisResult<(MultiplexedConnection, Option<AbortHandle>)> {
         // `Link` enforces timeouts, so disable the library's, which cost a timer per request.
-        let config = AsyncConnectionConfig::new().set_response_timeout(None).set_pipeline_buffer_size(UNSENT);
-        let Some(wire) = self.wire().await? else {
-            let config = config.set_connection_timeout(Some(self.limit));
+        let config =
+            AsyncConnectionConfig::new().set_response_timeout(None).set_pipeline_buffer_size(SEND_BUFFER);
+        let Some(wire) = self.open_stream().await? else {
+            let config = config.set_connection_timeout(Some(self.request_timeout));
             let opened = self.client.get_multiplexed_async_connection_with_config(&config).await;
             return opened.map(|connection| (connection, None));
         };
         let login = self.client.get_connection_info().redis_settings();
         let logging_in = MultiplexedConnection::new_with_config(login, wire, config);
-        let (connection, driving) = logging_in.await?;
+        let (connection, run_driver) = logging_in.await?;
         let driver = tokio::spawn(async move {
-            driving.await;
-            ended();
+            run_driver.await;
+            on_close();
         });
         Ok((connection, Some(driver.abort_handle())))
     }
 
     /// Opens the byte stream for a connection. Returns `None` for TLS, which the library handles.
-    async fn wire(&self) -> io::Result<Option<Box<dyn Wire>>> {
-        match &self.place {
-            Place::Tcp { host, port, tls: None } => {
-                let dialled = timeout(self.limit, self.dialer.0.dial(host, *port)).await;
+    async fn open_stream(&self) -> io::Result<Option<Box<dyn Wire>>> {
+        match &self.addr {
+            ServerAddr::Tcp { host, port, tls: None } => {
+                let dialled = timeout(self.request_timeout, self.dialer.0.dial(host, *port)).await;
                 Ok(Some(dialled.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??))
             }
-            Place::Unix(path) => Ok(Some(Box::new(UnixStream::connect(path).await?))),
-            Place::Tcp { tls: Some(_), .. } => Ok(None),
+            ServerAddr::Unix(path) => Ok(Some(Box::new(UnixStream::connect(path).await?))),
+            ServerAddr::Tcp { tls: Some(_), .. } => Ok(None),
         }
     }
 
     /// Sends one request over a temporary connection, without checking the server's role.
-    pub(crate) async fn ask(&self, command: &Cmd) -> Result<Value> {
-        let asking = async {
+    pub(crate) async fn call_once(&self, command: &Cmd) -> Result<Value> {
+        let request = async {
             let (mut connection, driver) = self.open(|| ()).await?;
             let _driver = driver.map(AbortOnDrop);
             connection.send_packed_command(command).await?.extract_error()
         };
-        let told = match timeout(self.limit, asking).await {
-            Ok(told) => told.map_err(|error| self.failed(error.into())),
-            Err(_) => Err(self.silent()),
+        let result = match timeout(self.request_timeout, request).await {
+            Ok(result) => result.map_err(|error| self.setup_error(error.into())),
+            Err(_) => Err(self.timeout_error()),
         };
-        self.diagnose(told).await
+        self.diagnose(result).await
     }
 
     /// Opens a RESP3 connection and returns it with a receiver for all push messages. Cluster nodes can end a
     /// subscription themselves, which the library does not report over RESP2.
-    pub(crate) async fn hear(&self) -> Result<(MultiplexedConnection, UnboundedReceiver<PushInfo>)> {
-        let (pushes, heard) = unbounded_channel();
+    pub(crate) async fn open_push(&self) -> Result<(MultiplexedConnection, UnboundedReceiver<PushInfo>)> {
+        let (pushes, receiver) = unbounded_channel();
         let config = AsyncConnectionConfig::new()
             .set_response_timeout(None)
-            .set_connection_timeout(Some(self.limit))
+            .set_connection_timeout(Some(self.request_timeout))
             .set_push_sender(pushes);
         let info = self.client.get_connection_info().clone();
         let login = info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
         let client = Client::open(info.set_redis_settings(login))?;
-        match timeout(self.limit, client.get_multiplexed_async_connection_with_config(&config)).await {
-            Ok(opened) => Ok((opened?, heard)),
-            Err(_) => Err(self.silent()),
+        match timeout(self.request_timeout, client.get_multiplexed_async_connection_with_config(&config))
+            .await
+        {
+            Ok(opened) => Ok((opened?, receiver)),
+            Err(_) => Err(self.timeout_error()),
         }
     }
 
     /// Opens a dedicated connection subscribed to `channel`.
     pub(crate) async fn subscribe(&self, channel: &str) -> Result<(PubSubSink, PubSubStream)> {
         let subscribing = async {
-            let mut pubsub = match self.wire().await? {
+            let mut pubsub = match self.open_stream().await? {
                 Some(wire) => PubSub::new(self.client.get_connection_info().redis_settings(), wire).await?,
                 None => self.client.get_async_pubsub().await?,
             };
             pubsub.subscribe(channel).await?;
             Ok::<_, redis::RedisError>(pubsub.split())
         };
-        match timeout(self.limit, subscribing).await {
+        match timeout(self.request_timeout, subscribing).await {
             Ok(subscribed) => Ok(subscribed?),
-            Err(_) => Err(self.silent()),
+            Err(_) => Err(self.timeout_error()),
         }
     }
 }
@@ -234,14 +237,14 @@ impl Drop for AbortOnDrop {
     }
 }
 
-fn advised(fail: Fail, place: &Place) -> Fail {
-    let fail = fail.not_sent();
-    if fail.has_help() { fail } else { fail.help(place.advice()) }
+fn with_connect_help(failure: Failure, addr: &ServerAddr) -> Failure {
+    let failure = failure.not_sent();
+    if failure.has_help() { failure } else { failure.help(addr.connect_help()) }
 }
 
-impl std::fmt::Debug for Door {
+impl std::fmt::Debug for Connector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Door").field("place", &self.place.to_string()).finish_non_exhaustive()
+        f.debug_struct("Door").field("place", &self.addr.to_string()).finish_non_exhaustive()
     }
 }
 

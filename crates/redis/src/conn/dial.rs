@@ -35,7 +35,7 @@ pub(crate) struct Dialer(pub(crate) Arc<dyn Dial>);
 
 impl Default for Dialer {
     fn default() -> Self {
-        Self(Arc::new(Machine))
+        Self(Arc::new(TcpDialer))
     }
 }
 
@@ -46,10 +46,10 @@ impl fmt::Debug for Dialer {
 }
 
 /// The default dialer, which opens a TCP connection directly.
-struct Machine;
+struct TcpDialer;
 
 #[async_trait]
-impl Dial for Machine {
+impl Dial for TcpDialer {
     async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Wire>> {
         let stream = TcpStream::connect((host, port)).await?;
         stream.set_nodelay(true)?;

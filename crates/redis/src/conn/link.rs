@@ -19,19 +19,19 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use self::connection::Asking;
-pub(crate) use self::connection::{Doubts, Live};
+use self::connection::InFlight;
+pub(crate) use self::connection::{Connection, LossSignals};
 
-use crate::config::{Settings, Site};
-use crate::conn::connector::{Door, Manner, login};
+use crate::config::{Settings, Topology};
+use crate::conn::connector::{ConnectOptions, Connector, login};
 use crate::conn::dial::Dialer;
 use crate::conn::quorum::Quorum;
-use crate::conn::sentinel::{Found, Lookout};
-use crate::error::{Fail, Result};
+use crate::conn::sentinel::{SentinelClient, Target};
+use crate::error::{Failure, Result};
 use crate::schema::script::Script;
 
 /// The delay before querying the sentinels again after they name a server that is not a master.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+const SENTINEL_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A connection that has been idle for this long is checked before use, because a proxy may have silently
 /// dropped it.
@@ -39,30 +39,30 @@ const MAX_UNCHECKED_IDLE: Duration = Duration::from_secs(20);
 
 /// The connection manager for one server. It keeps at most one request connection at a time.
 pub(crate) struct Link {
-    route: Route,
-    limit: Duration,
+    discovery: Discovery,
+    request_timeout: Duration,
     restart_delay: Duration,
     label: String,
     quorum: Option<Quorum>,
     clock: Clock,
-    doubts: Arc<Doubts>,
+    loss_signals: Arc<LossSignals>,
     state: Arc<Mutex<State>>,
     attempts: AtomicU64,
     /// The tasks that listen to the sentinels, started on the first connection attempt.
-    watching: std::sync::Mutex<JoinSet<()>>,
+    listeners: std::sync::Mutex<JoinSet<()>>,
 }
 
 /// How the server is discovered.
-enum Route {
-    Fixed(Arc<Door>),
-    Watched(Arc<Lookout>),
+enum Discovery {
+    Fixed(Arc<Connector>),
+    Sentinel(Arc<SentinelClient>),
 }
 
 #[derive(Default)]
 struct State {
-    live: Option<Arc<Live>>,
+    conn: Option<Arc<Connection>>,
     /// The error from the last connection attempt, if it failed.
-    failed: Option<Fail>,
+    last_error: Option<Failure>,
     /// The failover count and the server's `run_id` at the last connection.
     seen: Option<(u64, String)>,
 }
@@ -74,331 +74,344 @@ impl Link {
         quorum: Option<Quorum>,
         clock: Clock,
     ) -> Result<Self> {
-        let Settings { user, password, database, timeout: limit, .. } = settings;
+        let Settings { user, password, database, timeout: request_timeout, .. } = settings;
         let login = login(user.as_deref(), password.as_ref(), *database);
-        let manner = Manner { login, limit: *limit, dialer: dialer.clone() };
-        let route = match &settings.site {
-            Site::Fixed(place) => Route::Fixed(Arc::new(Door::to(place, &manner)?)),
+        let options = ConnectOptions { login, request_timeout: *request_timeout, dialer: dialer.clone() };
+        let discovery = match &settings.topology {
+            Topology::Fixed(addr) => Discovery::Fixed(Arc::new(Connector::new(addr, &options)?)),
             // `Cluster` creates a separate link for each node.
-            Site::Cluster(_) => return Err(Fail::garbled("expected a single server, not a cluster")),
-            Site::Watched(sentinels) => Route::Watched(Arc::new(Lookout::new(sentinels, manner)?)),
+            Topology::Cluster(_) => {
+                return Err(Failure::malformed("expected a single server, not a cluster"));
+            }
+            Topology::Sentinel(sentinels) => {
+                Discovery::Sentinel(Arc::new(SentinelClient::new(sentinels, options)?))
+            }
         };
         Ok(Self {
-            route,
-            limit: *limit,
+            discovery,
+            request_timeout: *request_timeout,
             restart_delay: settings.restart_delay,
             label: settings.label.clone(),
             quorum,
             clock,
-            doubts: Arc::default(),
+            loss_signals: Arc::default(),
             state: Arc::default(),
             attempts: AtomicU64::new(0),
-            watching: std::sync::Mutex::default(),
+            listeners: std::sync::Mutex::default(),
         })
     }
 
-    /// Makes this link report suspected data loss through `doubts`, which all nodes of a cluster share.
-    pub(crate) fn doubting(mut self, doubts: &Arc<Doubts>) -> Self {
-        self.doubts = doubts.clone();
+    /// Makes this link report suspected data loss through `loss_signals`, which all nodes of a cluster share.
+    pub(crate) fn with_loss_signals(mut self, loss_signals: &Arc<LossSignals>) -> Self {
+        self.loss_signals = loss_signals.clone();
         self
     }
 
     /// Returns the timeout for one request.
-    pub(crate) fn limit(&self) -> Duration {
-        self.limit
+    pub(crate) fn request_timeout(&self) -> Duration {
+        self.request_timeout
     }
 
     /// Sends one request.
     pub(crate) async fn call(&self, command: &Cmd) -> Result<Value> {
-        let live = self.live().await?;
-        self.call_on(&live, command).await
+        let conn = self.connection().await?;
+        self.call_on(&conn, command).await
     }
 
     /// Runs a script by its hash, and resends it with its source if the server has not cached it.
-    pub(crate) async fn run_on(&self, live: &Live, script: &Script, call: &Cmd) -> Result<Value> {
-        match self.call_on(live, call).await {
-            Err(fail) if fail.is("NOSCRIPT") => Box::pin(self.call_on(live, &script.with_source(call))).await,
-            answer => answer,
+    pub(crate) async fn run_on(&self, conn: &Connection, script: &Script, call: &Cmd) -> Result<Value> {
+        match self.call_on(conn, call).await {
+            Err(failure) if failure.is("NOSCRIPT") => {
+                Box::pin(self.call_on(conn, &script.with_source(call))).await
+            }
+            reply => reply,
         }
     }
 
-    pub(crate) async fn call_on(&self, live: &Live, command: &Cmd) -> Result<Value> {
-        let mut connection = live.connection.clone();
-        self.answered(live, pin!(connection.send_packed_command(command))).await
+    pub(crate) async fn call_on(&self, conn: &Connection, command: &Cmd) -> Result<Value> {
+        let mut connection = conn.inner.clone();
+        self.await_reply(conn, pin!(connection.send_packed_command(command))).await
     }
 
     /// Sends `ASKING` and one request to a cluster node that is importing the slot. Scripts must include
     /// their source, because a `NOSCRIPT` error would clear the `ASKING` flag.
-    pub(crate) async fn call_asking(&self, live: &Live, command: &Cmd) -> Result<Value> {
-        let mut connection = live.connection.clone();
-        let mut both = redis::pipe();
-        both.add_command(redis::cmd("ASKING")).add_command(command.clone());
-        let told = async {
-            let told = connection.send_packed_commands(&both, 1, 1).await?;
-            Ok(told.into_iter().next().unwrap_or(Value::Nil))
+    pub(crate) async fn call_asking(&self, conn: &Connection, command: &Cmd) -> Result<Value> {
+        let mut connection = conn.inner.clone();
+        let mut pipeline = redis::pipe();
+        pipeline.add_command(redis::cmd("ASKING")).add_command(command.clone());
+        let response = async {
+            let response = connection.send_packed_commands(&pipeline, 1, 1).await?;
+            Ok(response.into_iter().next().unwrap_or(Value::Nil))
         };
-        self.answered(live, pin!(told)).await
+        self.await_reply(conn, pin!(response)).await
     }
 
     /// Awaits a response with a timeout and updates the connection's health. Takes the future by pinned
     /// reference, because moving it in would store it three times in each request's future.
-    async fn answered(
+    async fn await_reply(
         &self,
-        live: &Live,
-        answer: Pin<&mut impl Future<Output = RedisResult<Value>>>,
+        conn: &Connection,
+        reply: Pin<&mut impl Future<Output = RedisResult<Value>>>,
     ) -> Result<Value> {
-        let mut asking =
-            Asking { live, clock: &self.clock, since: self.clock.now(), least: Some(self.limit / 16) };
-        let answer = tokio::select! {
+        let mut in_flight = InFlight {
+            conn,
+            clock: &self.clock,
+            since: self.clock.now(),
+            min_wait: Some(self.request_timeout / 16),
+        };
+        let reply = tokio::select! {
             biased;
             // After a failover, a response from the old master proves nothing.
-            () = live.at.outdated() => None,
-            answer = timeout(self.limit, answer) => Some(answer),
+            () = conn.target.superseded() => None,
+            reply = timeout(self.request_timeout, reply) => Some(reply),
         };
-        asking.least = None;
-        let sent = asking.since;
-        drop(asking);
-        let answer = match answer {
+        in_flight.min_wait = None;
+        let sent = in_flight.since;
+        drop(in_flight);
+        let reply = match reply {
             None => {
                 let message = "the sentinels report a new master, so the old master's response was discarded";
-                Err(Fail::new(StoreErrorKind::Unavailable, message).help("try again").unknown())
+                Err(Failure::new(StoreErrorKind::Unavailable, message).help("try again").unknown())
             }
             Some(Err(_)) => {
-                live.miss();
-                let message = format!("the server did not respond within {:?}", self.limit);
+                conn.record_miss();
+                let message = format!("the server did not respond within {:?}", self.request_timeout);
                 let help = "check for a slow script or a fork: `redis-cli --latency`";
-                Err(Fail::new(StoreErrorKind::Unavailable, message).help(help).unknown())
+                Err(Failure::new(StoreErrorKind::Unavailable, message).help(help).unknown())
             }
-            Some(Ok(answer)) => {
-                let answer = answer.and_then(Value::extract_error).map_err(Fail::from);
-                match &answer {
+            Some(Ok(reply)) => {
+                let reply = reply.and_then(Value::extract_error).map_err(Failure::from);
+                match &reply {
                     // Disconnect from a replica, because the master may have moved.
-                    Err(fail) if fail.is("READONLY") || fail.is("MASTERDOWN") => {
-                        live.give_up();
-                        self.doubts.replaced.notify_one();
+                    Err(failure) if failure.is("READONLY") || failure.is("MASTERDOWN") => {
+                        conn.mark_dead();
+                        self.loss_signals.replaced.notify_one();
                     }
-                    Err(fail) if fail.outcome_unknown() => live.give_up(),
-                    _ => live.answered(sent),
+                    Err(failure) if failure.outcome_unknown() => conn.mark_dead(),
+                    _ => conn.record_reply(sent),
                 }
-                answer
+                reply
             }
         };
-        answer.map_err(|fail| live.at.told(fail))
+        reply.map_err(|failure| conn.target.annotate(failure))
     }
 
     /// Returns the connection, reconnecting if necessary.
-    pub(crate) async fn live(&self) -> Result<Arc<Live>> {
-        match self.at_hand() {
-            Some(live) => Ok(live),
-            None => Box::pin(self.live_anew()).await,
+    pub(crate) async fn connection(&self) -> Result<Arc<Connection>> {
+        match self.ready_connection() {
+            Some(conn) => Ok(conn),
+            None => Box::pin(self.reconnect()).await,
         }
     }
 
     /// Returns the connection if it is usable without a health check.
-    fn at_hand(&self) -> Option<Arc<Live>> {
-        self.state.try_lock().ok()?.live.clone().filter(|live| live.is_usable() && !self.is_idle(live))
+    fn ready_connection(&self) -> Option<Arc<Connection>> {
+        self.state.try_lock().ok()?.conn.clone().filter(|conn| conn.is_usable() && !self.is_idle(conn))
     }
 
-    fn is_idle(&self, live: &Live) -> bool {
-        self.clock.now().since(live.last_used()) >= MAX_UNCHECKED_IDLE
+    fn is_idle(&self, conn: &Connection) -> bool {
+        self.clock.now().since(conn.last_used()) >= MAX_UNCHECKED_IDLE
     }
 
     /// Returns whether a connection is usable. An idle one must reply to `PING` first; an error reply counts.
-    async fn is_healthy(&self, live: &Live) -> bool {
-        if live.is_usable()
-            && self.is_idle(live)
-            && self.call_on(live, &redis::cmd("PING")).await.is_err_and(|fail| fail.outcome_unknown())
+    async fn is_healthy(&self, conn: &Connection) -> bool {
+        if conn.is_usable()
+            && self.is_idle(conn)
+            && self.call_on(conn, &redis::cmd("PING")).await.is_err_and(|failure| failure.outcome_unknown())
         {
-            live.give_up();
+            conn.mark_dead();
         }
-        live.is_usable()
+        conn.is_usable()
     }
 
-    async fn live_anew(&self) -> Result<Arc<Live>> {
+    async fn reconnect(&self) -> Result<Arc<Connection>> {
         let before = self.attempts.load(Ordering::SeqCst);
         let mut state = self.state.lock().await;
         // Taken out during the check, so that a caller who times out leaves no silent connection behind.
-        if let Some(live) = state.live.take()
-            && self.is_healthy(&live).await
+        if let Some(conn) = state.conn.take()
+            && self.is_healthy(&conn).await
         {
-            state.live = Some(live.clone());
-            return Ok(live);
+            state.conn = Some(conn.clone());
+            return Ok(conn);
         }
         // Callers that waited during a failed attempt share its error, instead of each failing in turn.
-        if let Some(failed) = state.failed.clone().filter(|_| self.attempts.load(Ordering::SeqCst) != before)
+        if let Some(failed) =
+            state.last_error.clone().filter(|_| self.attempts.load(Ordering::SeqCst) != before)
         {
             return Err(failed);
         }
-        let connected = match timeout(2 * self.limit, Box::pin(self.connect())).await {
+        let connected = match timeout(2 * self.request_timeout, Box::pin(self.connect())).await {
             Ok(connected) => connected,
-            Err(_) => Err(self.silent()),
+            Err(_) => Err(self.timeout_error()),
         };
         self.attempts.fetch_add(1, Ordering::SeqCst);
         match connected {
-            Ok((live, run_id)) => {
-                let (moves, live) = (live.at.moves(), Arc::new(live));
+            Ok((conn, run_id)) => {
+                let (failovers, conn) = (conn.target.failovers(), Arc::new(conn));
                 if let Some(run_id) = run_id {
                     // Check only for a new process at the same address. A failover was reported when it was
                     // announced.
-                    let other = |(before, seen): &(u64, String)| *before == moves && *seen != run_id;
+                    let other = |(before, seen): &(u64, String)| *before == failovers && *seen != run_id;
                     if state.seen.as_ref().is_some_and(other) {
-                        self.doubts.replaced.notify_one();
+                        self.loss_signals.replaced.notify_one();
                     }
-                    state.seen = Some((moves, run_id));
+                    state.seen = Some((failovers, run_id));
                 }
-                (state.live, state.failed) = (Some(live.clone()), None);
-                Ok(live)
+                (state.conn, state.last_error) = (Some(conn.clone()), None);
+                Ok(conn)
             }
-            Err(fail) => {
-                state.failed = Some(fail.clone());
-                Err(fail)
+            Err(failure) => {
+                state.last_error = Some(failure.clone());
+                Err(failure)
             }
         }
     }
 
-    fn silent(&self) -> Fail {
-        match &self.route {
-            Route::Fixed(door) => door.silent(),
-            Route::Watched(lookout) => lookout.silent(),
+    fn timeout_error(&self) -> Failure {
+        match &self.discovery {
+            Discovery::Fixed(connector) => connector.timeout_error(),
+            Discovery::Sentinel(sentinel_client) => sentinel_client.timeout_error(),
         }
     }
 
-    async fn connect(&self) -> Result<(Live, Option<String>)> {
-        let lookout = match &self.route {
-            Route::Fixed(door) => return self.connect_to(Found::fixed(door.clone())).await,
-            Route::Watched(lookout) => lookout,
+    async fn connect(&self) -> Result<(Connection, Option<String>)> {
+        let sentinel_client = match &self.discovery {
+            Discovery::Fixed(connector) => return self.connect_to(Target::fixed(connector.clone())).await,
+            Discovery::Sentinel(sentinel_client) => sentinel_client,
         };
-        self.watch(lookout);
-        let until = self.clock.now().after(self.limit / 2);
+        self.watch(sentinel_client);
+        let until = self.clock.now().after(self.request_timeout / 2);
         loop {
-            let found = lookout.find().await?;
+            let target = sentinel_client.find().await?;
             let connected = tokio::select! {
                 biased;
-                () = found.outdated() => continue,
-                connected = self.connect_to(found.clone()) => connected,
+                () = target.superseded() => continue,
+                connected = self.connect_to(target.clone()) => connected,
             };
             match connected {
                 // The sentinels may be about to promote it, or may not have noticed its demotion yet.
-                Err(fail) if fail.is("READONLY") && self.clock.now() < until => {}
-                Err(fail) if fail.is("READONLY") => {
+                Err(failure) if failure.is("READONLY") && self.clock.now() < until => {}
+                Err(failure) if failure.is("READONLY") => {
                     return Err(
-                        fail.help("a failover may be in progress: `redis-cli -p 26379 SENTINEL MASTERS`")
+                        failure.help("a failover may be in progress: `redis-cli -p 26379 SENTINEL MASTERS`")
                     );
                 }
                 connected => return connected,
             }
-            tokio::time::sleep(ASK_AGAIN).await;
+            tokio::time::sleep(SENTINEL_RETRY_DELAY).await;
         }
     }
 
     /// Starts the sentinel listeners, unless they are already running.
-    fn watch(&self, lookout: &Arc<Lookout>) {
-        let mut tasks = self.watching.lock().unwrap_or_else(PoisonError::into_inner);
+    fn watch(&self, sentinel_client: &Arc<SentinelClient>) {
+        let mut tasks = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
         // These tasks end only when their runtime shuts down.
         if !tasks.is_empty() && tasks.try_join_next().is_none() {
             return;
         }
         *tasks = JoinSet::new();
-        lookout.watch(&mut tasks);
-        let (mut moves, doubts, state) = (lookout.moves(), self.doubts.clone(), self.state.clone());
+        sentinel_client.watch(&mut tasks);
+        let (mut failovers, loss_signals, state) =
+            (sentinel_client.failovers(), self.loss_signals.clone(), self.state.clone());
         tasks.spawn(async move {
-            while moves.next().await.is_some() {
-                doubts.replaced.notify_one();
-                state.lock().await.live.take_if(|live| !live.is_usable());
+            while failovers.next().await.is_some() {
+                loss_signals.replaced.notify_one();
+                state.lock().await.conn.take_if(|conn| !conn.is_usable());
             }
         });
     }
 
-    async fn connect_to(&self, at: Found) -> Result<(Live, Option<String>)> {
+    async fn connect_to(&self, target: Target) -> Result<(Connection, Option<String>)> {
         let dead = Arc::new(AtomicBool::new(false));
-        let (doubts, given_up) = (self.doubts.clone(), dead.clone());
-        let ended = move || {
-            if !given_up.swap(true, Ordering::SeqCst) {
-                doubts.cut.notify_one();
+        let (loss_signals, is_dead) = (self.loss_signals.clone(), dead.clone());
+        let on_close = move || {
+            if !is_dead.swap(true, Ordering::SeqCst) {
+                loss_signals.cut.notify_one();
             }
         };
-        let door = at.door.clone();
-        let greeted = async {
-            let opened = door.open(ended).await;
-            let (connection, driver) = opened.map_err(|error| at.told(door.failed(error.into())))?;
-            let mut live = Live::new(connection, at, dead, driver);
-            let run_id = self.greet(&mut live).await?;
-            Ok((live, run_id))
+        let connector = target.connector.clone();
+        let established = async {
+            let opened = connector.open(on_close).await;
+            let (connection, driver) =
+                opened.map_err(|error| target.annotate(connector.setup_error(error.into())))?;
+            let mut conn = Connection::new(connection, target, dead, driver);
+            let run_id = self.handshake(&mut conn).await?;
+            Ok((conn, run_id))
         };
-        door.diagnose(greeted.await).await
+        connector.diagnose(established.await).await
     }
 
     /// Waits until leases granted by this server may have been lost.
-    pub(crate) async fn doubt(&self) -> SuspectedLoss {
-        self.doubts.next().await
+    pub(crate) async fn suspected_loss(&self) -> SuspectedLoss {
+        self.loss_signals.next().await
     }
 
     /// Sends one request without checking the server's role. Uses the existing connection if there is one,
     /// and otherwise a temporary one.
-    pub(crate) async fn ask_aside(&self, command: &Cmd) -> Result<Value> {
-        if let Some(live) = self.at_hand() {
-            return self.call_on(&live, command).await;
+    pub(crate) async fn call_unchecked(&self, command: &Cmd) -> Result<Value> {
+        if let Some(conn) = self.ready_connection() {
+            return self.call_on(&conn, command).await;
         }
-        self.door().await?.ask(command).await
+        self.connector().await?.call_once(command).await
     }
 
     /// Sends one request over a dedicated temporary connection.
-    pub(crate) async fn ask_apart(&self, command: &Cmd) -> Result<Value> {
-        self.door().await?.ask(command).await
+    pub(crate) async fn call_dedicated(&self, command: &Cmd) -> Result<Value> {
+        self.connector().await?.call_once(command).await
     }
 
-    /// Opens a dedicated connection for push messages. See [`Door::hear`].
-    pub(crate) async fn hear(&self) -> Result<(MultiplexedConnection, UnboundedReceiver<PushInfo>)> {
-        self.door().await?.hear().await
+    /// Opens a dedicated connection for push messages. See [`Connector::open_push`].
+    pub(crate) async fn open_push(&self) -> Result<(MultiplexedConnection, UnboundedReceiver<PushInfo>)> {
+        self.connector().await?.open_push().await
     }
 
-    async fn door(&self) -> Result<Arc<Door>> {
-        Ok(self.found().await?.door)
+    async fn connector(&self) -> Result<Arc<Connector>> {
+        Ok(self.target().await?.connector)
     }
 
     /// Returns the server currently in use.
-    async fn found(&self) -> Result<Found> {
-        match &self.route {
-            Route::Fixed(door) => Ok(Found::fixed(door.clone())),
+    async fn target(&self) -> Result<Target> {
+        match &self.discovery {
+            Discovery::Fixed(connector) => Ok(Target::fixed(connector.clone())),
             // Use the same server as the request connection.
-            Route::Watched(_) => Ok(self.live().await?.at.clone()),
+            Discovery::Sentinel(_) => Ok(self.connection().await?.target.clone()),
         }
     }
 
     /// Opens a dedicated connection subscribed to `channel`. The stream ends on failover.
     pub(crate) async fn subscribe(&self, channel: &str) -> Result<(PubSubSink, BoxStream<'static, Msg>)> {
-        let at = self.found().await?;
-        let (sink, stream) = at.door.subscribe(channel).await?;
-        Ok((sink, stream.take_until(Box::pin(async move { at.outdated().await })).boxed()))
+        let target = self.target().await?;
+        let (sink, stream) = target.connector.subscribe(channel).await?;
+        Ok((sink, stream.take_until(Box::pin(async move { target.superseded().await })).boxed()))
     }
 
     /// Waits up to half the timeout for `replicas` replicas to confirm this connection's writes. Returns
     /// whether they did.
-    pub(crate) async fn replicated(&self, live: &Live, replicas: u32) -> Result<bool> {
-        let patience = u64::try_from(self.limit.as_millis() / 2).unwrap_or(1).max(1);
+    pub(crate) async fn wait_for_replicas(&self, conn: &Connection, replicas: u32) -> Result<bool> {
+        let timeout_ms = u64::try_from(self.request_timeout.as_millis() / 2).unwrap_or(1).max(1);
         let mut wait = redis::cmd("WAIT");
-        wait.arg(replicas).arg(patience);
-        let have = crate::schema::reply::number(&self.call_on(live, &wait).await?)?;
-        Ok(have >= i64::from(replicas))
+        wait.arg(replicas).arg(timeout_ms);
+        let confirmed = crate::schema::reply::number(&self.call_on(conn, &wait).await?)?;
+        Ok(confirmed >= i64::from(replicas))
     }
 
     /// Returns the Sentinel client, if the server is discovered through Sentinel.
-    pub(crate) fn lookout(&self) -> Option<&Lookout> {
-        match &self.route {
-            Route::Fixed(_) => None,
-            Route::Watched(lookout) => Some(lookout),
+    pub(crate) fn sentinel_client(&self) -> Option<&SentinelClient> {
+        match &self.discovery {
+            Discovery::Fixed(_) => None,
+            Discovery::Sentinel(sentinel_client) => Some(sentinel_client),
         }
     }
 
     /// Closes the connection and stops the sentinel listeners.
     pub(crate) async fn close(&self) {
-        *self.watching.lock().unwrap_or_else(PoisonError::into_inner) = JoinSet::new();
-        self.state.lock().await.live = None;
+        *self.listeners.lock().unwrap_or_else(PoisonError::into_inner) = JoinSet::new();
+        self.state.lock().await.conn = None;
     }
 }
 
 impl std::fmt::Debug for Link {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Link").field("limit", &self.limit).finish_non_exhaustive()
+        f.debug_struct("Link").field("limit", &self.request_timeout).finish_non_exhaustive()
     }
 }

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use leasehold_core::{Check, Code, Endpoint, StoreErrorKind, fault};
 use redis::Value;
 
-use crate::config::PORT;
-use crate::error::{Fail, Result};
-use crate::schema::reply::Answer;
+use crate::config::DEFAULT_PORT;
+use crate::error::{Failure, Result};
+use crate::schema::reply::Reply;
 
 const NAME: &str = "members";
 
@@ -30,8 +30,9 @@ struct Inner {
 impl Quorum {
     /// Creates the list of `hosts` for `epoch`. Clients with the same key prefix belong to the same quorum.
     pub(crate) fn new(hosts: &[Endpoint], prefix: &str, epoch: u32) -> Self {
-        let host =
-            |host: &Endpoint| format!("{}:{}", host.host.to_ascii_lowercase(), host.port.unwrap_or(PORT));
+        let host = |host: &Endpoint| {
+            format!("{}:{}", host.host.to_ascii_lowercase(), host.port.unwrap_or(DEFAULT_PORT))
+        };
         let hosts: BTreeSet<String> = hosts.iter().map(host).collect();
         let list = hosts.into_iter().collect::<Vec<_>>().join(",");
         Self(Arc::new(Inner {
@@ -44,31 +45,32 @@ impl Quorum {
     }
 
     /// Records a node's `run_id`. Fails if another node is the same server.
-    pub(crate) fn meet(&self, label: &str, run_id: &str) -> Result<()> {
-        self.0.peers.meet(label, run_id)
+    pub(crate) fn register_node(&self, label: &str, run_id: &str) -> Result<()> {
+        self.0.peers.register_node(label, run_id)
     }
 
-    /// Returns the keys and arguments for the `MEMBERS` script.
-    pub(crate) fn words(&self) -> ([String; 1], [Vec<u8>; 2]) {
+    /// Returns the keys and arguments for the `QUORUM_MEMBERS` script.
+    pub(crate) fn script_input(&self) -> ([String; 1], [Vec<u8>; 2]) {
         ([self.0.key.clone()], [self.0.list.clone().into(), self.0.epoch.to_string().into()])
     }
 
     /// Processes a node's response. Fails if the node knows a newer epoch, so that it does not vote for an
     /// outdated client.
-    pub(crate) fn hear(&self, node: &str, answer: Value) -> Result<()> {
+    pub(crate) fn record_reply(&self, node: &str, reply: Value) -> Result<()> {
         let Inner { list, epoch, others, .. } = &*self.0;
-        let mut told = Answer::new(answer)?.texts()?.into_iter();
-        let top: u32 = told.next().and_then(|top| top.parse().ok()).unwrap_or_default();
-        let newest = told.next().unwrap_or_default();
-        if top > *epoch && !fault!("redis_trusts_old_lists") {
+        let mut fields = Reply::new(reply)?.strings()?.into_iter();
+        let newest_epoch: u32 =
+            fields.next().and_then(|newest_epoch| newest_epoch.parse().ok()).unwrap_or_default();
+        let newest = fields.next().unwrap_or_default();
+        if newest_epoch > *epoch && !fault!("redis_trusts_old_lists") {
             let message = format!(
-                "the node list has changed: epoch {top} has {newest}; this client has epoch {epoch} with {list}"
+                "the node list has changed: epoch {newest_epoch} has {newest}; this client has epoch {epoch} with {list}"
             );
-            let help = format!("give this client the new node list and epoch={top}");
-            return Err(Fail::new(StoreErrorKind::Denied, message).help(help));
+            let help = format!("give this client the new node list and epoch={newest_epoch}");
+            return Err(Failure::new(StoreErrorKind::Denied, message).help(help));
         }
         let mut others = others.lock().unwrap_or_else(PoisonError::into_inner);
-        others.insert(node.to_owned(), told.collect());
+        others.insert(node.to_owned(), fields.collect());
         Ok(())
     }
 
@@ -100,17 +102,17 @@ struct Peers(Arc<Mutex<Vec<(String, String)>>>);
 
 impl Peers {
     /// Records a node's `run_id`. Fails if another node has the same one.
-    fn meet(&self, label: &str, run_id: &str) -> Result<()> {
-        let mut met = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let twin =
-            met.iter().find(|(other, id)| other != label && id == run_id).map(|(other, _)| other.clone());
-        if let Some(other) = twin.filter(|_| !fault!("redis_votes_twice")) {
+    fn register_node(&self, label: &str, run_id: &str) -> Result<()> {
+        let mut nodes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let duplicate =
+            nodes.iter().find(|(other, id)| other != label && id == run_id).map(|(other, _)| other.clone());
+        if let Some(other) = duplicate.filter(|_| !fault!("redis_votes_twice")) {
             let message = format!("this is the same server as {other}: it has only one vote");
-            return Err(Fail::new(StoreErrorKind::Unavailable, message)
+            return Err(Failure::new(StoreErrorKind::Unavailable, message)
                 .help("list servers that are independent of each other"));
         }
-        met.retain(|(other, _)| other != label);
-        met.push((label.to_owned(), run_id.to_owned()));
+        nodes.retain(|(other, _)| other != label);
+        nodes.push((label.to_owned(), run_id.to_owned()));
         Ok(())
     }
 }
@@ -120,12 +122,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_under_two_names_has_one_vote_and_a_new_process_is_a_new_server() {
+    fn rejects_one_server_under_two_names() {
         let peers = Peers::default();
-        peers.meet("one", "x").unwrap();
-        peers.meet("one", "x").unwrap();
-        peers.meet("two", "x").unwrap_err();
-        peers.meet("one", "y").unwrap();
-        peers.meet("two", "x").unwrap();
+        peers.register_node("one", "x").unwrap();
+        peers.register_node("one", "x").unwrap();
+        peers.register_node("two", "x").unwrap_err();
+        peers.register_node("one", "y").unwrap();
+        peers.register_node("two", "x").unwrap();
     }
 }

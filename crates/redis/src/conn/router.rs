@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use leasehold_core::{Clock, SuspectedLoss};
 use redis::{Cmd, Value};
 
-use crate::config::{Settings, Site};
-use crate::conn::cluster::route::Hops;
+use crate::config::{Settings, Topology};
+use crate::conn::cluster::route::ClusterRoute;
 use crate::conn::cluster::slots::Address;
 use crate::conn::cluster::{Cluster, NodeObserver};
 use crate::conn::dial::Dialer;
-use crate::conn::link::{Link, Live};
+use crate::conn::link::{Connection, Link};
 use crate::conn::quorum::Quorum;
-use crate::error::{Fail, Result};
+use crate::error::{Failure, Result};
 use crate::schema::keys::{Keys, slot};
 use crate::schema::script::Script;
 
@@ -24,61 +24,61 @@ use crate::schema::script::Script;
 pub(crate) struct Node {
     pub(crate) link: Link,
     /// An id that is unique within this process. A node that is removed and added again gets a new one.
-    pub(crate) number: u64,
+    pub(crate) id: u64,
     /// The node's address, if it is part of a cluster.
     pub(crate) address: Option<Address>,
     /// Held while a subscription is being set up.
     pub(crate) subscribing: tokio::sync::Mutex<()>,
     /// Whether to use the broadcast channel, because shard channels are unsupported or not permitted.
-    pub(crate) tells_all: AtomicBool,
+    pub(crate) uses_broadcast: AtomicBool,
 }
 
 impl Node {
     pub(crate) fn new(link: Link, address: Option<Address>) -> Arc<Self> {
-        static NUMBERS: AtomicU64 = AtomicU64::new(0);
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Arc::new(Self {
             link,
-            number: NUMBERS.fetch_add(1, Ordering::Relaxed),
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             address,
             subscribing: tokio::sync::Mutex::default(),
-            tells_all: AtomicBool::new(false),
+            uses_broadcast: AtomicBool::new(false),
         })
     }
 }
 
 /// The servers of one store.
 #[derive(Debug)]
-pub(crate) enum Servers {
-    One(Arc<Node>),
+pub(crate) enum Router {
+    Single(Arc<Node>),
     Cluster(Arc<Cluster>),
 }
 
 /// The node and connection chosen for one attempt at a request.
 #[derive(Debug)]
-pub(crate) struct Visit {
+pub(crate) struct Attempt {
     pub(crate) node: Arc<Node>,
-    pub(crate) live: Arc<Live>,
+    pub(crate) conn: Arc<Connection>,
     /// Whether this attempt follows an `ASK` redirect.
     pub(crate) asking: bool,
 }
 
 /// Rare paths are boxed, here and elsewhere, because every request's future is as large as its largest
 /// branch.
-impl Visit {
+impl Attempt {
     /// Runs a script, given its [call](Script::call).
     pub(crate) async fn run(&self, script: &Script, call: &Cmd) -> Result<Value> {
         if self.asking {
-            return Box::pin(self.node.link.call_asking(&self.live, &script.with_source(call))).await;
+            return Box::pin(self.node.link.call_asking(&self.conn, &script.with_source(call))).await;
         }
-        self.node.link.run_on(&self.live, script, call).await
+        self.node.link.run_on(&self.conn, script, call).await
     }
 
     /// Sends a command.
     pub(crate) async fn call(&self, command: &Cmd) -> Result<Value> {
         if self.asking {
-            return Box::pin(self.node.link.call_asking(&self.live, command)).await;
+            return Box::pin(self.node.link.call_asking(&self.conn, command)).await;
         }
-        self.node.link.call_on(&self.live, command).await
+        self.node.link.call_on(&self.conn, command).await
     }
 }
 
@@ -86,33 +86,33 @@ impl Visit {
 /// the next node.
 #[derive(Debug)]
 pub(crate) enum Route<'a> {
-    One(&'a Arc<Node>),
-    Cluster(Hops<'a>),
+    Single(&'a Arc<Node>),
+    Cluster(ClusterRoute<'a>),
 }
 
 impl Route<'_> {
     /// Returns the node and connection for the next attempt.
-    pub(crate) async fn here(&mut self) -> Result<Visit> {
+    pub(crate) async fn next_attempt(&mut self) -> Result<Attempt> {
         match self {
-            Self::One(node) => {
-                let live = node.link.live().await?;
-                Ok(Visit { node: Arc::clone(node), live, asking: false })
+            Self::Single(node) => {
+                let conn = node.link.connection().await?;
+                Ok(Attempt { node: Arc::clone(node), conn, asking: false })
             }
-            Self::Cluster(hops) => Box::pin(hops.here()).await,
+            Self::Cluster(route) => Box::pin(route.next_attempt()).await,
         }
     }
 
     /// Handles a failed attempt. Returns `Ok` if the request should be retried, and otherwise the error to
     /// report.
-    pub(crate) async fn turn(&mut self, visit: &Visit, fail: Fail) -> Result<()> {
+    pub(crate) async fn on_failure(&mut self, attempt: &Attempt, failure: Failure) -> Result<()> {
         match self {
-            Self::One(_) => Err(fail),
-            Self::Cluster(hops) => Box::pin(hops.turn(visit, fail)).await,
+            Self::Single(_) => Err(failure),
+            Self::Cluster(route) => Box::pin(route.on_failure(attempt, failure)).await,
         }
     }
 }
 
-impl Servers {
+impl Router {
     pub(crate) fn new(
         settings: &Settings,
         dialer: &Dialer,
@@ -120,39 +120,41 @@ impl Servers {
         clock: &Clock,
         observer: Arc<dyn NodeObserver>,
     ) -> Result<Self> {
-        match &settings.site {
-            Site::Cluster(seeds) => Ok(Self::Cluster(Cluster::new(settings, seeds, dialer, clock, observer))),
-            _ => Ok(Self::One(Node::new(Link::new(settings, dialer, quorum, clock.clone())?, None))),
+        match &settings.topology {
+            Topology::Cluster(seeds) => {
+                Ok(Self::Cluster(Cluster::new(settings, seeds, dialer, clock, observer)))
+            }
+            _ => Ok(Self::Single(Node::new(Link::new(settings, dialer, quorum, clock.clone())?, None))),
         }
     }
 
     /// Starts routing a request for `key`.
     pub(crate) fn route(&self, key: &str) -> Route<'_> {
         match self {
-            Self::One(node) => Route::One(node),
-            Self::Cluster(cluster) => Route::Cluster(Hops::new(cluster, slot(key))),
+            Self::Single(node) => Route::Single(node),
+            Self::Cluster(cluster) => Route::Cluster(ClusterRoute::new(cluster, slot(key))),
         }
     }
 
     /// Runs a script on the server that stores its first key.
     pub(crate) async fn run(&self, script: &Script, keys: &[String], args: &[Vec<u8>]) -> Result<Value> {
-        self.visit(script, keys, args).await.map(|(_, value)| value)
+        self.run_routed(script, keys, args).await.map(|(_, value)| value)
     }
 
     /// Like [`run`](Self::run), and also returns the connection that the script ran on.
-    pub(crate) async fn visit(
+    pub(crate) async fn run_routed(
         &self,
         script: &Script,
         keys: &[String],
         args: &[Vec<u8>],
-    ) -> Result<(Visit, Value)> {
+    ) -> Result<(Attempt, Value)> {
         let mut route = self.route(keys.first().map_or("", String::as_str));
         let call = script.call_with(keys, args);
         loop {
-            let visit = route.here().await?;
-            match visit.run(script, &call).await {
-                Err(fail) => route.turn(&visit, fail).await?,
-                Ok(value) => return Ok((visit, value)),
+            let attempt = route.next_attempt().await?;
+            match attempt.run(script, &call).await {
+                Err(failure) => route.on_failure(&attempt, failure).await?,
+                Ok(value) => return Ok((attempt, value)),
             }
         }
     }
@@ -161,23 +163,23 @@ impl Servers {
     pub(crate) async fn call(&self, key: &str, command: &Cmd) -> Result<Value> {
         let mut route = self.route(key);
         loop {
-            let visit = route.here().await?;
-            match visit.call(command).await {
-                Err(fail) => route.turn(&visit, fail).await?,
-                done => return done,
+            let attempt = route.next_attempt().await?;
+            match attempt.call(command).await {
+                Err(failure) => route.on_failure(&attempt, failure).await?,
+                result => return result,
             }
         }
     }
 
     /// Returns the node that stores `key`, according to the cached slot map.
-    pub(crate) async fn node_of(&self, key: &str) -> Result<Arc<Node>> {
-        Ok(self.route(key).here().await?.node)
+    pub(crate) async fn node_for(&self, key: &str) -> Result<Arc<Node>> {
+        Ok(self.route(key).next_attempt().await?.node)
     }
 
     /// Returns the single server, or all masters of the cluster.
     pub(crate) async fn all(&self) -> Result<Vec<Arc<Node>>> {
         match self {
-            Self::One(node) => Ok(vec![node.clone()]),
+            Self::Single(node) => Ok(vec![node.clone()]),
             Self::Cluster(cluster) => cluster.masters().await,
         }
     }
@@ -188,10 +190,10 @@ impl Servers {
     }
 
     /// Returns the slot ranges without a master in the cached slot map, or `None` outside a cluster.
-    pub(crate) fn uncovered(&self) -> Option<Vec<String>> {
+    pub(crate) fn uncovered_slots(&self) -> Option<Vec<String>> {
         match self {
-            Self::One(_) => None,
-            Self::Cluster(cluster) => Some(cluster.uncovered()),
+            Self::Single(_) => None,
+            Self::Cluster(cluster) => Some(cluster.uncovered_slots()),
         }
     }
 
@@ -211,22 +213,22 @@ impl Servers {
     }
 
     /// Returns the key of the token counter for a lock.
-    pub(crate) fn tokens(&self, keys: &Keys) -> Cow<'static, str> {
-        keys.tokens(self.slot(keys.plain()))
+    pub(crate) fn token_counter(&self, keys: &Keys) -> Cow<'static, str> {
+        keys.token_counter(self.slot(keys.plain()))
     }
 
     /// Waits until leases granted by any of the servers may have been lost.
-    pub(crate) async fn doubt(&self) -> SuspectedLoss {
+    pub(crate) async fn suspected_loss(&self) -> SuspectedLoss {
         match self {
-            Self::One(node) => node.link.doubt().await,
-            Self::Cluster(cluster) => cluster.doubts.next().await,
+            Self::Single(node) => node.link.suspected_loss().await,
+            Self::Cluster(cluster) => cluster.loss_signals.next().await,
         }
     }
 
     /// Closes all connections.
     pub(crate) async fn close(&self) {
         match self {
-            Self::One(node) => node.link.close().await,
+            Self::Single(node) => node.link.close().await,
             Self::Cluster(cluster) => cluster.close().await,
         }
     }

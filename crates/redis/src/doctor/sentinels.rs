@@ -2,31 +2,31 @@
 
 use leasehold_core::{Check, Code};
 
-use crate::conn::sentinel::Lookout;
-use crate::conn::sentinel::survey::Told;
+use crate::conn::sentinel::SentinelClient;
+use crate::conn::sentinel::survey::MasterInfo;
 
 const NAME: &str = "sentinels";
 
 /// Checks whether a replica can take over if the master fails.
-pub(super) async fn check(lookout: &Lookout) -> Check {
-    let (told, silent) = lookout.survey().await;
-    judge(&told, &silent)
+pub(super) async fn check(sentinel_client: &SentinelClient) -> Check {
+    let (infos, silent) = sentinel_client.survey().await;
+    evaluate(&infos, &silent)
 }
 
-fn judge(told: &[Told], silent: &[String]) -> Check {
-    let listed = told.len() + silent.len();
-    let most = |what: fn(&Told) -> u32| told.iter().map(what).max();
+fn evaluate(infos: &[MasterInfo], silent: &[String]) -> Check {
+    let listed = infos.len() + silent.len();
+    let max = |field: fn(&MasterInfo) -> u32| infos.iter().map(field).max();
     let (Some(quorum), Some(others), Some(replicas)) =
-        (most(|told| told.quorum), most(|told| told.others), most(|told| told.replicas))
+        (max(|info| info.quorum), max(|info| info.others), max(|info| info.replicas))
     else {
         let says = "cannot check: no sentinel reports more than the master's address";
         return Check::unknown(NAME, says, "run: redis-cli -p 26379 SENTINEL MASTERS");
     };
-    let there_are = others + 1;
+    let total = others + 1;
     let warn = |says: String, fix: &str| Check::warning(NAME, Code::FAILOVER, says, fix);
-    if quorum > there_are {
+    if quorum > total {
         let says = format!(
-            "{quorum} of {there_are} sentinels must agree that the master is down: failover is impossible"
+            "{quorum} of {total} sentinels must agree that the master is down: failover is impossible"
         );
         return Check::failed(NAME, Code::FAILOVER, says, "SENTINEL SET name quorum 2   (of three)");
     }
@@ -36,18 +36,18 @@ fn judge(told: &[Told], silent: &[String]) -> Check {
                 .to_owned();
         return warn(says, "add two replicas, each on a separate machine");
     }
-    if there_are < 3 {
-        let says = format!("there are {there_are} sentinels: if one is down, failover is impossible");
+    if total < 3 {
+        let says = format!("there are {total} sentinels: if one is down, failover is impossible");
         return warn(says, "run three sentinels, each on a separate machine");
     }
     if !silent.is_empty() {
         let says =
-            format!("{} of {listed} sentinels respond; no response from {}", told.len(), silent.join(", "));
+            format!("{} of {listed} sentinels respond; no response from {}", infos.len(), silent.join(", "));
         return warn(says, "restore them: a failover needs a majority of the sentinels");
     }
     if listed < 3 {
         let says = format!(
-            "the URL lists {listed} of {there_are} sentinels: if those are down, the master cannot be found"
+            "the URL lists {listed} of {total} sentinels: if those are down, the master cannot be found"
         );
         return warn(says, "list all sentinels in the URL");
     }
@@ -65,10 +65,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_stands_in_the_way_of_a_failover_is_told() {
-        let all = |quorum, others, replicas| vec![Told { quorum, others, replicas }; 3];
+    fn reports_obstacles_to_failover() {
+        let all = |quorum, others, replicas| vec![MasterInfo { quorum, others, replicas }; 3];
         let two = || all(2, 2, 2)[..2].to_vec();
-        for (told, silent, health, says) in [
+        for (infos, silent, health, says) in [
             (
                 all(2, 2, 2),
                 vec![],
@@ -87,7 +87,7 @@ mod tests {
             (two(), vec![], Health::Warning, "the URL lists 2 of 3"),
             (vec![], vec!["s1:1".to_owned()], Health::Unknown, "cannot check"),
         ] {
-            let check = judge(&told, &silent);
+            let check = evaluate(&infos, &silent);
             assert_eq!(check.health, health, "{says}");
             assert!(check.says.contains(says), "{}", check.says);
             assert_eq!(check.fix.is_some(), health != Health::Ok, "{says}");

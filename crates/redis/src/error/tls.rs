@@ -9,18 +9,18 @@ use redis::RedisError;
 use rustls::{AlertDescription, CertificateError};
 
 /// The description of a TLS failure.
-pub(crate) struct Said {
+pub(crate) struct TlsFailure {
     pub(crate) kind: StoreErrorKind,
     pub(crate) message: String,
     pub(crate) help: &'static str,
 }
 
 /// Describes a TLS error. Returns `None` for any other error.
-pub(crate) fn said(error: &RedisError) -> Option<Said> {
-    let denied = |message: String, help| Said { kind: StoreErrorKind::Denied, message, help };
+pub(crate) fn describe(error: &RedisError) -> Option<TlsFailure> {
+    let denied = |message: String, help| TlsFailure { kind: StoreErrorKind::Denied, message, help };
     let cause = cause(error)?;
-    let of_io = || cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref();
-    let Some(error) = cause.downcast_ref::<rustls::Error>().or_else(of_io) else {
+    let inside_io = || cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref();
+    let Some(error) = cause.downcast_ref::<rustls::Error>().or_else(inside_io) else {
         // The client library reports an unreadable trust store and an invalid server name as I/O errors too.
         return (error.is_io_error() && !cause.is::<io::Error>()).then(|| {
             denied(
@@ -61,7 +61,7 @@ pub(crate) fn said(error: &RedisError) -> Option<Said> {
             | AlertDescription::CloseNotify
             | AlertDescription::InternalError
             | AlertDescription::UserCanceled,
-        ) => Said {
+        ) => TlsFailure {
             kind: StoreErrorKind::Unavailable,
             message: format!("the TLS connection failed: {error}"),
             help: "try again; the server's log may say why",

@@ -11,16 +11,16 @@ use leasehold_core::{LockName, Record, RecordId, RecordKind};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use redis::Value;
 
-use super::MARK_OFF;
-use crate::config::PREFIX;
-use crate::error::{Fail, Result};
+use super::SEPARATOR;
+use crate::config::DEFAULT_PREFIX;
+use crate::error::{Failure, Result};
 use crate::ops::Context;
-use crate::schema::reply::{Answer, number, text};
+use crate::schema::reply::{Reply, number, text};
 use crate::schema::script::RECORD;
 
 /// The key of the last record id. Ids increase across all names and prefixes, so all record keys share its
 /// cluster slot.
-const LAST: &str = "leasehold:{records}:last";
+const LAST_ID: &str = "leasehold:{records}:last";
 
 /// The keys that hold the records of one prefix.
 struct RecordKeys {
@@ -29,16 +29,16 @@ struct RecordKeys {
     /// Hash from id to record.
     all: String,
     /// Key prefix of the per-lock sorted sets of ids. The lock name follows.
-    of_name: String,
+    by_name: String,
 }
 
 impl RecordKeys {
     fn of(prefix: &str) -> Self {
         let mut base = "leasehold:{records}".to_owned();
-        if prefix != PREFIX {
+        if prefix != DEFAULT_PREFIX {
             base = format!("{base}:prefix:{}", utf8_percent_encode(prefix, NON_ALPHANUMERIC));
         }
-        Self { ids: format!("{base}:ids"), all: format!("{base}:all"), of_name: format!("{base}:of:") }
+        Self { ids: format!("{base}:ids"), all: format!("{base}:all"), by_name: format!("{base}:of:") }
     }
 }
 
@@ -55,12 +55,12 @@ impl Stored {
 
     /// Returns `None` for a kind of record that only a later version knows.
     fn parse(&self, now: u64) -> Option<(RecordId, Record)> {
-        let mut parts = self.value.splitn(5, MARK_OFF);
-        let made: u64 = parts.next()?.parse().ok()?;
+        let mut parts = self.value.splitn(5, SEPARATOR);
+        let created: u64 = parts.next()?.parse().ok()?;
         let kind = RecordKind::of_word(parts.next()?)?;
         let name = LockName::parse(parts.next()?).ok()?;
         let (by, text) = (parts.next()?.to_owned(), parts.next()?.to_owned());
-        let age = Duration::from_micros(now.saturating_sub(made));
+        let age = Duration::from_micros(now.saturating_sub(created));
         Some((self.id, Record { kind, name, by, text, age }))
     }
 }
@@ -68,76 +68,76 @@ impl Stored {
 impl Context {
     pub(super) async fn write_record(&self, record: &Record) -> Result<RecordId> {
         let Record { kind, name, by, text, age: _ } = record;
-        let RecordKeys { ids, all, of_name } = RecordKeys::of(self.prefix());
-        let keys = [LAST.to_owned(), ids, all, format!("{of_name}{name}")];
-        let by = by.replace(MARK_OFF, " ");
-        let args = [kind.word(), name.as_str(), &by, text, &of_name].map(|arg| arg.as_bytes().to_vec());
-        record_id(&self.servers.run(&RECORD, &keys, &args).await?)
+        let RecordKeys { ids, all, by_name } = RecordKeys::of(self.prefix());
+        let keys = [LAST_ID.to_owned(), ids, all, format!("{by_name}{name}")];
+        let by = by.replace(SEPARATOR, " ");
+        let args = [kind.word(), name.as_str(), &by, text, &by_name].map(|arg| arg.as_bytes().to_vec());
+        record_id(&self.router.run(&RECORD, &keys, &args).await?)
     }
 
-    /// Returns the newest `most` records after `after`, oldest first.
+    /// Returns the newest `limit` records after `after`, oldest first.
     pub(super) async fn read_records(
         &self,
         name: Option<&LockName>,
         after: RecordId,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
-        if most == 0 {
+        if limit == 0 {
             return Ok(Vec::new());
         }
-        let now = self.server_micros(LAST).await?;
-        let mut found = self.newest(self.prefix(), name, after, most).await?;
-        if self.prefix() != PREFIX {
+        let now = self.server_micros(LAST_ID).await?;
+        let mut found = self.newest_records(self.prefix(), name, after, limit).await?;
+        if self.prefix() != DEFAULT_PREFIX {
             // If the page is full, only newer records can still get into it.
-            let after = found.get(most - 1).map_or(after, |oldest| oldest.id);
-            found.extend(self.newest_shared(name, after, most).await?);
+            let after = found.get(limit - 1).map_or(after, |oldest| oldest.id);
+            found.extend(self.newest_shared_records(name, after, limit).await?);
             found.sort_by_key(|stored| Reverse(stored.id));
-            found.truncate(most);
+            found.truncate(limit);
         }
         Ok(found.iter().rev().filter_map(|stored| stored.parse(now)).collect())
     }
 
-    async fn newest_shared(
+    async fn newest_shared_records(
         &self,
         name: Option<&LockName>,
         after: RecordId,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<Stored>> {
-        let mut found = self.newest(PREFIX, name, after, most).await?;
+        let mut found = self.newest_records(DEFAULT_PREFIX, name, after, limit).await?;
         let kept_per_name = usize::from(Record::MOST);
         // The default prefix's own records may have pushed shared ones out of the page.
-        if found.len() == most && most < kept_per_name && !found.iter().all(Stored::is_shared) {
-            found = self.newest(PREFIX, name, after, kept_per_name).await?;
+        if found.len() == limit && limit < kept_per_name && !found.iter().all(Stored::is_shared) {
+            found = self.newest_records(DEFAULT_PREFIX, name, after, kept_per_name).await?;
         }
         found.retain(Stored::is_shared);
         Ok(found)
     }
 
-    /// Reads up to `most` records from the keys of one prefix, newest first.
-    async fn newest(
+    /// Reads up to `limit` records from the keys of one prefix, newest first.
+    async fn newest_records(
         &self,
         prefix: &str,
         name: Option<&LockName>,
         after: RecordId,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<Stored>> {
-        let RecordKeys { ids, all, of_name } = RecordKeys::of(prefix);
-        let index = name.map_or(ids, |name| format!("{of_name}{name}"));
+        let RecordKeys { ids, all, by_name } = RecordKeys::of(prefix);
+        let index = name.map_or(ids, |name| format!("{by_name}{name}"));
         let mut range = redis::cmd("ZREVRANGEBYSCORE");
-        range.arg(index).arg("+inf").arg(format!("({}", after.0)).arg("LIMIT").arg(0).arg(most);
-        let ids = Answer::new(self.servers.call(LAST, &range).await?)?.rest();
+        range.arg(index).arg("+inf").arg(format!("({}", after.0)).arg("LIMIT").arg(0).arg(limit);
+        let ids = Reply::new(self.router.call(LAST_ID, &range).await?)?.rest();
         let ids = ids.map(|id| record_id(&id)).collect::<Result<Vec<_>>>()?;
         if ids.is_empty() {
             return Ok(Vec::new());
         }
         let mut get = redis::cmd("HMGET");
         get.arg(all).arg(ids.iter().map(|id| id.0).collect::<Vec<_>>());
-        let values = Answer::new(self.servers.call(LAST, &get).await?)?.rest();
+        let values = Reply::new(self.router.call(LAST_ID, &get).await?)?.rest();
         let present = ids.into_iter().zip(values).filter(|(_, value)| *value != Value::Nil);
         present.map(|(id, value)| Ok(Stored { id, value: text(value)? })).collect()
     }
 }
 
 fn record_id(value: &Value) -> Result<RecordId> {
-    u64::try_from(number(value)?).map(RecordId).map_err(|_| Fail::garbled("invalid record id"))
+    u64::try_from(number(value)?).map(RecordId).map_err(|_| Failure::malformed("invalid record id"))
 }

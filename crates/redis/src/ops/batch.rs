@@ -13,24 +13,24 @@ use redis::{Cmd, Value};
 use tokio::sync::SetOnce;
 
 use super::Context;
-use crate::error::{Fail, Result};
-use crate::schema::claim::{is_same_lease, is_simple, tell_lease, tell_moments};
-use crate::schema::keys::{Keys, TOKENS};
-use crate::schema::reply::Answer;
+use crate::error::{Failure, Result};
+use crate::schema::claim::{append_lease, append_time_range, is_fast_path, is_same_lease};
+use crate::schema::keys::{Keys, TOKEN_COUNTER};
+use crate::schema::reply::Reply;
 use crate::schema::script::BATCH;
 
 /// The number of claims and releases in flight at which batching starts.
-const BUSY: usize = 4;
+const MIN_IN_FLIGHT: usize = 4;
 /// The maximum batch size. A larger batch would block the server for too long.
-const MOST: usize = 64;
+const MAX_BATCH: usize = 64;
 /// After a batch that served fewer than half of its requests, this many requests per batch entry go
 /// unbatched, because their locks are probably contended too.
-const REST: usize = 16;
+const SKIP_FACTOR: usize = 16;
 
 /// The batching state of one client.
 #[derive(Debug, Default)]
 pub(crate) struct Batches {
-    under_way: AtomicUsize,
+    in_flight: AtomicUsize,
     next: Mutex<Next>,
 }
 
@@ -39,19 +39,19 @@ struct Next {
     /// The most recently started batch. It may already have been sent.
     batch: Option<Arc<Batch>>,
     /// How many more requests go unbatched before a new batch may start.
-    rest: usize,
+    skip: usize,
 }
 
 #[derive(Debug)]
 struct Batch {
     /// `None` once the batch has been sent.
-    load: Mutex<Option<Load>>,
-    served: SetOnce<Result<Served>>,
+    requests: Mutex<Option<Requests>>,
+    outcome: SetOnce<Result<Outcome>>,
 }
 
 /// The requests in a batch.
 #[derive(Debug, Default)]
-struct Load {
+struct Requests {
     releases: Vec<(LockName, ClaimId)>,
     claims: Vec<(LockName, ClaimId)>,
     /// Runs of consecutive claims with the same lease parameters, as the first claim and the run length.
@@ -63,118 +63,125 @@ struct Load {
 
 /// The result of a batch. By default, no request was served.
 #[derive(Debug, Default)]
-struct Served {
+struct Outcome {
     releases: Vec<bool>,
     claims: Vec<bool>,
     token: Option<Token>,
 }
 
 /// Counts a claim or release as in flight until it is dropped.
-pub(crate) struct UnderWay<'a>(&'a AtomicUsize);
+pub(crate) struct InFlight<'a>(&'a AtomicUsize);
 
-impl Drop for UnderWay<'_> {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl Batches {
-    pub(crate) fn under_way(&self) -> UnderWay<'_> {
-        self.under_way.fetch_add(1, Ordering::Relaxed);
-        UnderWay(&self.under_way)
+    pub(crate) fn in_flight(&self) -> InFlight<'_> {
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
+        InFlight(&self.in_flight)
     }
 }
 
 impl Context {
     /// Tries to acquire in a batch and returns the token. Returns `None` if the claim must be sent
     /// individually.
-    pub(crate) async fn claim_in_batch(self: &Arc<Self>, claim: &Claim) -> Result<Option<Token>> {
-        if !is_simple(claim) || self.wakes.expects(claim.id) {
+    pub(crate) async fn acquire_in_batch(self: &Arc<Self>, claim: &Claim) -> Result<Option<Token>> {
+        if !is_fast_path(claim) || self.waiters.is_registered(claim.id) {
             // Wait for a batched release of this lock. Otherwise the claim could overtake it and find the
             // lock still held.
             if let Some(batch) = self.batch_that_releases(&claim.name) {
-                batch.served.wait().await;
+                batch.outcome.wait().await;
             }
             return Ok(None);
         }
-        let Some((batch, place)) = self.join(|load| load.claim(claim)) else { return Ok(None) };
-        let served = batch.served.wait().await.as_ref().map_err(Fail::clone)?;
-        Ok(served.token.filter(|_| served.claims.get(place) == Some(&true)))
+        let Some((batch, index)) = self.join_batch(|requests| requests.claim(claim)) else { return Ok(None) };
+        let outcome = batch.outcome.wait().await.as_ref().map_err(Failure::clone)?;
+        Ok(outcome.token.filter(|_| outcome.claims.get(index) == Some(&true)))
     }
 
     /// Tries to release in a batch. Returns `false` if the release must be sent individually.
     pub(crate) async fn release_in_batch(self: &Arc<Self>, name: &LockName, id: ClaimId) -> Result<bool> {
-        let Some((batch, place)) = self.join(|load| load.release(name, id)) else { return Ok(false) };
-        let served = batch.served.wait().await.as_ref().map_err(Fail::clone)?;
-        Ok(served.releases.get(place) == Some(&true))
+        let Some((batch, index)) = self.join_batch(|requests| requests.release(name, id)) else {
+            return Ok(false);
+        };
+        let outcome = batch.outcome.wait().await.as_ref().map_err(Failure::clone)?;
+        Ok(outcome.releases.get(index) == Some(&true))
     }
 
     fn batch_that_releases(&self, name: &LockName) -> Option<Arc<Batch>> {
         let batch = lock(&self.batches.next).batch.clone()?;
-        let releases = lock(&batch.load).as_ref()?.releases.iter().any(|(other, _)| other == name);
+        let releases = lock(&batch.requests).as_ref()?.releases.iter().any(|(other, _)| other == name);
         releases.then_some(batch)
     }
 
     /// Adds a request to the next batch and returns the batch and the request's index. Returns `None` if
     /// batching is currently off.
-    fn join(self: &Arc<Self>, add: impl FnOnce(&mut Load) -> usize) -> Option<(Arc<Batch>, usize)> {
+    fn join_batch(self: &Arc<Self>, add: impl FnOnce(&mut Requests) -> usize) -> Option<(Arc<Batch>, usize)> {
         let batches = &self.batches;
-        let mut next = self.passes_on().then(|| lock(&batches.next))?;
+        let mut next = self.allows_fast_paths().then(|| lock(&batches.next))?;
         if let Some(batch) = &next.batch
-            && let Some(load) = lock(&batch.load).as_mut().filter(|load| load.len() < MOST)
+            && let Some(requests) =
+                lock(&batch.requests).as_mut().filter(|requests| requests.len() < MAX_BATCH)
         {
-            return Some((batch.clone(), add(load)));
+            return Some((batch.clone(), add(requests)));
         }
-        next.rest = next.rest.saturating_sub(1);
-        if next.rest > 0 || batches.under_way.load(Ordering::Relaxed) < BUSY {
+        next.skip = next.skip.saturating_sub(1);
+        if next.skip > 0 || batches.in_flight.load(Ordering::Relaxed) < MIN_IN_FLIGHT {
             return None;
         }
-        let mut load =
-            Load { releases: Vec::with_capacity(MOST), claims: Vec::with_capacity(MOST), ..Load::default() };
-        let place = add(&mut load);
-        let batch = Arc::new(Batch { load: Mutex::new(Some(load)), served: SetOnce::new() });
+        let mut requests = Requests {
+            releases: Vec::with_capacity(MAX_BATCH),
+            claims: Vec::with_capacity(MAX_BATCH),
+            ..Requests::default()
+        };
+        let index = add(&mut requests);
+        let batch = Arc::new(Batch { requests: Mutex::new(Some(requests)), outcome: SetOnce::new() });
         next.batch = Some(batch.clone());
         drop(next);
         // Send from a separate task, because the caller that started the batch may be cancelled.
-        tokio::spawn(self.clone().send(Leaving(batch.clone())));
-        Some((batch, place))
+        tokio::spawn(self.clone().send_batch(SendGuard(batch.clone())));
+        Some((batch, index))
     }
 
-    async fn send(self: Arc<Self>, leaving: Leaving) {
-        let Some(load) = lock(&leaving.0.load).take() else { return };
-        let served = self.ask_for(&load).await;
-        if served.as_ref().is_ok_and(|served| 2 * served.count() < load.len()) {
-            lock(&self.batches.next).rest = REST * load.len();
+    async fn send_batch(self: Arc<Self>, guard: SendGuard) {
+        let Some(requests) = lock(&guard.0.requests).take() else { return };
+        let outcome = self.run_batch(&requests).await;
+        if outcome.as_ref().is_ok_and(|outcome| 2 * outcome.count() < requests.len()) {
+            lock(&self.batches.next).skip = SKIP_FACTOR * requests.len();
         }
-        drop(leaving.0.served.set(served));
+        drop(guard.0.outcome.set(outcome));
     }
 
-    async fn ask_for(&self, load: &Load) -> Result<Served> {
-        let Some(call) = load.call(self.prefix()) else { return Ok(Served::default()) };
-        let visit = self.servers.route(TOKENS).here().await?;
-        match visit.run(&BATCH, &call).await {
-            Ok(answer) => Served::parse(load, answer).map_err(Fail::unknown),
-            Err(fail) if fail.outcome_unknown() => Err(fail),
+    async fn run_batch(&self, requests: &Requests) -> Result<Outcome> {
+        let Some(call) = requests.call(self.prefix()) else { return Ok(Outcome::default()) };
+        let attempt = self.router.route(TOKEN_COUNTER).next_attempt().await?;
+        match attempt.run(&BATCH, &call).await {
+            Ok(reply) => Outcome::parse(requests, reply).map_err(Failure::unknown),
+            Err(failure) if failure.outcome_unknown() => Err(failure),
             // The server may have rejected just one key, so let each request retry individually.
-            Err(_) => Ok(Served::default()),
+            Err(_) => Ok(Outcome::default()),
         }
     }
 }
 
 /// Fails a batch's requests if its task is dropped early, which happens when the runtime shuts down.
-struct Leaving(Arc<Batch>);
+struct SendGuard(Arc<Batch>);
 
-impl Drop for Leaving {
+impl Drop for SendGuard {
     fn drop(&mut self) {
-        if !self.0.served.initialized() {
-            lock(&self.0.load).take();
-            let fail = Fail::new(StoreErrorKind::Unavailable, "the store's async runtime has shut down");
-            drop(self.0.served.set(Err(fail.unknown())));
+        if !self.0.outcome.initialized() {
+            lock(&self.0.requests).take();
+            let failure =
+                Failure::new(StoreErrorKind::Unavailable, "the store's async runtime has shut down");
+            drop(self.0.outcome.set(Err(failure.unknown())));
         }
     }
 }
 
-impl Load {
+impl Requests {
     fn len(&self) -> usize {
         self.releases.len() + self.claims.len()
     }
@@ -199,32 +206,32 @@ impl Load {
     /// that error.
     fn call(&self, prefix: &str) -> Option<Cmd> {
         let mut call = BATCH.call(1 + 3 * self.len(), 160 * (self.len() + self.runs.len()));
-        call.arg(TOKENS);
-        let mut room = String::new();
+        call.arg(TOKEN_COUNTER);
+        let mut buffer = String::new();
         for (name, id) in self.releases.iter().chain(&self.claims) {
-            let keys = Keys::written_over(room, prefix, name).ok()?;
-            keys.tell(&mut call);
-            keys.tell_tombstone(*id, &mut call);
-            room = keys.base;
+            let keys = Keys::reusing(buffer, prefix, name).ok()?;
+            keys.append_to(&mut call);
+            keys.append_tombstone(*id, &mut call);
+            buffer = keys.base;
         }
         call.arg(self.releases.len());
-        tell_moments(self.seen, self.not_after, &mut call);
+        append_time_range(self.seen, self.not_after, &mut call);
         for (first, count) in &self.runs {
-            tell_lease(first, None, call.arg(count));
+            append_lease(first, None, call.arg(count));
         }
         Some(call)
     }
 }
 
-impl Served {
-    fn parse(load: &Load, answer: Value) -> Result<Self> {
-        let mut answer = Answer::new(answer)?;
-        let (token, digits) = (Token::new(answer.natural()?), answer.text()?);
-        if digits.len() != load.len() {
-            return Err(Fail::garbled("wrong number of batch results"));
+impl Outcome {
+    fn parse(requests: &Requests, reply: Value) -> Result<Self> {
+        let mut reply = Reply::new(reply)?;
+        let (token, digits) = (Token::new(reply.unsigned()?), reply.text()?);
+        if digits.len() != requests.len() {
+            return Err(Failure::malformed("wrong number of batch results"));
         }
         let mut each = digits.bytes().map(|digit| digit == b'1');
-        let releases = each.by_ref().take(load.releases.len()).collect();
+        let releases = each.by_ref().take(requests.releases.len()).collect();
         Ok(Self { releases, claims: each.collect(), token })
     }
 

@@ -7,12 +7,12 @@ use leasehold_core::LockName;
 use super::Context;
 use crate::conn::commands::scan;
 use crate::error::Result;
-use crate::schema::keys::{literal, plain_of};
+use crate::schema::keys::{escape_glob, plain_key_of};
 
 /// The maximum number of names per page.
-const PAGE: usize = 1000;
+const PAGE_SIZE: usize = 1000;
 /// The `COUNT` hint for `SCAN`.
-const COUNT: usize = 1000;
+const SCAN_COUNT: usize = 1000;
 
 impl Context {
     /// Returns one page of names. Redis has no key index, so this scans the whole database.
@@ -24,11 +24,11 @@ impl Context {
         };
         let (mut held, mut waited) = (BTreeSet::new(), BTreeSet::new());
         // One pass finds both held and waited-for locks, because a queue's index key contains the plain key.
-        let pattern = format!("*{}{}*", literal(self.prefix()), literal(prefix));
+        let pattern = format!("*{}{}*", escape_glob(self.prefix()), escape_glob(prefix));
         self.scan_all(&pattern, |key| {
             if key.starts_with("lh:{") {
                 // A lock without a holder may still have waiters.
-                waited.extend(plain_of(key).and_then(wanted));
+                waited.extend(plain_key_of(key).and_then(wanted));
             } else if !key.starts_with("leasehold:") {
                 held.extend(wanted(key));
             }
@@ -36,27 +36,27 @@ impl Context {
         .await?;
         let mut names: Vec<LockName> = Vec::new();
         for name in held.union(&waited) {
-            if names.len() == PAGE {
+            if names.len() == PAGE_SIZE {
                 break;
             }
-            if held.contains(name) || self.is_anything(name).await? {
+            if held.contains(name) || self.is_in_use(name).await? {
                 names.push(name.clone());
             }
         }
         Ok(names)
     }
 
-    async fn is_anything(&self, name: &LockName) -> Result<bool> {
+    async fn is_in_use(&self, name: &LockName) -> Result<bool> {
         let Ok(keys) = self.keys(name) else { return Ok(false) };
-        let snapshot = self.look(name, &keys).await?.snapshot(name);
+        let snapshot = self.read_state(name, &keys).await?.snapshot(name);
         Ok(!snapshot.holders.is_empty() || !snapshot.waiters.is_empty() || snapshot.closed.is_some())
     }
 
     async fn scan_all(&self, pattern: &str, mut each: impl FnMut(&str)) -> Result<()> {
-        for node in self.servers.all().await? {
+        for node in self.router.all().await? {
             let mut cursor = "0".to_owned();
             loop {
-                let (next, keys) = scan(&node, &cursor, pattern, COUNT).await?;
+                let (next, keys) = scan(&node, &cursor, pattern, SCAN_COUNT).await?;
                 keys.iter().for_each(|key| each(key));
                 if next == "0" {
                     break;

@@ -6,13 +6,13 @@ use leasehold_core::{ClaimId, LockName, MAX_DURATION, Op, Owner, Release, Releas
 use redis::{RedisWrite as _, Value};
 
 use super::Context;
-use crate::error::Fail;
+use crate::error::Failure;
 use crate::schema::claim::millis;
 use crate::schema::keys::Hex;
-use crate::schema::owner::Packed;
-use crate::schema::reply::{Answer, number};
+use crate::schema::owner::EncodedOwner;
+use crate::schema::reply::{Reply, number};
 use crate::schema::script::{END_COOLDOWN, RELEASE};
-use crate::watch::registry::Ear;
+use crate::watch::registry::Inbox;
 
 impl Context {
     /// Ends a claim, in a batch if the client is busy.
@@ -20,52 +20,52 @@ impl Context {
         self: &Arc<Self>,
         name: &LockName,
         id: ClaimId,
-        leave: ReleaseMode,
+        mode: ReleaseMode,
     ) -> Result<Release> {
-        let _under_way = self.batches.under_way();
-        let fails = self.failed(Op::Release, Some(name));
-        if leave == ReleaseMode::Open && self.release_in_batch(name, id).await.map_err(fails)? {
-            self.wakes.forget(id);
+        let _in_flight = self.batches.in_flight();
+        let to_error = self.error_mapper(Op::Release, Some(name));
+        if mode == ReleaseMode::Open && self.release_in_batch(name, id).await.map_err(to_error)? {
+            self.waiters.unregister(id);
             return Ok(Release::Released);
         }
-        Box::pin(self.release_alone(name, id, leave)).await
+        Box::pin(self.release_unbatched(name, id, mode)).await
     }
 
-    async fn release_alone(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
+    async fn release_unbatched(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
         let keys = self.keys(name)?;
-        let fails = self.failed(Op::Release, Some(name));
-        let untold = self.untold(&keys, &[]);
-        let Self { servers, wakes, .. } = self;
-        let mut route = servers.route(keys.plain());
+        let to_error = self.error_mapper(Op::Release, Some(name));
+        let extra_keys = self.extra_keys(&keys, &[]);
+        let Self { router, waiters, .. } = self;
+        let mut route = router.route(keys.plain());
         let value = loop {
-            let visit = route.here().await.map_err(&fails)?;
-            let Ear { channel, .. } = wakes.ear(&visit.node, servers.slot(keys.plain()));
-            let mut call = RELEASE.call(3 + untold.len(), 3 * keys.base.len() + 200);
-            keys.tell(&mut call);
-            keys.tell_tombstone(id, &mut call);
-            call.arg(&untold);
+            let attempt = route.next_attempt().await.map_err(&to_error)?;
+            let Inbox { channel, .. } = waiters.inbox(&attempt.node, router.slot(keys.plain()));
+            let mut call = RELEASE.call(3 + extra_keys.len(), 3 * keys.base.len() + 200);
+            keys.append_to(&mut call);
+            keys.append_tombstone(id, &mut call);
+            call.arg(&extra_keys);
             call.write_arg_fmt(Hex(id));
             call.arg(&*channel);
-            if let ReleaseMode::Closed { lasting, note } = &leave {
+            if let ReleaseMode::Closed { lasting, note } = &mode {
                 call.arg(millis((*lasting).min(MAX_DURATION))).arg(note.text().unwrap_or(""));
             }
-            match visit.run(&RELEASE, &call).await {
+            match attempt.run(&RELEASE, &call).await {
                 Ok(value) => break value,
-                Err(fail) => route.turn(&visit, fail).await.map_err(&fails)?,
+                Err(failure) => route.on_failure(&attempt, failure).await.map_err(&to_error)?,
             }
         };
-        wakes.forget(id);
+        waiters.unregister(id);
         // The fast path returns just this integer.
         if value == Value::Int(1) {
             return Ok(Release::Released);
         }
-        match Answer::new(value).and_then(|mut answer| answer.text()).map_err(&fails)?.as_str() {
+        match Reply::new(value).and_then(|mut reply| reply.text()).map_err(&to_error)?.as_str() {
             "R" => Ok(Release::Released),
             "W" => Ok(Release::Withdrawn),
             "O" => Ok(Release::NotHeld),
             // The key has another type, so this claim cannot be holding it.
             "T" => Ok(Release::NotHeld),
-            _ => Err(fails(Fail::garbled("unknown release result"))),
+            _ => Err(to_error(Failure::malformed("unknown release result"))),
         }
     }
 
@@ -73,8 +73,8 @@ impl Context {
     pub(crate) async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
         let keys = self.keys(name)?;
         let mut all = vec![keys.plain().to_owned(), keys.index()];
-        all.extend(self.untold(&keys, &[]));
-        let ended = self.servers.run(&END_COOLDOWN, &all, &[Packed(by).to_string().into_bytes()]).await;
-        Ok(ended.and_then(|ended| number(&ended)).map_err(self.failed(Op::Release, Some(name)))? == 1)
+        all.extend(self.extra_keys(&keys, &[]));
+        let ended = self.router.run(&END_COOLDOWN, &all, &[EncodedOwner(by).to_string().into_bytes()]).await;
+        Ok(ended.and_then(|ended| number(&ended)).map_err(self.error_mapper(Op::Release, Some(name)))? == 1)
     }
 }

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use leasehold_core::{Claim, Op, ReleaseMode, Result, StoreErrorKind};
 
 use super::Context;
-use crate::conn::router::Visit;
-use crate::error::{self, Fail};
+use crate::conn::router::Attempt;
+use crate::error::{self, Failure};
 
 impl Context {
     /// Waits until `min_replicas` replicas have the new grants, and releases the grants if too few do.
-    pub(crate) async fn replicate(self: &Arc<Self>, visit: &Visit, claims: &[&Claim]) -> Result<()> {
-        let wanted = self.settings.min_replicas;
-        if wanted == 0 {
+    pub(crate) async fn confirm_grants(self: &Arc<Self>, attempt: &Attempt, claims: &[&Claim]) -> Result<()> {
+        let required = self.settings.min_replicas;
+        if required == 0 {
             return Ok(());
         }
         let name = claims.first().map(|claim| &claim.name);
-        match Box::pin(visit.node.link.replicated(&visit.live, wanted)).await {
+        match Box::pin(attempt.node.link.wait_for_replicas(&attempt.conn, required)).await {
             Ok(true) => Ok(()),
             Ok(false) => {
                 let mut undone = true;
@@ -26,24 +26,27 @@ impl Context {
                     undone &= claim.succeeds.is_none()
                         && Box::pin(self.release(&claim.name, claim.id, ReleaseMode::Open)).await.is_ok();
                 }
-                let fail = too_few(wanted);
-                Err(self.failed(Op::Claim, name)(if undone { fail } else { fail.unknown() }))
+                let failure = too_few_replicas(required);
+                Err(self.error_mapper(Op::Claim, name)(if undone { failure } else { failure.unknown() }))
             }
-            Err(fail) => Err(self.failed(Op::Claim, name)(fail.unknown())),
+            Err(failure) => Err(self.error_mapper(Op::Claim, name)(failure.unknown())),
         }
     }
 
     /// Waits until `min_replicas` replicas have everything written during this visit.
-    pub(crate) async fn await_replicas(&self, visit: &Visit) -> error::Result<()> {
-        let wanted = self.settings.min_replicas;
-        if wanted == 0 || visit.node.link.replicated(&visit.live, wanted).await.map_err(Fail::unknown)? {
+    pub(crate) async fn await_replicas(&self, attempt: &Attempt) -> error::Result<()> {
+        let required = self.settings.min_replicas;
+        if required == 0
+            || attempt.node.link.wait_for_replicas(&attempt.conn, required).await.map_err(Failure::unknown)?
+        {
             return Ok(());
         }
-        Err(too_few(wanted).unknown())
+        Err(too_few_replicas(required).unknown())
     }
 }
 
-fn too_few(wanted: u32) -> Fail {
-    let message = format!("fewer than {wanted} replicas confirmed the write (min_replicas={wanted})");
-    Fail::new(StoreErrorKind::Unavailable, message).help("check the replicas: `redis-cli INFO replication`")
+fn too_few_replicas(required: u32) -> Failure {
+    let message = format!("fewer than {required} replicas confirmed the write (min_replicas={required})");
+    Failure::new(StoreErrorKind::Unavailable, message)
+        .help("check the replicas: `redis-cli INFO replication`")
 }

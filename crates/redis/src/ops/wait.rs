@@ -6,34 +6,35 @@ use leasehold_core::{ClaimId, Cursor, LockName, Op, Readiness, Result, Watch};
 
 use super::Context;
 use crate::error;
-use crate::schema::claim::split;
+use crate::schema::claim::split_cursor;
 use crate::schema::keys::Keys;
-use crate::state::Looked;
+use crate::state::LockState;
 
 /// The poll interval when no notification can be expected, as for observers and holders.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Context {
     /// Waits until the lock has changed in the way that the cursor describes.
     pub(crate) async fn wait(&self, name: &LockName, since: &Cursor) -> Result<()> {
         let keys = self.keys(name)?;
-        let fails = self.failed(Op::Wait, Some(name));
-        let (since, claimed) = split(since);
+        let to_error = self.error_mapper(Op::Wait, Some(name));
+        let (since, sequence) = split_cursor(since);
         let done = match Watch::parse(&since) {
-            Some(Watch::Turn(id)) => self.await_turn(name, &keys, id, claimed).await,
+            Some(Watch::Turn(id)) => self.await_turn(name, &keys, id, sequence).await,
             Some(Watch::Hold(id)) => {
-                let gone = |looked: &Looked| {
-                    looked.broken || looked.line.rule(looked.at.boot, Watch::Hold(id)) == Readiness::Ready
+                let is_lost = |lock_state: &LockState| {
+                    lock_state.placeholder_lost
+                        || lock_state.queue.rule(lock_state.at.boot, Watch::Hold(id)) == Readiness::Ready
                 };
-                self.await_change(name, &keys, gone, Some(id)).await
+                self.await_change(name, &keys, is_lost, Some(id)).await
             }
             Some(Watch::Any(_)) => Ok(()),
             None if since.as_bytes().first() == Some(&b'l') => {
-                self.await_change(name, &keys, |looked| looked.cursor() != since, None).await
+                self.await_change(name, &keys, |lock_state| lock_state.cursor() != since, None).await
             }
             None => Ok(()),
         };
-        done.map_err(fails)
+        done.map_err(to_error)
     }
 
     /// Waits until a claim may be admitted. Wakes on a notification, and polls when a blocking entry may have
@@ -43,82 +44,87 @@ impl Context {
         name: &LockName,
         keys: &Keys,
         id: ClaimId,
-        claimed: Option<u64>,
+        sequence: Option<u64>,
     ) -> error::Result<()> {
-        let Self { wakes, clock, .. } = self;
-        let registered = wakes.pushes(id).filter(|pushes| Some(pushes.claimed) == claimed);
+        let Self { waiters, clock, .. } = self;
+        let registered =
+            waiters.notifications(id).filter(|notifications| Some(notifications.sequence) == sequence);
         let known = registered.is_some();
-        let mut pushes = match registered {
-            Some(pushes) => pushes,
+        let mut notifications = match registered {
+            Some(notifications) => notifications,
             None => {
                 // The cursor is stale or belongs to another client. Only the last client to submit a claim is
                 // notified, so poll.
-                wakes.expect(id, clock.now(), None);
-                match wakes.pushes(id) {
-                    Some(pushes) => pushes,
+                waiters.register(id, clock.now(), None);
+                match waiters.notifications(id) {
+                    Some(notifications) => notifications,
                     None => return Ok(()),
                 }
             }
         };
-        let mut until = pushes.until.filter(|_| known);
+        let mut until = notifications.until.filter(|_| known);
         loop {
             if until.is_none() {
-                let looked = self.look(name, keys).await?;
-                if looked.broken {
-                    until = Some(self.after(looked.next_lapse().unwrap_or(LOOK_EVERY)));
+                let lock_state = self.read_state(name, keys).await?;
+                if lock_state.placeholder_lost {
+                    until = Some(self.deadline_after(lock_state.next_expiry().unwrap_or(POLL_INTERVAL)));
                 } else {
-                    match looked.line.rule(looked.at.boot, Watch::Turn(id)) {
-                        Readiness::Ready if looked.foreign.is_none() || !stands(&looked, id) => return Ok(()),
-                        Readiness::NotBefore(lapse) => until = Some(self.after(lapse.since(looked.at.boot))),
+                    match lock_state.queue.rule(lock_state.at.boot, Watch::Turn(id)) {
+                        Readiness::Ready if lock_state.foreign.is_none() || !is_queued(&lock_state, id) => {
+                            return Ok(());
+                        }
+                        Readiness::NotBefore(expiry) => {
+                            until = Some(self.deadline_after(expiry.since(lock_state.at.boot)))
+                        }
                         Readiness::Ready | Readiness::NotYet => {}
                     }
                 }
             }
-            let deaf = !known || !wakes.hears_of(id);
+            let unsubscribed = !known || !waiters.has_subscription(id);
             tokio::select! {
-                () = pushes.next() => return Ok(()),
+                () = notifications.next() => return Ok(()),
                 () = async {
                     match until {
                         Some(until) => clock.sleep_until(until).await,
                         None => std::future::pending().await,
                     }
                 } => {}
-                () = tokio::time::sleep(LOOK_EVERY), if deaf || until.is_none() => {}
+                () = tokio::time::sleep(POLL_INTERVAL), if unsubscribed || until.is_none() => {}
             }
             until = None;
         }
     }
 
-    /// Polls until `over` returns true or claim `id` is notified. Not every change produces a notification.
+    /// Polls until `is_done` returns true or claim `id` is notified. Not every change produces a notification.
     async fn await_change(
         &self,
         name: &LockName,
         keys: &Keys,
-        over: impl Fn(&Looked) -> bool,
+        is_done: impl Fn(&LockState) -> bool,
         id: Option<ClaimId>,
     ) -> error::Result<()> {
-        let Self { wakes, clock, .. } = self;
-        if let Some(id) = id.filter(|id| wakes.pushes(*id).is_none()) {
-            wakes.expect(id, clock.now(), None);
+        let Self { waiters, clock, .. } = self;
+        if let Some(id) = id.filter(|id| waiters.notifications(*id).is_none()) {
+            waiters.register(id, clock.now(), None);
         }
-        let mut pushes = id.and_then(|id| wakes.pushes(id));
+        let mut notifications = id.and_then(|id| waiters.notifications(id));
         loop {
-            let looked = self.look(name, keys).await?;
-            if over(&looked) {
+            let lock_state = self.read_state(name, keys).await?;
+            if is_done(&lock_state) {
                 return Ok(());
             }
-            let lapse = looked.next_lapse().map(|left| self.after(left));
+            let expiry = lock_state.next_expiry().map(|left| self.deadline_after(left));
             tokio::select! {
                 () = async {
-                    match &mut pushes {
-                        Some(pushes) => pushes.next().await,
+                    match &mut notifications {
+                        Some(notifications) => notifications.next().await,
                         None => std::future::pending().await,
                     }
                 } => return Ok(()),
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
                 () = async {
-                    match lapse {
-                        Some(lapse) => clock.sleep_until(lapse).await,
+                    match expiry {
+                        Some(expiry) => clock.sleep_until(expiry).await,
                         None => std::future::pending().await,
                     }
                 } => {}
@@ -128,6 +134,6 @@ impl Context {
 }
 
 /// Returns whether the claim has an unexpired entry in the queue.
-fn stands(looked: &Looked, id: ClaimId) -> bool {
-    looked.line.members.iter().any(|member| member.id == id && member.until > looked.at.boot)
+fn is_queued(lock_state: &LockState, id: ClaimId) -> bool {
+    lock_state.queue.members.iter().any(|entry| entry.id == id && entry.until > lock_state.at.boot)
 }

@@ -9,96 +9,103 @@ use leasehold_core::{
 };
 use redis::{Cmd, RedisWrite as _, Value};
 
-use crate::error::{self, Fail};
+use crate::error::{self, Failure};
 use crate::schema::keys::{Hex, Keys, write_hex};
-use crate::schema::owner::{self, Packed};
-use crate::schema::reply::Answer;
+use crate::schema::owner::{self, EncodedOwner};
+use crate::schema::reply::Reply;
 
 /// The maximum lock delay or `at_least` duration stored in a queue entry.
-const MOST_AFTERMATH: Duration = Duration::from_secs(40 * 24 * 3600);
+const MAX_LOCK_DELAY: Duration = Duration::from_secs(40 * 24 * 3600);
 
 /// The status of a claim, as reported by the server.
 #[derive(Debug)]
-pub(crate) struct Stated {
+pub(crate) struct ClaimReply {
     pub(crate) state: State,
     pub(crate) at: ServerTime,
     /// Whether the claim holds the lock and has a pending upgrade.
-    pub(crate) wants: bool,
+    pub(crate) upgrade_pending: bool,
     /// The maximum time to wait before polling again.
     pub(crate) retry: Option<Duration>,
     /// Whether the claim is the first waiter behind a third-party holder.
     pub(crate) foreign: bool,
 }
 
-impl Stated {
+impl ClaimReply {
     /// Creates the status of a claim that is known to be granted as of server time `at`.
     pub(crate) fn granted(grant: Grant, at: ServerTime) -> Self {
-        Self { state: State::Granted(grant), at, wants: false, retry: None, foreign: false }
+        Self { state: State::Granted(grant), at, upgrade_pending: false, retry: None, foreign: false }
     }
 
     /// Creates the status of a fast-path grant, which has the requested TTL and the server time as its token.
-    pub(crate) fn simply(claim: &Claim, token: Token) -> Self {
+    pub(crate) fn fast_grant(claim: &Claim, token: Token) -> Self {
         Self::granted(Grant { token, tokens: 1, ttl: claim.ttl }, ServerTime::from_micros(token.get()))
     }
 
     pub(crate) fn parse(claim: &Claim, keys: &Keys, value: Value) -> error::Result<Result<Self, Rejection>> {
         if let Value::BulkString(first) = &value {
             let first = std::str::from_utf8(first).ok().and_then(|first| first.parse().ok());
-            let token = first.and_then(Token::new).ok_or_else(|| Fail::garbled("a token is out of range"))?;
-            return Ok(Ok(Self::simply(claim, token)));
+            let token =
+                first.and_then(Token::new).ok_or_else(|| Failure::malformed("a token is out of range"))?;
+            return Ok(Ok(Self::fast_grant(claim, token)));
         }
-        let mut answer = Answer::new(value)?;
-        let what = answer.text()?;
-        let at = ServerTime::from_micros(answer.natural()?);
-        let said = |state| Self { state, at, wants: false, retry: None, foreign: false };
-        let token = |number| Token::new(number).ok_or_else(|| Fail::garbled("a token is out of range"));
-        Ok(Ok(match what.as_str() {
+        let mut reply = Reply::new(value)?;
+        let tag = reply.text()?;
+        let at = ServerTime::from_micros(reply.unsigned()?);
+        let with_state = |state| Self { state, at, upgrade_pending: false, retry: None, foreign: false };
+        let token = |number| Token::new(number).ok_or_else(|| Failure::malformed("a token is out of range"));
+        Ok(Ok(match tag.as_str() {
             "g" => {
-                let (first, run, left) = (answer.natural()?, answer.natural()?, answer.number()?);
+                let (first, run, left) = (reply.unsigned()?, reply.unsigned()?, reply.number()?);
                 let ttl = Duration::from_micros(u64::try_from(left).unwrap_or(0));
                 let tokens = u32::try_from(run).unwrap_or(1);
-                said(State::Granted(Grant { token: token(first)?, tokens, ttl }))
+                with_state(State::Granted(Grant { token: token(first)?, tokens, ttl }))
             }
             "w" | "W" => {
-                let ahead = u32::try_from(answer.natural()?).ok();
-                let retry = u64::try_from(answer.number()?).ok().map(Duration::from_micros);
+                let ahead = u32::try_from(reply.unsigned()?).ok();
+                let retry = u64::try_from(reply.number()?).ok().map(Duration::from_micros);
                 let state = State::Waiting { ahead, retry_after: retry };
-                let foreign = answer.number().is_ok_and(|first| first == 1);
-                Self { state, at, wants: what == "W", retry, foreign }
+                let foreign = reply.number().is_ok_and(|first| first == 1);
+                Self { state, at, upgrade_pending: tag == "W", retry, foreign }
             }
             "s" | "S" => {
-                let left = answer.natural()?;
-                let closure = closure(left, &answer.text()?, &answer.text()?);
+                let left = reply.unsigned()?;
+                let cooldown = parse_cooldown(left, &reply.text()?, &reply.text()?);
                 // A holder with a pending upgrade waits no longer than its lease lasts.
-                let lapse = answer.number().ok().and_then(|micros| u64::try_from(micros).ok());
-                let lapse = lapse.map_or(WAITER_TTL, Duration::from_micros);
-                let retry = Some(closure.left.min(lapse));
-                Self { state: State::Closed(closure), at, wants: what == "S", retry, foreign: false }
+                let expiry = reply.number().ok().and_then(|micros| u64::try_from(micros).ok());
+                let expiry = expiry.map_or(WAITER_TTL, Duration::from_micros);
+                let retry = Some(cooldown.left.min(expiry));
+                Self {
+                    state: State::Closed(cooldown),
+                    at,
+                    upgrade_pending: tag == "S",
+                    retry,
+                    foreign: false,
+                }
             }
-            "x" => said(State::Spent),
-            "r" => said(State::Refused { counter: token(answer.natural()?)? }),
-            "T" => return Err(Fail::foreign(keys.plain(), &answer.text()?)),
+            "x" => with_state(State::Spent),
+            "r" => with_state(State::Refused { counter: token(reply.unsigned()?)? }),
+            "T" => return Err(Failure::foreign(keys.plain(), &reply.text()?)),
             "L" => return Ok(Err(Rejection::Late)),
             "N" => return Ok(Err(Rejection::NoTokenLeft)),
             "U" => return Ok(Err(Rejection::Outdated)),
             "D" | "C" | "K" | "O" => {
-                let share = owner::share(answer.natural()?, answer.natural()?).unwrap_or(claim.share);
-                return Ok(Err(match what.as_str() {
+                let share = owner::lock_mode(reply.unsigned()?, reply.unsigned()?).unwrap_or(claim.share);
+                return Ok(Err(match tag.as_str() {
                     "D" => Rejection::Disagrees { theirs: share },
                     "K" => Rejection::OtherKind { held: share },
                     "O" => Rejection::OtherShare { stands: share },
                     _ => Rejection::CannotGrow { held: share },
                 }));
             }
-            _ => return Err(Fail::garbled("unknown claim state")),
+            _ => return Err(Failure::malformed("unknown claim state")),
         }))
     }
 
-    pub(crate) fn standing(self, claim: &Claim, claimed: u64) -> ClaimStatus {
-        let turn = || joined(&Watch::Turn(claim.id).cursor(), claimed);
+    pub(crate) fn into_status(self, claim: &Claim, sequence: u64) -> ClaimStatus {
+        let turn = || join_cursor(&Watch::Turn(claim.id).cursor(), sequence);
         let cursor = match &self.state {
             State::Granted(_) => Watch::Hold(claim.id).cursor(),
-            State::Waiting { .. } | State::Closed(_) if self.wants => turn(),
+            State::Waiting { .. } | State::Closed(_) if self.upgrade_pending => turn(),
             State::Waiting { .. } | State::Closed(_) if claim.turn != QueuePolicy::Now => turn(),
             // The lock was not inspected, so any state may count as a change.
             _ => Cursor::default(),
@@ -108,15 +115,15 @@ impl Stated {
 }
 
 /// Appends a claim's sequence number to a cursor.
-pub(crate) fn joined(cursor: &Cursor, claimed: u64) -> Cursor {
-    Cursor::new([cursor.as_bytes(), &claimed.to_be_bytes()].concat())
+pub(crate) fn join_cursor(cursor: &Cursor, sequence: u64) -> Cursor {
+    Cursor::new([cursor.as_bytes(), &sequence.to_be_bytes()].concat())
 }
 
-/// Splits a cursor built by [`joined`] into the original cursor and the sequence number.
-pub(crate) fn split(cursor: &Cursor) -> (Cursor, Option<u64>) {
+/// Splits a cursor built by [`join_cursor`] into the original cursor and the sequence number.
+pub(crate) fn split_cursor(cursor: &Cursor) -> (Cursor, Option<u64>) {
     match cursor.as_bytes().split_last_chunk::<8>() {
-        Some((watch, claimed)) if watch.len() == 17 => {
-            (Cursor::new(watch), Some(u64::from_be_bytes(*claimed)))
+        Some((watch, sequence)) if watch.len() == 17 => {
+            (Cursor::new(watch), Some(u64::from_be_bytes(*sequence)))
         }
         _ => (cursor.clone(), None),
     }
@@ -139,60 +146,64 @@ fn short_millis(duration: Duration) -> u32 {
 
 /// Appends the arguments of the claim script: the plain lease for the fast path (empty if that does not
 /// apply), then the full claim, including whether it accepts a direct handoff.
-pub(crate) fn tell_claim(claim: &Claim, channel: &str, passes_on: bool, call: &mut Cmd) {
-    if is_simple(claim) {
-        tell_lease(claim, Some(claim.id), call);
-        tell_moments(claim.seen, claim.not_after, call);
+pub(crate) fn append_claim(claim: &Claim, channel: &str, allows_fast_paths: bool, call: &mut Cmd) {
+    if is_fast_path(claim) {
+        append_lease(claim, Some(claim.id), call);
+        append_time_range(claim.seen, claim.not_after, call);
     } else {
         call.arg(&[""; 4]);
     }
-    let is_told = tells_all(claim) && passes_on && claim.turn == QueuePolicy::Fifo;
-    call.write_arg_fmt(Text { claim, channel, run: if is_told { claim.tokens.max(1) } else { 0 } });
+    let accepts_handoff = is_direct_grant(claim) && allows_fast_paths && claim.turn == QueuePolicy::Fifo;
+    call.write_arg_fmt(EncodedClaim {
+        claim,
+        channel,
+        run: if accepts_handoff { claim.tokens.max(1) } else { 0 },
+    });
 }
 
-fn tells_all(claim: &Claim) -> bool {
+fn is_direct_grant(claim: &Claim) -> bool {
     is_plain(claim) && claim.succeeds.is_none() && claim.proposed.is_none()
 }
 
 /// Returns whether the claim qualifies for the fast path, which grants a free lock as a plain lease with the
 /// server time as its only token and skips the queue state machine.
-pub(crate) fn is_simple(claim: &Claim) -> bool {
-    tells_all(claim) && claim.tokens <= 1
+pub(crate) fn is_fast_path(claim: &Claim) -> bool {
+    is_direct_grant(claim) && claim.tokens <= 1
 }
 
 /// Appends a fast-path lease: its value template (prefixed with `id`, if given), its TTL and its tombstone's
 /// TTL.
-pub(crate) fn tell_lease(claim: &Claim, id: Option<ClaimId>, call: &mut Cmd) {
+pub(crate) fn append_lease(claim: &Claim, id: Option<ClaimId>, call: &mut Cmd) {
     let Claim { owner, reshape, ttl, note, .. } = claim;
-    let (id, ttl) = (Perhaps(id.map(Hex)), u64::from(short_millis(*ttl)));
-    let (owner, note) = (Doubled(Packed(owner)), Doubled(note.text().unwrap_or("")));
+    let (id, ttl) = (OrEmpty(id.map(Hex)), u64::from(short_millis(*ttl)));
+    let (owner, note) = (LuaEscaped(EncodedOwner(owner)), LuaEscaped(note.text().unwrap_or("")));
     // The script fills every `%s` with the same number, which is both the token and the grant time.
     call.write_arg_fmt(format_args!("{id}|1|%s|1|{ttl}|%s|{reshape}|{owner}|%s|1|{note}"));
     call.arg(ttl.saturating_sub(1)).arg(2 * ttl + 9999);
 }
 
-/// Returns whether [`tell_lease`] writes the same arguments for both claims, apart from the id.
+/// Returns whether [`append_lease`] writes the same arguments for both claims, apart from the id.
 pub(crate) fn is_same_lease(one: &Claim, other: &Claim) -> bool {
     (&one.owner, one.reshape, one.ttl, &one.note) == (&other.owner, other.reshape, other.ttl, &other.note)
 }
 
 /// Appends the range of server times within which a fast-path grant is allowed.
-pub(crate) fn tell_moments(seen: Option<Token>, not_after: Option<ServerTime>, call: &mut Cmd) {
+pub(crate) fn append_time_range(seen: Option<Token>, not_after: Option<ServerTime>, call: &mut Cmd) {
     let after = seen.map_or(0, Token::get);
-    let until = not_after.map_or(END_OF_DIGITS, |last| last.as_micros().min(END_OF_DIGITS));
+    let until = not_after.map_or(MAX_TIMESTAMP, |last| last.as_micros().min(MAX_TIMESTAMP));
     call.write_arg_fmt(format_args!("{after:016}{until:016}"));
 }
 
 /// The largest timestamp that fits in 16 digits.
-const END_OF_DIGITS: u64 = 9_999_999_999_999_999;
+const MAX_TIMESTAMP: u64 = 9_999_999_999_999_999;
 
 /// Escapes text for Lua's `string.format` by doubling each `%`.
-struct Doubled<T>(T);
+struct LuaEscaped<T>(T);
 
-impl<T: fmt::Display> fmt::Display for Doubled<T> {
+impl<T: fmt::Display> fmt::Display for LuaEscaped<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        struct Doubling<'a, 'b>(&'a mut fmt::Formatter<'b>);
-        impl fmt::Write for Doubling<'_, '_> {
+        struct Escaper<'a, 'b>(&'a mut fmt::Formatter<'b>);
+        impl fmt::Write for Escaper<'_, '_> {
             fn write_str(&mut self, text: &str) -> fmt::Result {
                 if !text.as_bytes().contains(&b'%') {
                     return self.0.write_str(text);
@@ -202,19 +213,19 @@ impl<T: fmt::Display> fmt::Display for Doubled<T> {
                 parts.try_for_each(|part| write!(self.0, "%%{part}"))
             }
         }
-        write!(Doubling(f), "{}", self.0)
+        write!(Escaper(f), "{}", self.0)
     }
 }
 
 /// Formats a claim for the scripts, together with the client's notification channel.
-pub(crate) struct Text<'a> {
+pub(crate) struct EncodedClaim<'a> {
     pub(crate) claim: &'a Claim,
     pub(crate) channel: &'a str,
     /// The number of tokens to grant in a direct handoff, or 0 if the claim does not accept one.
     pub(crate) run: u32,
 }
 
-impl fmt::Display for Text<'_> {
+impl fmt::Display for EncodedClaim<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { claim, channel, run } = self;
         // Destructured in full, so that a new field cannot be left out by accident.
@@ -242,30 +253,30 @@ impl fmt::Display for Text<'_> {
             QueuePolicy::Fifo => 'F',
         };
         let [ttl, delay, least] =
-            [*ttl, (*delay).min(MOST_AFTERMATH), (*at_least).min(MOST_AFTERMATH)].map(short_millis);
+            [*ttl, (*delay).min(MAX_LOCK_DELAY), (*at_least).min(MAX_LOCK_DELAY)].map(short_millis);
         // The claim starts with its queue entry, to which the script only has to append the time.
         write!(f, "{}{turn}", Hex(*id))?;
         for number in [share.take(), share.of(), 0, *run, ttl, delay, least, *reshape] {
             write_hex(&number.to_be_bytes(), f)?;
         }
-        write!(f, "|{}|{}|{}|", tokens.max(&1), Perhaps(*seen), Perhaps(*proposed))?;
-        write!(f, "{}|{}", Perhaps(not_after.map(ServerTime::as_micros)), Perhaps(succeeds.map(Hex)))?;
+        write!(f, "|{}|{}|{}|", tokens.max(&1), OrEmpty(*seen), OrEmpty(*proposed))?;
+        write!(f, "{}|{}", OrEmpty(not_after.map(ServerTime::as_micros)), OrEmpty(succeeds.map(Hex)))?;
         // The note can contain any character, so it comes last.
-        write!(f, "|{channel}|{}|{}", Packed(owner), note.text().unwrap_or(""))
+        write!(f, "|{channel}|{}|{}", EncodedOwner(owner), note.text().unwrap_or(""))
     }
 }
 
 /// Formats `None` as an empty string.
-struct Perhaps<T>(Option<T>);
+struct OrEmpty<T>(Option<T>);
 
-impl<T: fmt::Display> fmt::Display for Perhaps<T> {
+impl<T: fmt::Display> fmt::Display for OrEmpty<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.as_ref().map_or(Ok(()), |what| what.fmt(f))
+        self.0.as_ref().map_or(Ok(()), |tag| tag.fmt(f))
     }
 }
 
 /// Builds a cooldown from the fields of a response.
-fn closure(left: u64, owner: &str, note: &str) -> Cooldown {
+fn parse_cooldown(left: u64, owner: &str, note: &str) -> Cooldown {
     let note = Note::parse(note).unwrap_or_default();
-    Cooldown { left: Duration::from_micros(left), by: owner::owner_of(owner), note }
+    Cooldown { left: Duration::from_micros(left), by: owner::parse_owner(owner), note }
 }

@@ -10,11 +10,11 @@ use leasehold_core::{ClaimId, Code, ConfigError, LockName, Result};
 use redis::{Cmd, RedisWrite as _};
 
 /// The key of the server-wide token counter.
-pub(crate) const TOKENS: &str = "leasehold:tokens";
+pub(crate) const TOKEN_COUNTER: &str = "leasehold:tokens";
 /// The placeholder value of a plain key whose holders are stored in the queue.
 pub(crate) const OCCUPIED: &str = "leasehold:occupied";
 /// The number of hash slots in a cluster.
-pub(crate) const SLOTS: usize = 16_384;
+pub(crate) const SLOT_COUNT: usize = 16_384;
 
 /// The checksum that Redis Cluster maps keys to slots with.
 static CRC16: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
@@ -25,7 +25,7 @@ pub(crate) struct Keys {
     /// The common prefix of all keys except the plain key.
     pub(crate) base: String,
     /// The position of the plain key within `base`.
-    within: Range<usize>,
+    plain_range: Range<usize>,
 }
 
 impl Keys {
@@ -35,17 +35,17 @@ impl Keys {
     ///
     /// Returns an error if the plain key would collide with Leasehold's internal keys.
     pub(crate) fn of(prefix: &str, name: &LockName) -> Result<Self> {
-        Self::written_over(String::new(), prefix, name)
+        Self::reusing(String::new(), prefix, name)
     }
 
     /// Like [`of`](Self::of), but reuses the allocation of a previous [`base`](Self::base).
-    pub(crate) fn written_over(mut base: String, prefix: &str, name: &LockName) -> Result<Self> {
+    pub(crate) fn reusing(mut base: String, prefix: &str, name: &LockName) -> Result<Self> {
         let parts = ["lh:{", prefix, name.as_str(), "}"];
         base.clear();
         base.reserve(parts.iter().map(|part| part.len()).sum());
         base.extend(parts);
-        let within = "lh:{".len()..base.len() - 1;
-        let plain = &base[within.clone()];
+        let plain_range = "lh:{".len()..base.len() - 1;
+        let plain = &base[plain_range.clone()];
         if plain.starts_with("lh:{") || plain.starts_with("leasehold:") {
             let message = format!("{name} with the prefix {prefix:?} would use a key reserved by Leasehold");
             return Err(ConfigError::new(message)
@@ -54,23 +54,23 @@ impl Keys {
                 .into());
         }
         if !plain.bytes().any(|byte| matches!(byte, b'{' | b'}')) {
-            return Ok(Self { base, within });
+            return Ok(Self { base, plain_range });
         }
         let base = match tag(plain) {
             Some(tag) => format!("lh:{{{tag}}}{plain}"),
             // The key has no usable hash tag, so prepend one that maps to the same slot.
             None => format!("lh:{{{}}}{plain}", tag_for(slot(plain))),
         };
-        Ok(Self { within: base.len() - plain.len()..base.len(), base })
+        Ok(Self { plain_range: base.len() - plain.len()..base.len(), base })
     }
 
     /// Returns the plain key, `<prefix><name>`, which third-party clients also use.
     pub(crate) fn plain(&self) -> &str {
-        &self.base[self.within.clone()]
+        &self.base[self.plain_range.clone()]
     }
 
     /// Appends the two keys by which scripts identify a lock: the plain key and the index key.
-    pub(crate) fn tell(&self, call: &mut Cmd) {
+    pub(crate) fn append_to(&self, call: &mut Cmd) {
         call.write_arg(self.plain().as_bytes());
         call.write_arg_fmt(format_args!("{}:i", self.base));
     }
@@ -81,21 +81,21 @@ impl Keys {
     }
 
     /// Appends the tombstone key of a claim.
-    pub(crate) fn tell_tombstone(&self, id: ClaimId, call: &mut Cmd) {
+    pub(crate) fn append_tombstone(&self, id: ClaimId, call: &mut Cmd) {
         call.write_arg_fmt(format_args!("{}:x:{}", self.base, Hex(id)));
     }
 
     /// Returns the other keys that a script may touch for these claims. Scripts derive these names
     /// themselves, but in a cluster every key must be declared, because a migrating slot's keys may be split
     /// between nodes.
-    pub(crate) fn untold(&self, ids: &[ClaimId]) -> Vec<String> {
-        let [_, places, holders, deadlines, _] = self.line();
+    pub(crate) fn extra_keys(&self, ids: &[ClaimId]) -> Vec<String> {
+        let [_, waiters, holders, deadlines, _] = self.queue_keys();
         let tombstones = ids.iter().map(|id| self.tombstone(*id));
-        [places, holders, deadlines].into_iter().chain(tombstones).collect()
+        [waiters, holders, deadlines].into_iter().chain(tombstones).collect()
     }
 
     /// Returns the plain key and the queue's keys: waiters, holders, deadlines and index.
-    pub(crate) fn line(&self) -> [String; 5] {
+    pub(crate) fn queue_keys(&self) -> [String; 5] {
         let base = &self.base;
         [
             self.plain().to_owned(),
@@ -112,24 +112,24 @@ impl Keys {
     }
 
     /// Returns the key of the token counter: one per server, or one per slot in a cluster.
-    pub(crate) fn tokens(&self, slot: Option<u16>) -> Cow<'static, str> {
-        slot.map_or(TOKENS.into(), |slot| format!("leasehold:{{{}}}:tokens", tag_for(slot)).into())
+    pub(crate) fn token_counter(&self, slot: Option<u16>) -> Cow<'static, str> {
+        slot.map_or(TOKEN_COUNTER.into(), |slot| format!("leasehold:{{{}}}:tokens", tag_for(slot)).into())
     }
 
     /// Returns the key of the counter that proposed tokens are checked against.
-    pub(crate) fn proposals(&self) -> String {
+    pub(crate) fn proposal_counter(&self) -> String {
         format!("{}:t", self.base)
     }
 
     /// Returns the key that holds markers of this kind.
-    pub(crate) fn marks(&self, kind: &str) -> String {
+    pub(crate) fn markers(&self, kind: &str) -> String {
         format!("{}:m:{kind}", self.base)
     }
 }
 
 /// Extracts the plain key from an index key.
-pub(crate) fn plain_of(info: &str) -> Option<&str> {
-    let (tag, rest) = info.strip_prefix("lh:{")?.split_once('}')?;
+pub(crate) fn plain_key_of(index: &str) -> Option<&str> {
+    let (tag, rest) = index.strip_prefix("lh:{")?.split_once('}')?;
     let plain = rest.strip_suffix(":i")?;
     Some(if plain.is_empty() { tag } else { plain })
 }
@@ -155,7 +155,7 @@ pub(crate) fn hex(id: ClaimId) -> String {
 }
 
 /// Parses a hexadecimal claim id.
-pub(crate) fn id_of(hex: &str) -> Option<ClaimId> {
+pub(crate) fn parse_id(hex: &str) -> Option<ClaimId> {
     let number = (hex.len() == 32).then(|| u128::from_str_radix(hex, 16).ok()).flatten()?;
     Some(ClaimId::from_bytes(number.to_be_bytes()))
 }
@@ -169,17 +169,17 @@ fn tag(key: &str) -> Option<&str> {
 
 /// Returns the cluster slot of a key.
 pub(crate) fn slot(key: &str) -> u16 {
-    CRC16.checksum(tag(key).unwrap_or(key).as_bytes()) % SLOTS as u16
+    CRC16.checksum(tag(key).unwrap_or(key).as_bytes()) % SLOT_COUNT as u16
 }
 
 /// Returns a short hash tag that maps to `slot`. The lookup table is built on first use.
 pub(crate) fn tag_for(slot: u16) -> u32 {
     static TAGS: OnceLock<Vec<u32>> = OnceLock::new();
     let tags = TAGS.get_or_init(|| {
-        let mut tags = vec![0; SLOTS];
-        let mut left = SLOTS;
+        let mut tags = vec![0; SLOT_COUNT];
+        let mut left = SLOT_COUNT;
         for number in 1.. {
-            let slot = usize::from(CRC16.checksum(number.to_string().as_bytes())) % SLOTS;
+            let slot = usize::from(CRC16.checksum(number.to_string().as_bytes())) % SLOT_COUNT;
             if tags[slot] == 0 {
                 tags[slot] = number;
                 left -= 1;
@@ -194,20 +194,20 @@ pub(crate) fn tag_for(slot: u16) -> u32 {
 }
 
 /// Escapes glob metacharacters, so that a pattern matches the text literally.
-pub(crate) fn literal(text: &str) -> String {
-    let mut literal = String::with_capacity(text.len());
+pub(crate) fn escape_glob(text: &str) -> String {
+    let mut escape_glob = String::with_capacity(text.len());
     for c in text.chars() {
         if matches!(c, '*' | '?' | '[' | ']' | '\\' | '^') {
-            literal.push('\\');
+            escape_glob.push('\\');
         }
-        literal.push(c);
+        escape_glob.push(c);
     }
-    literal
+    escape_glob
 }
 
 /// Returns whether a value that starts with these 33 characters was written by Leasehold.
-pub(crate) fn is_ours(start: &str) -> bool {
-    start == OCCUPIED || start.get(..32).and_then(id_of).is_some() && start.ends_with('|')
+pub(crate) fn is_own_value(start: &str) -> bool {
+    start == OCCUPIED || start.get(..32).and_then(parse_id).is_some() && start.ends_with('|')
 }
 
 #[cfg(test)]
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_are_those_of_the_specification() {
+    fn slots_match_the_specification() {
         assert_eq!(CRC16.checksum(b"123456789"), 0x31c3);
         assert_eq!(slot("foo{bar}zap"), slot("bar"));
         assert_eq!(slot("foo{}{bar}"), CRC16.checksum(b"foo{}{bar}") % 16_384);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn all_keys_of_a_name_share_its_slot_whatever_braces_it_has() {
+    fn keys_of_a_lock_share_a_slot() {
         for (prefix, name) in [
             ("lock:", "report:daily"),
             ("lock:", "a}b"),
@@ -241,21 +241,21 @@ mod tests {
         ] {
             let keys = keys(prefix, name);
             let id = ClaimId::from_bytes([7; 16]);
-            let all = keys.line().into_iter().chain([keys.tombstone(id), keys.marks("once")]);
+            let all = keys.queue_keys().into_iter().chain([keys.tombstone(id), keys.markers("once")]);
             let slots: Vec<u16> = all.map(|key| slot(&key)).collect();
             assert!(slots.iter().all(|one| *one == slots[0]), "{keys:?}: {slots:?}");
-            assert_eq!(plain_of(&keys.line()[4]), Some(keys.plain()));
+            assert_eq!(plain_key_of(&keys.queue_keys()[4]), Some(keys.plain()));
         }
     }
 
     #[test]
-    fn two_names_never_share_a_key() {
+    fn names_never_share_a_key() {
         assert_ne!(keys("", "a{x}").base, keys("", "b{x}").base);
         assert_eq!(keys("lock:", "x").base, "lh:{lock:x}");
     }
 
     #[test]
-    fn a_name_cannot_be_one_of_our_own_keys() {
+    fn rejects_reserved_keys() {
         for (prefix, name) in [("", "leasehold:tokens"), ("", "lh:{a}:i"), ("lh:", "{a}:p")] {
             let name = LockName::parse(name).unwrap();
             assert_eq!(Keys::of(prefix, &name).unwrap_err().code(), Code::NAME);
@@ -263,18 +263,18 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_written_and_read() {
+    fn claim_id_round_trips() {
         let id = ClaimId::random().unwrap();
-        assert_eq!(id_of(&hex(id)), Some(id));
-        assert_eq!(id_of("12"), None);
-        assert_eq!(id_of(&"+".repeat(32)), None);
+        assert_eq!(parse_id(&hex(id)), Some(id));
+        assert_eq!(parse_id("12"), None);
+        assert_eq!(parse_id(&"+".repeat(32)), None);
     }
 
     #[test]
-    fn ours_are_known_by_how_they_start() {
-        assert!(is_ours("0123456789abcdef0123456789abcdef|") && is_ours(OCCUPIED));
+    fn recognises_own_values() {
+        assert!(is_own_value("0123456789abcdef0123456789abcdef|") && is_own_value(OCCUPIED));
         for other in ["", "0123456789abcdef0123456789abcdef0", "a-secret", "leasehold"] {
-            assert!(!is_ours(other), "{other}");
+            assert!(!is_own_value(other), "{other}");
         }
     }
 }

@@ -6,9 +6,9 @@ use leasehold_core::{LockMode, Owner};
 
 /// Formats an owner as `host/user/pid/program/tag`, percent-encoding `/`, `|`, `%` and ASCII control
 /// characters.
-pub(crate) struct Packed<'a>(pub(crate) &'a Owner);
+pub(crate) struct EncodedOwner<'a>(pub(crate) &'a Owner);
 
-impl fmt::Display for Packed<'_> {
+impl fmt::Display for EncodedOwner<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Destructured in full, so that a new field cannot be left out by accident.
         let Owner { host, user, pid, program, tag } = self.0;
@@ -18,7 +18,7 @@ impl fmt::Display for Packed<'_> {
 }
 
 /// Parses a packed owner. Text in any other format becomes the `program` field, so it can still be displayed.
-pub(crate) fn owner_of(text: &str) -> Owner {
+pub(crate) fn parse_owner(text: &str) -> Owner {
     let parts: Vec<String> = text.split('/').map(unescape).collect();
     match <[String; 5]>::try_from(parts) {
         Ok([host, user, pid, program, tag]) => {
@@ -32,12 +32,12 @@ struct Escaped<'a>(&'a str);
 
 impl fmt::Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_bad = |c: char| matches!(c, '/' | '|' | '%') || c.is_ascii_control();
-        if !self.0.bytes().map(char::from).any(is_bad) {
+        let needs_escape = |c: char| matches!(c, '/' | '|' | '%') || c.is_ascii_control();
+        if !self.0.bytes().map(char::from).any(needs_escape) {
             return f.write_str(self.0);
         }
-        self.0.split_inclusive(is_bad).try_for_each(|part| match part.strip_suffix(is_bad) {
-            Some(good) => write!(f, "{good}%{:02x}", part.as_bytes()[part.len() - 1]),
+        self.0.split_inclusive(needs_escape).try_for_each(|part| match part.strip_suffix(needs_escape) {
+            Some(prefix) => write!(f, "{prefix}%{:02x}", part.as_bytes()[part.len() - 1]),
             None => f.write_str(part),
         })
     }
@@ -48,7 +48,7 @@ fn unescape(text: &str) -> String {
 }
 
 /// Builds a lock mode from the numbers in a queue entry. Returns `None` if they are invalid.
-pub(crate) fn share(take: u64, of: u64) -> Option<LockMode> {
+pub(crate) fn lock_mode(take: u64, of: u64) -> Option<LockMode> {
     LockMode::from_parts(u32::try_from(take).ok()?, u32::try_from(of).ok()?).ok()
 }
 
@@ -57,18 +57,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn owners_are_read_as_they_were_written() {
-        let one = Owner {
+    fn owner_round_trips() {
+        let owner = Owner {
             host: "web/1".to_owned(),
             user: "ü|%".to_owned(),
             pid: 7,
             program: "a b\n".to_owned(),
             tag: String::new(),
         };
-        let text = Packed(&one).to_string();
-        assert_eq!(owner_of(&text), one);
+        let text = EncodedOwner(&owner).to_string();
+        assert_eq!(parse_owner(&text), owner);
         assert!(!text.contains(['|', '\n']));
-        assert_eq!(owner_of(&Packed(&Owner::default()).to_string()), Owner::default());
-        assert_eq!(owner_of("somebody").program, "somebody");
+        assert_eq!(parse_owner(&EncodedOwner(&Owner::default()).to_string()), Owner::default());
+        assert_eq!(parse_owner("somebody").program, "somebody");
     }
 }

@@ -2,30 +2,30 @@
 
 use redis::Value;
 
-use crate::error::{Fail, Result};
+use crate::error::{Failure, Result};
 
 /// A reader for the elements of an array response.
 #[derive(Debug)]
-pub(crate) struct Answer(std::vec::IntoIter<Value>);
+pub(crate) struct Reply(std::vec::IntoIter<Value>);
 
-impl Answer {
+impl Reply {
     pub(crate) fn new(value: Value) -> Result<Self> {
         match value {
             Value::Array(parts) => Ok(Self(parts.into_iter())),
-            other => Err(Fail::garbled(kind_of(&other))),
+            other => Err(Failure::malformed(kind_of(&other))),
         }
     }
 
     pub(crate) fn next(&mut self) -> Result<Value> {
-        self.0.next().ok_or_else(|| Fail::garbled("too few elements"))
+        self.0.next().ok_or_else(|| Failure::malformed("too few elements"))
     }
 
     pub(crate) fn number(&mut self) -> Result<i64> {
         number(&self.next()?)
     }
 
-    pub(crate) fn natural(&mut self) -> Result<u64> {
-        u64::try_from(self.number()?).map_err(|_| Fail::garbled("a number is negative"))
+    pub(crate) fn unsigned(&mut self) -> Result<u64> {
+        u64::try_from(self.number()?).map_err(|_| Failure::malformed("a number is negative"))
     }
 
     pub(crate) fn text(&mut self) -> Result<String> {
@@ -33,7 +33,7 @@ impl Answer {
     }
 
     /// Returns the remaining elements as strings.
-    pub(crate) fn texts(self) -> Result<Vec<String>> {
+    pub(crate) fn strings(self) -> Result<Vec<String>> {
         self.0.map(text).collect()
     }
 
@@ -49,7 +49,7 @@ pub(crate) fn number(value: &Value) -> Result<i64> {
         Value::BulkString(bytes) => std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok()),
         _ => None,
     };
-    number.ok_or_else(|| Fail::garbled(kind_of(value)))
+    number.ok_or_else(|| Failure::malformed(kind_of(value)))
 }
 
 /// Converts a value to a string. Invalid UTF-8 is replaced: only third-party clients write it, and their
@@ -62,7 +62,7 @@ pub(crate) fn text(value: Value) -> Result<String> {
         }
         Value::SimpleString(text) => Ok(text),
         Value::Int(number) => Ok(number.to_string()),
-        other => Err(Fail::garbled(kind_of(&other))),
+        other => Err(Failure::malformed(kind_of(&other))),
     }
 }
 

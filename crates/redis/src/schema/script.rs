@@ -35,32 +35,32 @@ scripts! {
     /// Renews plain leases.
     RENEW = ["constants", "renew_plain", "renew"];
     /// Renews one plain lease without its tombstone, which may be on another node during a slot migration.
-    RENEW_ALONE = ["constants", "renew_plain", "renew_single"];
+    RENEW_SINGLE = ["constants", "renew_plain", "renew_single"];
     /// Renews leases that are stored in the queue.
-    RENEW_LINE = ["constants", "queue", "renew_queued"];
+    RENEW_QUEUED = ["constants", "queue", "renew_queued"];
     /// Ends a cooldown early.
     END_COOLDOWN = ["constants", "queue", "end_cooldown"];
     /// Reads the state of a lock.
-    LOOK = ["inspect"];
+    INSPECT = ["inspect"];
     /// Sets a marker.
-    MARK = ["marker_format", "set_marker"];
+    SET_MARKER = ["marker_format", "set_marker"];
     /// Removes a marker.
-    UNMARK = ["marker_format", "remove_marker"];
+    REMOVE_MARKER = ["marker_format", "remove_marker"];
     /// Appends a history record.
     RECORD = ["record"];
     /// Does nothing. Used to test access to keys.
-    NOTHING = ["noop"];
+    NOOP = ["noop"];
     /// Reports the commands that the user may not call.
-    RIGHTS = ["probe_permissions"];
+    PROBE_PERMISSIONS = ["probe_permissions"];
     /// Records the client's list of quorum nodes.
-    MEMBERS = ["quorum_members"];
+    QUORUM_MEMBERS = ["quorum_members"];
     /// Returns the start of the value, the type and the TTL of each key.
-    HEADS = ["probe_keys"];
+    PROBE_KEYS = ["probe_keys"];
 }
 
 impl Script {
     fn new(source: &'static str) -> Self {
-        let source = broken(source);
+        let source = apply_mutant(source);
         Self { hash: redis::Script::new(&source).get_hash().to_owned(), source }
     }
 
@@ -83,9 +83,9 @@ impl Script {
     pub(crate) fn with_source(&self, call: &Cmd) -> Cmd {
         let mut with_source = redis::cmd("EVAL");
         with_source.arg(&*self.source);
-        for word in call.args_iter().skip(2) {
-            if let Arg::Simple(word) = word {
-                with_source.arg(word);
+        for arg in call.args_iter().skip(2) {
+            if let Arg::Simple(arg) = arg {
+                with_source.arg(arg);
             }
         }
         with_source
@@ -93,7 +93,7 @@ impl Script {
 }
 
 /// Returns the source unchanged, unless a [mutant](mod@leasehold_core::fault) that modifies it is enabled.
-fn broken(source: &'static str) -> Cow<'static, str> {
+fn apply_mutant(source: &'static str) -> Cow<'static, str> {
     if fault!("redis_renews_by_set") {
         // `SET` needs memory, so it fails on a full server.
         let set = "call('SET', key, current, 'PX', ttl_left)";
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scripts_differ_and_none_names_a_global() {
+    fn scripts_are_distinct() {
         let mut hashes: Vec<_> = ALL.iter().map(|(_, script)| script.hash.clone()).collect();
         hashes.sort();
         hashes.dedup();

@@ -8,14 +8,14 @@ use redis::{FromRedisValue as _, Msg, PushInfo, PushKind, Value};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::conn::router::Node;
-use crate::error::{Fail, Result};
+use crate::error::{Failure, Result};
 
 /// The prefix of slot channels. A hash tag follows, as in a key.
-const OF_A_SLOT: &str = "lh:wake:{";
+const SHARD_PREFIX: &str = "lh:wake:{";
 
 /// Returns whether this is a slot's shard channel.
-pub(crate) fn is_of_a_slot(channel: &str) -> bool {
-    channel.starts_with(OF_A_SLOT)
+pub(crate) fn is_shard_channel(channel: &str) -> bool {
+    channel.starts_with(SHARD_PREFIX)
 }
 
 /// The sending half of the connection, which manages subscriptions.
@@ -32,15 +32,15 @@ pub(crate) enum Stream {
 
 /// An event received on the connection.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Heard {
+pub(crate) enum Event {
     Message {
         channel: String,
         text: String,
     },
     /// The server ended this subscription, as it does when the slot moves.
-    Ended(String),
+    Unsubscribed(String),
     /// A message that can be ignored.
-    Nothing,
+    Ignored,
 }
 
 /// Opens a Pub/Sub connection. Subscribes to `channel` on a single server, and to nothing in a cluster.
@@ -49,41 +49,43 @@ pub(crate) async fn open(node: &Node, channel: &str) -> Result<(Sink, Stream)> {
         let (sink, stream) = node.link.subscribe(channel).await?;
         return Ok((Sink::Server(sink), Stream::Server(stream)));
     }
-    let (connection, heard) = node.link.hear().await?;
-    Ok((Sink::Cluster(connection), Stream::Cluster(heard)))
+    let (connection, pushes) = node.link.open_push().await?;
+    Ok((Sink::Cluster(connection), Stream::Cluster(pushes)))
 }
 
 impl Sink {
     pub(crate) async fn subscribe(&mut self, channel: &str) -> Result<()> {
         match self {
             Self::Server(sink) => Ok(sink.subscribe(channel).await?),
-            Self::Cluster(connection) if is_of_a_slot(channel) => {
-                order(connection, "SSUBSCRIBE", channel, &PushKind::SSubscribe).await
+            Self::Cluster(connection) if is_shard_channel(channel) => {
+                send_confirmed(connection, "SSUBSCRIBE", channel, &PushKind::SSubscribe).await
             }
-            Self::Cluster(connection) => order(connection, "SUBSCRIBE", channel, &PushKind::Subscribe).await,
+            Self::Cluster(connection) => {
+                send_confirmed(connection, "SUBSCRIBE", channel, &PushKind::Subscribe).await
+            }
         }
     }
 
     pub(crate) async fn unsubscribe(&mut self, channel: &str) -> Result<()> {
         match self {
             Self::Server(sink) => Ok(sink.unsubscribe(channel).await?),
-            Self::Cluster(connection) if is_of_a_slot(channel) => {
-                order(connection, "SUNSUBSCRIBE", channel, &PushKind::SUnsubscribe).await
+            Self::Cluster(connection) if is_shard_channel(channel) => {
+                send_confirmed(connection, "SUNSUBSCRIBE", channel, &PushKind::SUnsubscribe).await
             }
             Self::Cluster(connection) => {
-                order(connection, "UNSUBSCRIBE", channel, &PushKind::Unsubscribe).await
+                send_confirmed(connection, "UNSUBSCRIBE", channel, &PushKind::Unsubscribe).await
             }
         }
     }
 
     /// Pings the server and returns whether it responded.
-    pub(crate) async fn answers(&mut self) -> bool {
+    pub(crate) async fn ping(&mut self) -> bool {
         match self {
             Self::Server(sink) => sink.ping::<Value>().await.is_ok(),
             Self::Cluster(connection) => {
-                let told = connection.send_packed_command(&redis::cmd("PING")).await;
+                let response = connection.send_packed_command(&redis::cmd("PING")).await;
                 // An unsolicited push message may have been mistaken for the response.
-                matches!(told, Ok(Value::SimpleString(_) | Value::Okay | Value::BulkString(_)))
+                matches!(response, Ok(Value::SimpleString(_) | Value::Okay | Value::BulkString(_)))
             }
         }
     }
@@ -92,20 +94,22 @@ impl Sink {
 /// Sends a subscription command and checks its confirmation. Commands must be sent one at a time. An
 /// unsolicited unsubscribe message looks like a response; if one is received in its place, the connection is
 /// out of sync and unusable.
-async fn order(
+async fn send_confirmed(
     connection: &mut MultiplexedConnection,
-    verb: &str,
+    command: &str,
     channel: &str,
     kind: &PushKind,
 ) -> Result<()> {
-    let told = connection.send_packed_command(redis::cmd(verb).arg(channel)).await?.extract_error()?;
-    match told {
-        Value::Push { kind: told, data } if told == *kind && first(&data).as_deref() == Some(channel) => {
+    let response = connection.send_packed_command(redis::cmd(command).arg(channel)).await?.extract_error()?;
+    match response {
+        Value::Push { kind: received, data }
+            if received == *kind && first(&data).as_deref() == Some(channel) =>
+        {
             Ok(())
         }
         _ => {
             let message = "a response on the subscription connection does not match its request";
-            Err(Fail::new(StoreErrorKind::Unavailable, message).unknown())
+            Err(Failure::new(StoreErrorKind::Unavailable, message).unknown())
         }
     }
 }
@@ -116,31 +120,31 @@ fn first(data: &[Value]) -> Option<String> {
 
 impl Stream {
     /// Returns the next event, or `None` once the connection has closed.
-    pub(crate) async fn next(&mut self) -> Option<Heard> {
+    pub(crate) async fn next(&mut self) -> Option<Event> {
         match self {
             Self::Server(stream) => {
                 let message = stream.next().await?;
                 let channel = message.get_channel_name().to_owned();
-                Some(message.get_payload().map_or(Heard::Nothing, |text| Heard::Message { channel, text }))
+                Some(message.get_payload().map_or(Event::Ignored, |text| Event::Message { channel, text }))
             }
-            Self::Cluster(heard) => told(&heard.recv().await?),
+            Self::Cluster(pushes) => to_event(&pushes.recv().await?),
         }
     }
 }
 
-fn told(push: &PushInfo) -> Option<Heard> {
+fn to_event(push: &PushInfo) -> Option<Event> {
     let PushInfo { kind, data } = push;
     Some(match kind {
         PushKind::Disconnection => return None,
         PushKind::Message | PushKind::SMessage => {
             let text = data.get(1).and_then(|value| String::from_redis_value_ref(value).ok());
             match first(data).zip(text) {
-                Some((channel, text)) => Heard::Message { channel, text },
-                None => Heard::Nothing,
+                Some((channel, text)) => Event::Message { channel, text },
+                None => Event::Ignored,
             }
         }
-        PushKind::SUnsubscribe => first(data).map_or(Heard::Nothing, Heard::Ended),
-        _ => Heard::Nothing,
+        PushKind::SUnsubscribe => first(data).map_or(Event::Ignored, Event::Unsubscribed),
+        _ => Event::Ignored,
     })
 }
 
@@ -148,18 +152,21 @@ fn told(push: &PushInfo) -> Option<Heard> {
 mod tests {
     use super::*;
 
-    fn push(kind: PushKind, words: &[&str]) -> PushInfo {
-        let data = words.iter().map(|word| Value::BulkString((*word).into())).collect();
+    fn push(kind: PushKind, items: &[&str]) -> PushInfo {
+        let data = items.iter().map(|word| Value::BulkString((*word).into())).collect();
         PushInfo { kind, data }
     }
 
     #[test]
-    fn what_a_server_tells_is_understood() {
-        let message = Heard::Message { channel: "c".to_owned(), text: "t".to_owned() };
-        assert_eq!(told(&push(PushKind::SMessage, &["c", "t"])), Some(message));
-        assert_eq!(told(&push(PushKind::SUnsubscribe, &["c", "0"])), Some(Heard::Ended("c".to_owned())));
-        assert_eq!(told(&push(PushKind::SSubscribe, &["c", "1"])), Some(Heard::Nothing));
-        assert_eq!(told(&push(PushKind::Message, &["c"])), Some(Heard::Nothing));
-        assert_eq!(told(&push(PushKind::Disconnection, &[])), None);
+    fn converts_push_messages() {
+        let message = Event::Message { channel: "c".to_owned(), text: "t".to_owned() };
+        assert_eq!(to_event(&push(PushKind::SMessage, &["c", "t"])), Some(message));
+        assert_eq!(
+            to_event(&push(PushKind::SUnsubscribe, &["c", "0"])),
+            Some(Event::Unsubscribed("c".to_owned()))
+        );
+        assert_eq!(to_event(&push(PushKind::SSubscribe, &["c", "1"])), Some(Event::Ignored));
+        assert_eq!(to_event(&push(PushKind::Message, &["c"])), Some(Event::Ignored));
+        assert_eq!(to_event(&push(PushKind::Disconnection, &[])), None);
     }
 }

@@ -11,27 +11,27 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::conn::cluster::NodeObserver;
-use crate::conn::link::Live;
+use crate::conn::link::Connection;
 use crate::conn::router::Node;
-use crate::error::{Fail, Result};
+use crate::error::{Failure, Result};
 use crate::schema::keys::tag_for;
-use crate::watch::handoff::{Handed, Stood};
-use crate::watch::keyspace::{self, Ears, Order};
-use crate::watch::pubsub::{self, Heard, Sink, Stream};
+use crate::watch::handoff::{Handoff, Queued};
+use crate::watch::keyspace::{self, KeyspaceCommand, KeyspaceSubscriptions};
+use crate::watch::pubsub::{self, Event, Sink, Stream};
 
 /// How often a Pub/Sub connection is pinged, because a quiet connection may be dead.
-const TRY_EVERY: Duration = Duration::from_secs(5);
+const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// A waiter registration that has not been used for this long is removed.
-const STALE: Duration = Duration::from_secs(60);
+const STALE_AFTER: Duration = Duration::from_secs(60);
 /// A slot's channel is unsubscribed after this many ping intervals without a waiter.
-const IDLE: u32 = 12;
-const MANY: usize = 64;
+const MAX_IDLE_INTERVALS: u32 = 12;
+const MIN_WAITERS_TO_SWEEP: usize = 64;
 
 /// The waiter registry of one store.
 #[derive(Debug)]
-pub(crate) struct Wakes {
+pub(crate) struct Waiters {
     /// A random client id that makes this client's channel names unique.
-    me: String,
+    client_id: String,
     /// The notification channel on a server that is not part of a cluster.
     channel: Arc<str>,
     inner: Mutex<Inner>,
@@ -39,82 +39,82 @@ pub(crate) struct Wakes {
 
 #[derive(Debug, Default)]
 struct Inner {
-    waits: HashMap<ClaimId, Registered>,
-    claims: u64,
-    /// The Pub/Sub connections, by node number.
-    hearings: HashMap<u64, Hearing>,
+    by_claim: HashMap<ClaimId, Waiter>,
+    last_sequence: u64,
+    /// The Pub/Sub connections, by node id.
+    subscribers: HashMap<u64, Subscriber>,
 }
 
 /// A Pub/Sub connection to one server.
 #[derive(Debug)]
-struct Hearing {
+struct Subscriber {
     /// The subscribed channels, each with its number of consecutive ping intervals without a waiter.
     channels: HashMap<Arc<str>, u32>,
-    ears: Ears,
-    joins: UnboundedSender<Join>,
+    keyspace: KeyspaceSubscriptions,
+    requests: UnboundedSender<SubscribeRequest>,
     task: Option<tokio::task::AbortHandle>,
 }
 
 /// A request to subscribe to a channel, with a sender for the result.
-type Join = (Arc<str>, oneshot::Sender<Result<()>>);
+type SubscribeRequest = (Arc<str>, oneshot::Sender<Result<()>>);
 
 /// The destination of a claim's notifications: a channel on the server that stores the lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Ear {
+pub(crate) struct Inbox {
     node: u64,
     pub(crate) channel: Arc<str>,
 }
 
 #[derive(Debug)]
-struct Registered {
-    pushes: watch::Sender<u64>,
+struct Waiter {
+    notifications: watch::Sender<u64>,
     /// The notification count just before the claim was sent.
     before: u64,
     /// The deadline for the next poll.
     until: Option<BootTime>,
     touched: BootTime,
     /// The sequence number of the latest claim request, used to detect stale cursors.
-    claimed: u64,
+    sequence: u64,
     /// Where notifications arrive, if this client sent the claim and expects any.
-    ear: Option<Ear>,
+    inbox: Option<Inbox>,
     /// The response to the latest request. Cleared before the next one is sent.
-    stood: Option<Stood>,
+    queued: Option<Queued>,
     /// The grant from a direct handoff, if a notification carried one.
-    handed: Option<Handed>,
+    handoff: Option<Handoff>,
 }
 
 /// A receiver for one claim's notifications.
 #[derive(Debug)]
-pub(crate) struct Pushes {
-    heard: watch::Receiver<u64>,
+pub(crate) struct Notifications {
+    receiver: watch::Receiver<u64>,
     before: u64,
     pub(crate) until: Option<BootTime>,
     /// The sequence number of the latest claim request.
-    pub(crate) claimed: u64,
+    pub(crate) sequence: u64,
 }
 
-impl Pushes {
+impl Notifications {
     /// Waits until a notification has arrived since the claim was sent, or the claim is unregistered.
     pub(crate) async fn next(&mut self) {
         let before = self.before;
-        drop(self.heard.wait_for(|pushes| *pushes != before).await);
+        drop(self.receiver.wait_for(|notifications| *notifications != before).await);
     }
 }
 
-impl Wakes {
+impl Waiters {
     pub(crate) fn new() -> Result<Self> {
         let mut bytes = [0; 8];
         getrandom::fill(&mut bytes).map_err(|error| {
-            Fail::new(
+            Failure::new(
                 leasehold_core::StoreErrorKind::Unexpected,
                 format!("cannot generate random bytes: {error}"),
             )
         })?;
-        let me = format!("{:016x}", u64::from_be_bytes(bytes));
+        let client_id = format!("{:016x}", u64::from_be_bytes(bytes));
         // Start at a random sequence number, so that another client's cursor is not mistaken for one of this
         // client's.
-        let inner = Inner { claims: u64::from_be_bytes(bytes), ..Inner::default() };
-        Ok(Self { channel: format!("lh:wake:{me}").into(), me, inner: Mutex::new(inner) })
+        let inner = Inner { last_sequence: u64::from_be_bytes(bytes), ..Inner::default() };
+        Ok(Self { channel: format!("lh:wake:{client_id}").into(), client_id, inner: Mutex::new(inner) })
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -124,136 +124,160 @@ impl Wakes {
     /// Returns the notification channel for a lock on `node`. `slot` is the lock's slot in a cluster, where
     /// scripts publish to a shard channel of that slot and learn whether it has a subscriber. Without shard
     /// channels, notifications are broadcast to all nodes and scripts cannot tell whether they were received.
-    pub(crate) fn ear(&self, node: &Node, slot: Option<u16>) -> Ear {
+    pub(crate) fn inbox(&self, node: &Node, slot: Option<u16>) -> Inbox {
         let channel = match slot {
             None => self.channel.clone(),
-            Some(_) if node.tells_all.load(Ordering::SeqCst) => format!("lh:wake:~{}", self.me).into(),
-            Some(slot) => format!("lh:wake:{{{}}}:{}", tag_for(slot), self.me).into(),
+            Some(_) if node.uses_broadcast.load(Ordering::SeqCst) => {
+                format!("lh:wake:~{}", self.client_id).into()
+            }
+            Some(slot) => format!("lh:wake:{{{}}}:{}", tag_for(slot), self.client_id).into(),
         };
-        Ear { node: node.number, channel }
+        Inbox { node: node.id, channel }
     }
 
     /// Returns whether the channel is subscribed.
-    pub(crate) fn hears(&self, ear: &Ear) -> bool {
-        self.lock().hears(ear)
+    pub(crate) fn is_subscribed(&self, inbox: &Inbox) -> bool {
+        self.lock().is_subscribed(inbox)
     }
 
     /// Registers a claim before it is sent, so that no notification is missed. Returns the request's sequence
     /// number.
-    pub(crate) fn expect(&self, id: ClaimId, now: BootTime, ear: Option<&Ear>) -> u64 {
+    pub(crate) fn register(&self, id: ClaimId, now: BootTime, inbox: Option<&Inbox>) -> u64 {
         let mut inner = self.lock();
         let inner = &mut *inner;
-        inner.claims = inner.claims.wrapping_add(1);
+        inner.last_sequence = inner.last_sequence.wrapping_add(1);
         // Sweep only occasionally. Otherwise the cost of a claim would grow with the number of waiters.
-        if inner.waits.len() >= MANY
-            && inner.claims.is_multiple_of(inner.waits.len().next_power_of_two() as u64)
+        if inner.by_claim.len() >= MIN_WAITERS_TO_SWEEP
+            && inner.last_sequence.is_multiple_of(inner.by_claim.len().next_power_of_two() as u64)
         {
-            let stale =
-                |wait: &Registered| now.since(wait.touched) >= STALE && wait.pushes.receiver_count() == 0;
+            let stale = |waiter: &Waiter| {
+                now.since(waiter.touched) >= STALE_AFTER && waiter.notifications.receiver_count() == 0
+            };
             let gone: Vec<ClaimId> =
-                inner.waits.iter().filter(|(_, wait)| stale(wait)).map(|(id, _)| *id).collect();
-            gone.into_iter().for_each(|id| inner.forget(id));
+                inner.by_claim.iter().filter(|(_, waiter)| stale(waiter)).map(|(id, _)| *id).collect();
+            gone.into_iter().for_each(|id| inner.unregister(id));
         }
-        let claimed = inner.claims;
-        let pushes = || watch::Sender::new(0);
-        let fresh = || Registered {
-            pushes: pushes(),
+        let sequence = inner.last_sequence;
+        let fresh = || Waiter {
+            notifications: watch::Sender::new(0),
             before: 0,
             until: None,
             touched: now,
-            claimed,
-            ear: None,
-            stood: None,
-            handed: None,
+            sequence,
+            inbox: None,
+            queued: None,
+            handoff: None,
         };
-        if inner.waits.get(&id).is_some_and(|wait| wait.ear.is_some() && wait.ear.as_ref() != ear) {
-            inner.unhear(id);
+        if inner
+            .by_claim
+            .get(&id)
+            .is_some_and(|waiter| waiter.inbox.is_some() && waiter.inbox.as_ref() != inbox)
+        {
+            inner.unwatch_key(id);
         }
-        let wait = inner.waits.entry(id).or_insert_with(fresh);
-        wait.before = *wait.pushes.borrow();
-        (wait.until, wait.touched, wait.claimed) = (None, now, claimed);
-        wait.ear = ear.cloned();
-        wait.stood = None;
-        claimed
+        let waiter = inner.by_claim.entry(id).or_insert_with(fresh);
+        waiter.before = *waiter.notifications.borrow();
+        (waiter.until, waiter.touched, waiter.sequence) = (None, now, sequence);
+        waiter.inbox = inbox.cloned();
+        waiter.queued = None;
+        sequence
     }
 
     /// Returns whether the claim is registered as a waiter.
-    pub(crate) fn expects(&self, id: ClaimId) -> bool {
-        self.lock().waits.contains_key(&id)
+    pub(crate) fn is_registered(&self, id: ClaimId) -> bool {
+        self.lock().by_claim.contains_key(&id)
     }
 
     /// Records the response to a waiting claim, and when to poll if no notification arrives.
-    pub(crate) fn look_at(&self, id: ClaimId, stood: Stood, until: Option<BootTime>) {
-        if let Some(wait) = self.lock().waits.get_mut(&id) {
-            (wait.until, wait.stood) = (until, Some(stood));
+    pub(crate) fn set_queued(&self, id: ClaimId, queued: Queued, until: Option<BootTime>) {
+        if let Some(waiter) = self.lock().by_claim.get_mut(&id) {
+            (waiter.until, waiter.queued) = (until, Some(queued));
         }
     }
 
     /// Returns the grant from a direct handoff and the server time of the last response, if the handoff can
     /// be verified.
-    pub(crate) fn handed(&self, claim: &Claim, by: &Arc<Live>, now: BootTime) -> Option<(Grant, ServerTime)> {
+    pub(crate) fn handoff(
+        &self,
+        claim: &Claim,
+        conn: &Arc<Connection>,
+        now: BootTime,
+    ) -> Option<(Grant, ServerTime)> {
         let inner = self.lock();
-        let Registered { stood: Some(stood), handed: Some(handed), .. } = inner.waits.get(&claim.id)? else {
+        let Waiter { queued: Some(queued), handoff: Some(handoff), .. } = inner.by_claim.get(&claim.id)?
+        else {
             return None;
         };
-        Some((handed.left(claim, stood, by, now)?, stood.at))
+        Some((handoff.remaining(claim, queued, conn, now)?, queued.at))
     }
 
     /// Returns a receiver for a registered claim's notifications.
-    pub(crate) fn pushes(&self, id: ClaimId) -> Option<Pushes> {
+    pub(crate) fn notifications(&self, id: ClaimId) -> Option<Notifications> {
         let inner = self.lock();
-        let wait = inner.waits.get(&id)?;
-        let heard = wait.pushes.subscribe();
-        Some(Pushes { heard, before: wait.before, until: wait.until, claimed: wait.claimed })
+        let waiter = inner.by_claim.get(&id)?;
+        let receiver = waiter.notifications.subscribe();
+        Some(Notifications {
+            receiver,
+            before: waiter.before,
+            until: waiter.until,
+            sequence: waiter.sequence,
+        })
     }
 
     /// Returns whether the claim's channel is subscribed.
-    pub(crate) fn hears_of(&self, id: ClaimId) -> bool {
+    pub(crate) fn has_subscription(&self, id: ClaimId) -> bool {
         let inner = self.lock();
-        inner.waits.get(&id).and_then(|wait| wait.ear.as_ref()).is_some_and(|ear| inner.hears(ear))
+        inner
+            .by_claim
+            .get(&id)
+            .and_then(|waiter| waiter.inbox.as_ref())
+            .is_some_and(|inbox| inner.is_subscribed(inbox))
     }
 
     /// Sets or clears the keyspace channel of a third-party key for which this claim is the first waiter. If
     /// the server sends keyspace events, the claim is woken when the key is removed.
-    pub(crate) fn mind(&self, id: ClaimId, foreign: Option<String>) {
+    pub(crate) fn watch_key(&self, id: ClaimId, foreign: Option<String>) {
         let mut inner = self.lock();
-        let Some(channel) = foreign else { return inner.unhear(id) };
-        let node = inner.waits.get(&id).and_then(|wait| wait.ear.as_ref()).map(|ear| ear.node);
-        if let Some(hearing) = node.and_then(|node| inner.hearings.get_mut(&node)) {
-            hearing.ears.hear(id, channel);
+        let Some(channel) = foreign else { return inner.unwatch_key(id) };
+        let node = inner.by_claim.get(&id).and_then(|waiter| waiter.inbox.as_ref()).map(|inbox| inbox.node);
+        if let Some(subscriber) = node.and_then(|node| inner.subscribers.get_mut(&node)) {
+            subscriber.keyspace.subscribe(id, channel);
         }
     }
 
     /// Unregisters a claim and wakes any task that is still waiting on it.
-    pub(crate) fn forget(&self, id: ClaimId) {
-        self.lock().forget(id);
+    pub(crate) fn unregister(&self, id: ClaimId) {
+        self.lock().unregister(id);
     }
 
-    fn heard(&self, node: u64, heard: Heard) {
+    fn on_event(&self, node: u64, event: Event) {
         let mut inner = self.lock();
-        match heard {
-            Heard::Nothing => {}
-            Heard::Ended(_) if fault!("cluster_forgets_waiters") => {}
-            Heard::Ended(channel) => {
-                if let Some(hearing) = inner.hearings.get_mut(&node) {
-                    hearing.channels.remove(channel.as_str());
+        match event {
+            Event::Ignored => {}
+            Event::Unsubscribed(_) if fault!("cluster_forgets_waiters") => {}
+            Event::Unsubscribed(channel) => {
+                if let Some(subscriber) = inner.subscribers.get_mut(&node) {
+                    subscriber.channels.remove(channel.as_str());
                 }
                 // Notifications may have been missed.
-                inner.push_those(|wait| {
-                    wait.ear.as_ref().is_some_and(|ear| ear.node == node && *ear.channel == *channel)
+                inner.notify_where(|waiter| {
+                    waiter
+                        .inbox
+                        .as_ref()
+                        .is_some_and(|inbox| inbox.node == node && *inbox.channel == *channel)
                 });
             }
-            Heard::Message { channel, text } => {
-                if !keyspace::is_of_events(&channel) {
-                    let told = Handed::parse(&text);
-                    if let Some((wait, handed)) =
-                        told.and_then(|(id, got)| Some((inner.waits.get_mut(&id)?, got)))
+            Event::Message { channel, text } => {
+                if !keyspace::is_keyspace_channel(&channel) {
+                    let parsed = Handoff::parse(&text);
+                    if let Some((waiter, handoff)) =
+                        parsed.and_then(|(id, got)| Some((inner.by_claim.get_mut(&id)?, got)))
                     {
-                        wait.handed = handed;
-                        wait.push();
+                        waiter.handoff = handoff;
+                        waiter.notify();
                     }
-                } else if keyspace::is_end(&text) {
-                    inner.push_listeners(node, &channel);
+                } else if keyspace::is_removal(&text) {
+                    inner.notify_key_watchers(node, &channel);
                 }
             }
         }
@@ -261,17 +285,19 @@ impl Wakes {
 
     /// Subscribes to or unsubscribes from a keyspace channel. Returns whether the connection is still usable.
     /// A rejected subscription is not an error, because waiters also poll.
-    async fn obey(&self, node: u64, order: Order, sink: &mut Sink) -> bool {
-        let done = match &order {
-            Order::Hear(channel) => timeout(TRY_EVERY, sink.subscribe(channel)).await,
-            Order::Forget(channel) => timeout(TRY_EVERY, sink.unsubscribe(channel)).await,
+    async fn run_keyspace_command(&self, node: u64, command: KeyspaceCommand, sink: &mut Sink) -> bool {
+        let done = match &command {
+            KeyspaceCommand::Subscribe(channel) => timeout(PING_INTERVAL, sink.subscribe(channel)).await,
+            KeyspaceCommand::Unsubscribe(channel) => timeout(PING_INTERVAL, sink.unsubscribe(channel)).await,
         };
-        match (done, order) {
-            (Ok(Ok(())), Order::Hear(channel)) => self.lock().push_listeners(node, &channel),
-            (Ok(Ok(())), Order::Forget(_)) => {}
-            (Ok(Err(fail)), _) if !fail.outcome_unknown() => {
-                if let Some(hearing) = self.lock().hearings.get_mut(&node) {
-                    hearing.ears.refused();
+        match (done, command) {
+            (Ok(Ok(())), KeyspaceCommand::Subscribe(channel)) => {
+                self.lock().notify_key_watchers(node, &channel)
+            }
+            (Ok(Ok(())), KeyspaceCommand::Unsubscribe(_)) => {}
+            (Ok(Err(failure)), _) if !failure.outcome_unknown() => {
+                if let Some(subscriber) = self.lock().subscribers.get_mut(&node) {
+                    subscriber.keyspace.disable();
                 }
             }
             (Ok(Err(_)) | Err(_), _) => return false,
@@ -280,26 +306,31 @@ impl Wakes {
     }
 
     /// Subscribes to another notification channel. Returns whether the connection is still usable.
-    async fn join(&self, node: u64, (channel, joined): Join, sink: &mut Sink) -> bool {
-        let done = match timeout(TRY_EVERY, sink.subscribe(&channel)).await {
+    async fn add_channel(
+        &self,
+        node: u64,
+        (channel, result_sender): SubscribeRequest,
+        sink: &mut Sink,
+    ) -> bool {
+        let done = match timeout(PING_INTERVAL, sink.subscribe(&channel)).await {
             Ok(done) => done,
             Err(_) => return false,
         };
-        let good = !done.as_ref().is_err_and(Fail::outcome_unknown);
+        let usable = !done.as_ref().is_err_and(Failure::outcome_unknown);
         if done.is_ok()
-            && let Some(hearing) = self.lock().hearings.get_mut(&node)
+            && let Some(subscriber) = self.lock().subscribers.get_mut(&node)
         {
-            hearing.channels.insert(channel, 0);
+            subscriber.channels.insert(channel, 0);
         }
-        drop(joined.send(done));
-        good
+        drop(result_sender.send(done));
+        usable
     }
 
     /// Unsubscribes from idle slot channels. Returns whether the connection is still usable.
-    async fn leave_idle(&self, node: u64, sink: &mut Sink) -> bool {
+    async fn unsubscribe_idle(&self, node: u64, sink: &mut Sink) -> bool {
         let idle = self.lock().idle(node);
         for channel in idle {
-            if !matches!(timeout(TRY_EVERY, sink.unsubscribe(&channel)).await, Ok(Ok(()))) {
+            if !matches!(timeout(PING_INTERVAL, sink.unsubscribe(&channel)).await, Ok(Ok(()))) {
                 return false;
             }
         }
@@ -307,96 +338,98 @@ impl Wakes {
     }
 
     /// Forgets a server's subscription and wakes all its waiters, because notifications may have been missed.
-    fn deafen(&self, node: u64) {
+    fn on_disconnect(&self, node: u64) {
         let mut inner = self.lock();
-        inner.hearings.remove(&node);
-        inner.push_those(|wait| wait.ear.as_ref().is_some_and(|ear| ear.node == node));
+        inner.subscribers.remove(&node);
+        inner.notify_where(|waiter| waiter.inbox.as_ref().is_some_and(|inbox| inbox.node == node));
     }
 
     /// Subscribes to the notification channel if necessary. Returns the channel in use, which is the
     /// broadcast channel if shard channels are unavailable.
-    pub(crate) async fn listen(self: &Arc<Self>, node: &Node, slot: Option<u16>) -> Result<Ear> {
-        let _alone = node.subscribing.lock().await;
-        let ear = self.ear(node, slot);
-        if self.hears(&ear) {
-            return Ok(ear);
+    pub(crate) async fn subscribe(self: &Arc<Self>, node: &Node, slot: Option<u16>) -> Result<Inbox> {
+        let _guard = node.subscribing.lock().await;
+        let inbox = self.inbox(node, slot);
+        if self.is_subscribed(&inbox) {
+            return Ok(inbox);
         }
-        if !self.lock().hearings.contains_key(&node.number) {
-            let (sink, stream) = pubsub::open(node, &ear.channel).await?;
-            self.spawn(node, &ear, sink, stream);
+        if !self.lock().subscribers.contains_key(&node.id) {
+            let (sink, stream) = pubsub::open(node, &inbox.channel).await?;
+            self.spawn(node, &inbox, sink, stream);
         }
-        if self.hears(&ear) {
-            return Ok(ear);
+        if self.is_subscribed(&inbox) {
+            return Ok(inbox);
         }
-        match self.ask_to_join(&ear, node.link.limit()).await {
-            Err(fail) if fail.is("NOPERM") || fail.is_unknown_command() => {
-                node.tells_all.store(true, Ordering::SeqCst);
-                let ear = self.ear(node, slot);
-                if !self.hears(&ear) {
-                    self.ask_to_join(&ear, node.link.limit()).await?;
+        match self.request_subscription(&inbox, node.link.request_timeout()).await {
+            Err(failure) if failure.is("NOPERM") || failure.is_unknown_command() => {
+                node.uses_broadcast.store(true, Ordering::SeqCst);
+                let inbox = self.inbox(node, slot);
+                if !self.is_subscribed(&inbox) {
+                    self.request_subscription(&inbox, node.link.request_timeout()).await?;
                 }
-                Ok(ear)
+                Ok(inbox)
             }
-            joined => joined.map(|()| ear),
+            result => result.map(|()| inbox),
         }
     }
 
-    async fn ask_to_join(&self, ear: &Ear, limit: Duration) -> Result<()> {
-        let (joined, answer) = oneshot::channel();
-        if let Some(hearing) = self.lock().hearings.get(&ear.node) {
-            drop(hearing.joins.send((ear.channel.clone(), joined)));
+    async fn request_subscription(&self, inbox: &Inbox, limit: Duration) -> Result<()> {
+        let (result_sender, reply) = oneshot::channel();
+        if let Some(subscriber) = self.lock().subscribers.get(&inbox.node) {
+            drop(subscriber.requests.send((inbox.channel.clone(), result_sender)));
         }
-        let ended = || Fail::new(leasehold_core::StoreErrorKind::Unavailable, "the subscription has ended");
-        timeout(limit, answer).await.ok().and_then(std::result::Result::ok).unwrap_or_else(|| Err(ended()))
+        let ended =
+            || Failure::new(leasehold_core::StoreErrorKind::Unavailable, "the subscription has ended");
+        timeout(limit, reply).await.ok().and_then(std::result::Result::ok).unwrap_or_else(|| Err(ended()))
     }
 
-    fn spawn(self: &Arc<Self>, node: &Node, ear: &Ear, mut sink: Sink, mut stream: Stream) {
-        let node = node.number;
-        let end = End(self.clone(), node);
-        let (orders, mut given) = mpsc::unbounded_channel();
-        let (joins, mut joining) = mpsc::unbounded_channel();
+    fn spawn(self: &Arc<Self>, node: &Node, inbox: &Inbox, mut sink: Sink, mut stream: Stream) {
+        let node = node.id;
+        let guard = DisconnectGuard(self.clone(), node);
+        let (commands, mut command_receiver) = mpsc::unbounded_channel();
+        let (requests, mut request_receiver) = mpsc::unbounded_channel();
         // Outside a cluster, the connection is already subscribed to the channel.
-        let listens = matches!(sink, Sink::Server(_));
-        let channels = listens.then(|| (ear.channel.clone(), 0)).into_iter().collect();
-        let hearing = Hearing { channels, ears: Ears::over(orders), joins, task: None };
-        self.lock().hearings.insert(node, hearing);
-        let wakes = self.clone();
+        let subscribed = matches!(sink, Sink::Server(_));
+        let channels = subscribed.then(|| (inbox.channel.clone(), 0)).into_iter().collect();
+        let subscriber =
+            Subscriber { channels, keyspace: KeyspaceSubscriptions::new(commands), requests, task: None };
+        self.lock().subscribers.insert(node, subscriber);
+        let waiters = self.clone();
         let task = tokio::spawn(async move {
-            let _end = end;
-            let mut tries = tokio::time::interval(TRY_EVERY);
-            tries.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            let _guard = guard;
+            let mut pings = tokio::time::interval(PING_INTERVAL);
+            pings.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
             // Skip the immediate first tick, because the server has just responded.
-            tries.reset();
+            pings.reset();
             loop {
-                let good = tokio::select! {
-                    heard = stream.next() => {
-                        let Some(heard) = heard else { return };
-                        wakes.heard(node, heard);
+                let usable = tokio::select! {
+                    event = stream.next() => {
+                        let Some(event) = event else { return };
+                        waiters.on_event(node, event);
                         true
                     }
                     // The store owns the senders and aborts this task when it is dropped.
-                    Some(order) = given.recv() => wakes.obey(node, order, &mut sink).await,
-                    Some(join) = joining.recv() => wakes.join(node, join, &mut sink).await,
-                    _ = tries.tick() => {
-                        let answers = timeout(TRY_EVERY, sink.answers()).await;
-                        answers.is_ok_and(|answers| answers) && wakes.leave_idle(node, &mut sink).await
+                    Some(command) = command_receiver.recv() => waiters.run_keyspace_command(node, command, &mut sink).await,
+                    Some(request) = request_receiver.recv() => waiters.add_channel(node, request, &mut sink).await,
+                    _ = pings.tick() => {
+                        let pong = timeout(PING_INTERVAL, sink.ping()).await;
+                        pong.is_ok_and(|pong| pong) && waiters.unsubscribe_idle(node, &mut sink).await
                     }
                 };
-                if !good {
+                if !usable {
                     return;
                 }
             }
         });
         let task = task.abort_handle();
-        match self.lock().hearings.get_mut(&node) {
-            Some(hearing) => hearing.task = Some(task),
+        match self.lock().subscribers.get_mut(&node) {
+            Some(subscriber) => subscriber.task = Some(task),
             None => task.abort(),
         }
     }
 
     /// Closes the subscription to one server, which wakes its waiters.
-    pub(crate) fn leave(&self, node: u64) {
-        let task = self.lock().hearings.get_mut(&node).and_then(|hearing| hearing.task.take());
+    pub(crate) fn disconnect(&self, node: u64) {
+        let task = self.lock().subscribers.get_mut(&node).and_then(|subscriber| subscriber.task.take());
         if let Some(task) = task {
             task.abort();
         }
@@ -404,73 +437,80 @@ impl Wakes {
 
     /// Closes all subscriptions.
     pub(crate) fn close(&self) {
-        let nodes: Vec<u64> = self.lock().hearings.keys().copied().collect();
-        nodes.into_iter().for_each(|node| self.leave(node));
+        let nodes: Vec<u64> = self.lock().subscribers.keys().copied().collect();
+        nodes.into_iter().for_each(|node| self.disconnect(node));
     }
 }
 
-impl Registered {
-    fn push(&self) {
-        self.pushes.send_modify(|pushes| *pushes += 1);
+impl Waiter {
+    fn notify(&self) {
+        self.notifications.send_modify(|notifications| *notifications += 1);
     }
 }
 
 impl Inner {
-    fn hears(&self, ear: &Ear) -> bool {
-        self.hearings.get(&ear.node).is_some_and(|hearing| hearing.channels.contains_key(&ear.channel))
+    fn is_subscribed(&self, inbox: &Inbox) -> bool {
+        self.subscribers
+            .get(&inbox.node)
+            .is_some_and(|subscriber| subscriber.channels.contains_key(&inbox.channel))
     }
 
-    fn push_those(&mut self, which: impl Fn(&Registered) -> bool) {
-        self.waits.values().filter(|wait| which(wait)).for_each(Registered::push);
+    fn notify_where(&mut self, which: impl Fn(&Waiter) -> bool) {
+        self.by_claim.values().filter(|waiter| which(waiter)).for_each(Waiter::notify);
     }
 
     /// Wakes the claims that are waiting for a third-party key to be removed.
-    fn push_listeners(&self, node: u64, channel: &str) {
-        let Some(hearing) = self.hearings.get(&node) else { return };
-        hearing.ears.listeners(channel).filter_map(|id| self.waits.get(&id)).for_each(Registered::push);
+    fn notify_key_watchers(&self, node: u64, channel: &str) {
+        let Some(subscriber) = self.subscribers.get(&node) else { return };
+        subscriber
+            .keyspace
+            .listeners(channel)
+            .filter_map(|id| self.by_claim.get(&id))
+            .for_each(Waiter::notify);
     }
 
     /// Stops listening to keyspace events for this claim.
-    fn unhear(&mut self, id: ClaimId) {
-        let node = self.waits.get(&id).and_then(|wait| wait.ear.as_ref()).map(|ear| ear.node);
-        if let Some(hearing) = node.and_then(|node| self.hearings.get_mut(&node)) {
-            hearing.ears.forget(id);
+    fn unwatch_key(&mut self, id: ClaimId) {
+        let node = self.by_claim.get(&id).and_then(|waiter| waiter.inbox.as_ref()).map(|inbox| inbox.node);
+        if let Some(subscriber) = node.and_then(|node| self.subscribers.get_mut(&node)) {
+            subscriber.keyspace.unsubscribe(id);
         }
     }
 
-    fn forget(&mut self, id: ClaimId) {
-        self.unhear(id);
-        self.waits.remove(&id);
+    fn unregister(&mut self, id: ClaimId) {
+        self.unwatch_key(id);
+        self.by_claim.remove(&id);
     }
 
-    /// Removes and returns the slot channels that have had no waiter for more than `IDLE` ping intervals.
+    /// Removes and returns the slot channels that have had no waiter for too long.
     fn idle(&mut self, node: u64) -> Vec<Arc<str>> {
-        let ears = self.waits.values().filter_map(|wait| wait.ear.as_ref());
-        let used: HashSet<&str> = ears.filter(|ear| ear.node == node).map(|ear| &*ear.channel).collect();
-        let Some(hearing) = self.hearings.get_mut(&node) else { return Vec::new() };
+        let inboxes = self.by_claim.values().filter_map(|waiter| waiter.inbox.as_ref());
+        let used: HashSet<&str> =
+            inboxes.filter(|inbox| inbox.node == node).map(|inbox| &*inbox.channel).collect();
+        let Some(subscriber) = self.subscribers.get_mut(&node) else { return Vec::new() };
         let mut idle = Vec::new();
-        for (channel, tries) in &mut hearing.channels {
-            *tries = if used.contains(&**channel) { 0 } else { *tries + 1 };
-            if *tries > IDLE && pubsub::is_of_a_slot(channel) {
+        for (channel, idle_for) in &mut subscriber.channels {
+            *idle_for = if used.contains(&**channel) { 0 } else { *idle_for + 1 };
+            if *idle_for > MAX_IDLE_INTERVALS && pubsub::is_shard_channel(channel) {
                 idle.push(channel.clone());
             }
         }
-        hearing.channels.retain(|channel, _| !idle.contains(channel));
+        subscriber.channels.retain(|channel, _| !idle.contains(channel));
         idle
     }
 }
 
 /// Wakes a subscription's waiters when its task ends for any reason, including runtime shutdown.
-struct End(Arc<Wakes>, u64);
+struct DisconnectGuard(Arc<Waiters>, u64);
 
-impl Drop for End {
+impl Drop for DisconnectGuard {
     fn drop(&mut self) {
-        self.0.deafen(self.1);
+        self.0.on_disconnect(self.1);
     }
 }
 
-impl NodeObserver for Wakes {
+impl NodeObserver for Waiters {
     fn node_removed(&self, node: u64) {
-        self.leave(node);
+        self.disconnect(node);
     }
 }

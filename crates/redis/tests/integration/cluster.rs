@@ -15,7 +15,7 @@ use rustix::process::Signal;
 /// Starts a cluster of this shape, or prints the reason and skips the test.
 macro_rules! cluster {
     ($shape:expr) => {
-        match started(&$shape) {
+        match start_cluster(&$shape) {
             Some(cluster) => cluster,
             None => return,
         }
@@ -28,11 +28,11 @@ mod permissions;
 mod waiters;
 
 /// Returns the shape that most tests use: three masters without replicas.
-fn bare() -> Shape {
+fn masters_only() -> Shape {
     Shape { replicas: 0, ..Shape::default() }
 }
 
-fn started(shape: &Shape) -> Option<Cluster> {
+fn start_cluster(shape: &Shape) -> Option<Cluster> {
     there(Cluster::start(shape))
 }
 
@@ -41,7 +41,7 @@ fn store(cluster: &Cluster, options: &str) -> RedisStore {
 }
 
 /// A store whose waiters never poll, because its clock is frozen: only the server can wake them.
-fn never_polling(url: &str) -> RedisStore {
+fn non_polling_store(url: &str) -> RedisStore {
     RedisStore::open_with(&url.parse().unwrap(), Clock::frozen()).unwrap()
 }
 
@@ -65,29 +65,29 @@ async fn renew(store: &RedisStore, claim: &Claim, token: Token) -> leasehold_cor
     store.renew(&[Renew::first(claim, token)]).await.pop().unwrap()
 }
 
-async fn is_kept(store: &RedisStore, claim: &Claim, token: Token) {
+async fn assert_renewed(store: &RedisStore, claim: &Claim, token: Token) {
     let kept = renew(store, claim, token).await;
     assert!(matches!(kept, Ok(Renewal::Kept { .. })), "{} must be renewed: {kept:?}", claim.name);
 }
 
-async fn end(store: &RedisStore, claim: &Claim) -> Release {
+async fn release(store: &RedisStore, claim: &Claim) -> Release {
     store.release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap()
 }
 
 /// Returns the lock's slot, the node that owns it, and another node.
-fn place(cluster: &Cluster, text: &str) -> (usize, usize, usize) {
+fn locate(cluster: &Cluster, text: &str) -> (usize, usize, usize) {
     let slot = cluster.slot_of(&format!("lock:{text}")).unwrap();
     let from = cluster.master_of(slot).unwrap();
     (slot, from, (from + 1) % 3)
 }
 
 /// Sends a command to a node and returns the raw response.
-fn say(cluster: &Cluster, node: usize, words: &[&str]) -> String {
-    ask(&cluster.servers[node], words).unwrap()
+fn command(cluster: &Cluster, node: usize, args: &[&str]) -> String {
+    ask(&cluster.servers[node], args).unwrap()
 }
 
 /// Waits until `done` returns true.
-async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
+async fn wait_until(what: &str, mut done: impl AsyncFnMut() -> bool) {
     let waiting = async {
         while !done().await {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -95,5 +95,5 @@ async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
     };
     tokio::time::timeout(Duration::from_secs(30), waiting)
         .await
-        .unwrap_or_else(|_| panic!("in vain: {what}"));
+        .unwrap_or_else(|_| panic!("timed out waiting for: {what}"));
 }

@@ -3,16 +3,16 @@
 use leasehold_core::{Clock, Doctor, LockName};
 use leasehold_redis::RedisStore;
 
-use crate::support::server::{Server, missing};
+use crate::support::server::{Server, skip_reason};
 
 fn store(server: &Server) -> RedisStore {
     RedisStore::open(&server.url().parse().unwrap()).unwrap()
 }
 
 #[tokio::test]
-async fn the_bare_lock_leaves_alone_what_somebody_has_and_nothing_behind() {
-    if let Some(why) = missing() {
-        return eprintln!("skipped: {why}");
+async fn baseline_lock_leaves_keys_unchanged() {
+    if let Some(reason) = skip_reason() {
+        return eprintln!("skipped: {reason}");
     }
     let server = Server::start(&[]).unwrap();
     let (store, name) = (store(&server), LockName::parse("job").unwrap());
@@ -28,9 +28,9 @@ async fn the_bare_lock_leaves_alone_what_somebody_has_and_nothing_behind() {
 }
 
 #[tokio::test]
-async fn the_time_that_it_tells_is_the_servers() {
-    if let Some(why) = missing() {
-        return eprintln!("skipped: {why}");
+async fn ping_returns_the_server_time() {
+    if let Some(reason) = skip_reason() {
+        return eprintln!("skipped: {reason}");
     }
     let server = match Server::with_clock(&[]) {
         Ok(server) => server,
@@ -44,9 +44,9 @@ async fn the_time_that_it_tells_is_the_servers() {
         time.saturating_sub(clock.wall_micros()) / 1_000_000
     };
     // Some servers cache the time and refresh it only periodically.
-    let until = clock.now().after(std::time::Duration::from_secs(20));
+    let deadline = clock.now().after(std::time::Duration::from_secs(20));
     while ahead().await < 3500 {
-        assert!(clock.now() < until, "it never noticed");
+        assert!(clock.now() < deadline, "the clock step was not seen");
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
     assert!(ahead().await <= 3600);

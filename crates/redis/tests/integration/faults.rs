@@ -11,9 +11,9 @@ use leasehold_redis::RedisStore;
 /// Starts a server, or prints the reason and skips the test.
 macro_rules! server {
     ($($option:literal),*) => {
-        match missing() {
+        match skip_reason() {
             None => Server::start(&[$($option),*]).unwrap(),
-            Some(why) => return eprintln!("skipped: {why}"),
+            Some(reason) => return eprintln!("skipped: {reason}"),
         }
     };
 }
@@ -33,10 +33,10 @@ mod permissions;
 mod replicas;
 mod server_errors;
 
-use crate::support::server::{Server, missing};
+use crate::support::server::{Server, skip_reason};
 
 /// A TTL longer than any test runs.
-const LONG: Duration = Duration::from_secs(30);
+const LONG_TTL: Duration = Duration::from_secs(30);
 
 fn store(server: &Server, options: &str) -> RedisStore {
     RedisStore::open(&format!("{}{options}", server.url()).parse().unwrap()).unwrap()
@@ -48,14 +48,14 @@ fn name(text: &str) -> LockName {
 
 fn claim(text: &str) -> Claim {
     let owner = Owner { host: "web-1".to_owned(), program: "report.sh".to_owned(), ..Owner::default() };
-    Claim { owner: owner.into(), ttl: LONG, ..crate::support::claims::claim(text, QueuePolicy::Any) }
+    Claim { owner: owner.into(), ttl: LONG_TTL, ..crate::support::claims::claim(text, QueuePolicy::Any) }
 }
 
 fn shared(text: &str) -> Claim {
     Claim { share: LockMode::SHARED, ..claim(text) }
 }
 
-fn attempt(claim: Claim) -> Claim {
+fn non_blocking(claim: Claim) -> Claim {
     Claim { turn: QueuePolicy::Now, ..claim }
 }
 
@@ -67,17 +67,17 @@ fn marker(key: &str) -> Marker {
         key: key.to_owned(),
         by,
         text,
-        lasting: LONG,
+        lasting: LONG_TTL,
         age: Duration::ZERO,
     }
 }
 
-async fn is_kept(store: &RedisStore, claim: &Claim, token: Token) {
+async fn assert_renewed(store: &RedisStore, claim: &Claim, token: Token) {
     let kept = renew(store, claim, token).await.unwrap();
     assert!(matches!(kept, Renewal::Kept { .. }), "{}: {kept:?}", claim.name);
 }
 
-async fn is_lost(store: &RedisStore, claim: &Claim, token: Token) {
+async fn assert_lost(store: &RedisStore, claim: &Claim, token: Token) {
     assert_eq!(
         renew(store, claim, token).await.unwrap(),
         Renewal::Lost,
@@ -86,17 +86,17 @@ async fn is_lost(store: &RedisStore, claim: &Claim, token: Token) {
     );
 }
 
-fn say<T: redis::FromRedisValue>(server: &Server, words: &[&str]) -> T {
-    let (verb, rest) = words.split_first().unwrap();
-    redis::cmd(verb).arg(rest).query(&mut server.connect()).unwrap()
+fn command<T: redis::FromRedisValue>(server: &Server, args: &[&str]) -> T {
+    let (name, rest) = args.split_first().unwrap();
+    redis::cmd(name).arg(rest).query(&mut server.connect()).unwrap()
 }
 
 fn info(server: &Server, section: &str) -> String {
-    say(server, &["INFO", section])
+    command(server, &["INFO", section])
 }
 
 /// Waits until `done` returns true.
-async fn until(what: &str, mut done: impl FnMut() -> bool) {
+async fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     for _ in 0..2000 {
         if done() {
             return;

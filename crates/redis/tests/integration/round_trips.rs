@@ -10,7 +10,7 @@ use leasehold_core::{Claim, Clock, QueuePolicy, Release, ReleaseMode, Renew, Sta
 use leasehold_redis::RedisStore;
 
 use crate::support::claims::claim;
-use crate::support::server::{Server, missing};
+use crate::support::server::{Server, skip_reason};
 
 /// Counts the commands executed since the last reading, whether sent by clients or called by scripts.
 struct Counts {
@@ -26,8 +26,8 @@ impl Counts {
     }
 
     fn since(&mut self) -> BTreeMap<String, u64> {
-        let told: String = redis::cmd("INFO").arg("commandstats").query(&mut self.connection).unwrap();
-        let counts = told.lines().filter_map(|line| {
+        let text: String = redis::cmd("INFO").arg("commandstats").query(&mut self.connection).unwrap();
+        let counts = text.lines().filter_map(|line| {
             let (name, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
             Some((name.to_owned(), rest.split_once(',')?.0.parse::<u64>().ok()?))
         });
@@ -45,14 +45,14 @@ fn scripts(counts: &BTreeMap<String, u64>) -> u64 {
     ["eval", "evalsha"].iter().filter_map(|name| counts.get(*name)).sum()
 }
 
-fn all(counts: &BTreeMap<String, u64>) -> u64 {
+fn total(counts: &BTreeMap<String, u64>) -> u64 {
     counts.values().sum()
 }
 
 /// Starts a server and clients that have made each request once, so that one-time setup is not counted.
 async fn warm(clients: usize) -> Option<(Server, Vec<Arc<RedisStore>>)> {
-    if let Some(why) = missing() {
-        eprintln!("skipped: {why}");
+    if let Some(reason) = skip_reason() {
+        eprintln!("skipped: {reason}");
         return None;
     }
     let server = Server::start(&[]).unwrap();
@@ -77,7 +77,7 @@ fn renewal(claim: &Claim) -> Renew {
 }
 
 #[tokio::test]
-async fn a_lock_that_nobody_wants_costs_two_scripts_of_few_commands() {
+async fn uncontended_lock_costs_two_scripts() {
     let Some((server, stores)) = warm(1).await else { return };
     let mut counts = Counts::new(&server);
     for at in 0..100 {
@@ -86,7 +86,7 @@ async fn a_lock_that_nobody_wants_costs_two_scripts_of_few_commands() {
         assert!(matches!(state, State::Granted(_)));
     }
     let acquired = counts.since();
-    assert_eq!((scripts(&acquired), all(&acquired)), (100, 600), "{acquired:?}");
+    assert_eq!((scripts(&acquired), total(&acquired)), (100, 600), "{acquired:?}");
     assert_eq!(acquired.get("publish"), None);
 
     let held = claim("held", QueuePolicy::Any);
@@ -94,16 +94,16 @@ async fn a_lock_that_nobody_wants_costs_two_scripts_of_few_commands() {
     counts.since();
     stores[0].claim(&claim("held", QueuePolicy::Now)).await.unwrap();
     let tried = counts.since();
-    assert_eq!((scripts(&tried), all(&tried)), (1, 5), "{tried:?}");
+    assert_eq!((scripts(&tried), total(&tried)), (1, 5), "{tried:?}");
     assert_eq!(stores[0].release(&held.name, held.id, ReleaseMode::Open).await.unwrap(), Release::Released);
     let released = counts.since();
-    assert_eq!((scripts(&released), all(&released)), (1, 5), "{released:?}");
-    assert_eq!(released.get("publish"), None, "nobody waits, so nobody is told");
+    assert_eq!((scripts(&released), total(&released)), (1, 5), "{released:?}");
+    assert_eq!(released.get("publish"), None, "no waiter, so no notification");
     println!("acquire {acquired:?} for 100, try {tried:?}, release {released:?}");
 }
 
 #[tokio::test]
-async fn a_hundred_renewals_are_one_script_of_one_command_each_and_seldom_a_second() {
+async fn hundred_renewals_share_one_script() {
     let Some((server, stores)) = warm(1).await else { return };
     let claims: Vec<Claim> = (0..250).map(|at| claim(&format!("renewed:{at}"), QueuePolicy::Any)).collect();
     for claim in &claims {
@@ -116,14 +116,14 @@ async fn a_hundred_renewals_are_one_script_of_one_command_each_and_seldom_a_seco
         stores[0].renew(&batch).await;
         let renewed = counts.since();
         assert_eq!(scripts(&renewed), 3, "{renewed:?}");
-        counted.push(all(&renewed));
+        counted.push(total(&renewed));
     }
     // Each script reads the time and all values. The second command per lease extends its tombstone.
-    assert_eq!(counted, [2, 1, 1, 1, 2].map(|each| 3 * 3 + each * 250));
+    assert_eq!(counted, [2, 1, 1, 1, 2].map(|per_lease| 3 * 3 + per_lease * 250));
 }
 
 #[tokio::test]
-async fn locks_that_are_taken_at_once_share_their_scripts_and_cost_three_commands_each() {
+async fn concurrent_claims_are_batched() {
     let Some((server, stores)) = warm(1).await else { return };
     let (store, mut counts, mut counted) = (&*stores[0], Counts::new(&server), BTreeMap::new());
     // The first round loads the script.
@@ -134,11 +134,11 @@ async fn locks_that_are_taken_at_once_share_their_scripts_and_cost_three_command
         counted = counts.since();
     }
     // Three requests go out singly and make the client busy. Each of the two batches adds four commands.
-    assert_eq!((scripts(&counted), all(&counted)), (2 * (3 + 1), 3 * 11 + 2 * 4 + 25 * 3), "{counted:?}");
+    assert_eq!((scripts(&counted), total(&counted)), (2 * (3 + 1), 3 * 11 + 2 * 4 + 25 * 3), "{counted:?}");
 }
 
 /// Passes one lock through a queue of `waiters` clients.
-async fn hand_offs(waiters: usize) {
+async fn handoffs(waiters: usize) {
     let Some((server, stores)) = warm(waiters).await else { return };
     let claims: Vec<Claim> = (0..waiters).map(|_| claim("contended", QueuePolicy::Fifo)).collect();
     let mut cursors = Vec::new();
@@ -158,23 +158,26 @@ async fn hand_offs(waiters: usize) {
         assert!(matches!(state, State::Granted(_)), "{state:?}");
     }
     let counted = counts.since();
-    let handed = u64::try_from(waiters - 1).unwrap();
-    assert_eq!(scripts(&counted), handed, "{counted:?}");
-    assert_eq!(counted.get("publish"), Some(&handed), "one push to the next in line, whoever else waits");
-    println!("{handed} hand-offs with {waiters} in line: {counted:?}, {} each", all(&counted) / handed);
+    let handoffs_done = u64::try_from(waiters - 1).unwrap();
+    assert_eq!(scripts(&counted), handoffs_done, "{counted:?}");
+    assert_eq!(counted.get("publish"), Some(&handoffs_done), "one notification per handoff");
+    println!(
+        "{handoffs_done} handoffs with {waiters} waiters: {counted:?}, {} each",
+        total(&counted) / handoffs_done
+    );
 }
 
 #[tokio::test]
-async fn a_hand_off_is_one_script_and_one_push_with_one_waiter() {
-    hand_offs(2).await;
+async fn handoff_costs_one_script_with_one_waiter() {
+    handoffs(2).await;
 }
 
 #[tokio::test]
-async fn a_hand_off_is_one_script_and_one_push_with_16_in_line() {
-    hand_offs(16).await;
+async fn handoff_costs_one_script_with_16_waiters() {
+    handoffs(16).await;
 }
 
 #[tokio::test]
-async fn a_hand_off_is_one_script_and_one_push_with_128_in_line() {
-    hand_offs(128).await;
+async fn handoff_costs_one_script_with_128_waiters() {
+    handoffs(128).await;
 }

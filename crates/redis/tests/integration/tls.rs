@@ -7,87 +7,87 @@ use leasehold_harness::servers::certificates::authority;
 use leasehold_harness::servers::redis::{self as servers, Redis};
 use leasehold_redis::RedisStore;
 
-use crate::support::server::{Server, missing};
+use crate::support::server::{Server, skip_reason};
 
 /// Starts a TLS server with an optional extra config line, or prints why the test is skipped.
 fn server(line: Option<&str>) -> Option<Server> {
-    if let Some(why) = missing() {
-        eprintln!("skipped: {why}");
+    if let Some(reason) = skip_reason() {
+        eprintln!("skipped: {reason}");
         return None;
     }
     let redis = Redis { tls: true, ..Redis::default() };
-    Some(Server::like(line.into_iter().fold(redis, Redis::line)).unwrap())
+    Some(Server::with_config(line.into_iter().fold(redis, Redis::line)).unwrap())
 }
 
-async fn look(url: &str) -> Result<(), Error> {
+async fn inspect(url: &str) -> Result<(), Error> {
     let store = RedisStore::open(&url.parse()?)?;
     store.inspect(&LockName::parse("secret")?).await.map(|_| ())
 }
 
 /// Expects the URL to be rejected and returns the error and its help. Neither may contain the password.
-async fn refused(url: &str) -> (String, String) {
-    let error = look(url).await.unwrap_err();
-    let (told, help) = (error.to_string(), error.help().unwrap_or_default().to_string());
-    assert!(!told.contains("hunter2") && !help.contains("hunter2"), "{told}: {help}");
-    assert!(!error.outcome_unknown(), "nothing was sent: {told}");
-    assert!(!error.is_retryable(), "a configuration error is not an outage: {told}");
-    println!("{told}\n  {help}");
-    (told, help)
+async fn rejection(url: &str) -> (String, String) {
+    let error = inspect(url).await.unwrap_err();
+    let (text, help) = (error.to_string(), error.help().unwrap_or_default().to_string());
+    assert!(!text.contains("hunter2") && !help.contains("hunter2"), "{text}: {help}");
+    assert!(!error.outcome_unknown(), "nothing was sent: {text}");
+    assert!(!error.is_retryable(), "a configuration error is not an outage: {text}");
+    println!("{text}\n  {help}");
+    (text, help)
 }
 
 #[tokio::test]
-async fn whoever_is_signed_by_the_named_authority_is_trusted_and_nobody_else() {
+async fn trusts_only_the_named_ca() {
     let Some(server) = server(None) else { return };
     let url = servers::tls_url(server.running());
-    look(&url).await.unwrap();
+    inspect(&url).await.unwrap();
 
     // The URL names a CA that did not sign the certificate.
     let folder = tempfile::tempdir().unwrap();
     let other = folder.path().join("other.pem");
     std::fs::write(&other, authority().unwrap().pem()).unwrap();
     let (plain, _) = url.split_once('?').unwrap();
-    let (told, help) =
-        refused(&format!("{}?ca={}", plain.replace("//", "//:hunter2@"), other.display())).await;
-    assert!(told.contains("certificate") && help.contains("ca="), "{told}: {help}");
+    let (text, help) =
+        rejection(&format!("{}?ca={}", plain.replace("//", "//:hunter2@"), other.display())).await;
+    assert!(text.contains("certificate") && help.contains("ca="), "{text}: {help}");
 
     // Without `ca=`, only the system's CAs are trusted.
-    let (told, help) = refused(plain).await;
-    assert!(told.contains("certificate") && help.contains("ca="), "{told}: {help}");
+    let (text, help) = rejection(plain).await;
+    assert!(text.contains("certificate") && help.contains("ca="), "{text}: {help}");
 
     // The CA is right, but the certificate does not name this host.
-    let (told, help) = refused(&url.replace("localhost", "127.0.0.1")).await;
-    assert!(told.contains("certificate") && help.contains("host"), "{told}: {help}");
+    let (text, help) = rejection(&url.replace("localhost", "127.0.0.1")).await;
+    assert!(text.contains("certificate") && help.contains("host"), "{text}: {help}");
 }
 
 #[tokio::test]
-async fn one_side_that_speaks_tls_and_another_that_does_not_are_told_so() {
+async fn tls_mismatch_is_explained() {
     let Some(server) = server(None) else { return };
     let url = servers::tls_url(server.running());
-    let (told, help) = refused(&format!("{}?timeout=2s", servers::url(server.running()))).await;
-    assert!(help.contains("rediss://"), "{told}: {help}");
+    let (text, help) = rejection(&format!("{}?timeout=2s", servers::url(server.running()))).await;
+    assert!(help.contains("rediss://"), "{text}: {help}");
 
     let plain = Server::start(&[]).unwrap();
     let (_, options) = url.split_once('?').unwrap();
     let address = servers::url(plain.running()).replace("redis://127.0.0.1", "rediss://localhost");
-    let (told, help) = refused(&format!("{address}?{options}&timeout=2s")).await;
-    assert!(help.contains("redis://"), "{told}: {help}");
+    let (text, help) = rejection(&format!("{address}?{options}&timeout=2s")).await;
+    assert!(help.contains("redis://"), "{text}: {help}");
 }
 
 #[tokio::test]
-async fn a_file_without_certificates_is_told_when_the_store_is_opened() {
+async fn empty_ca_file_fails_on_open() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "no certificate\n").unwrap();
-    let error = look(&format!("rediss://localhost:1?ca={}", file.path().display())).await.unwrap_err();
+    let error = inspect(&format!("rediss://localhost:1?ca={}", file.path().display())).await.unwrap_err();
     let help = error.help().unwrap_or_default().to_string();
     assert_eq!(error.code(), Code::URL, "{error}");
     assert!(error.to_string().contains("ca=") && help.contains("PEM"), "{error}: {help}");
 }
 
 #[tokio::test]
-async fn a_server_that_wants_a_certificate_from_us_is_told() {
+async fn required_client_certificate_is_explained() {
     let Some(server) = server(Some("tls-auth-clients yes")) else { return };
-    let (told, help) = refused(&servers::tls_url(server.running())).await;
-    assert!(help.contains("tls-auth-clients"), "{told}: {help}");
+    let (text, help) = rejection(&servers::tls_url(server.running())).await;
+    assert!(help.contains("tls-auth-clients"), "{text}: {help}");
 }
 
 /// The time until the next keepalive probe, in hundredths of a second, of each connection to this local port that has one.

@@ -37,7 +37,7 @@ fn lease(name: &str, token: u64) -> HeaderMap {
 }
 
 #[tokio::test]
-async fn a_late_request_does_not_reach_the_service() {
+async fn stale_request_does_not_reach_the_service() {
     let (layer, stored) = (FenceLayer::default().required(), Stored::default());
     let put = async |name, token, text| send(&layer, &stored, "PUT", lease(name, token), text).await;
     assert_eq!(put("report", 41, "old").await.0, StatusCode::OK);
@@ -59,17 +59,17 @@ async fn a_late_request_does_not_reach_the_service() {
 }
 
 /// A token store whose database is unreachable.
-struct Away;
+struct FailingKeeper;
 
-impl Keeper for Away {
+impl Keeper for FailingKeeper {
     async fn show(&self, _name: &LockName, _token: Token) -> Result<Token, KeeperError> {
         Err("no route to 10.0.0.7, user bank".into())
     }
 }
 
 #[tokio::test]
-async fn when_nobody_can_say_nothing_is_let_in_and_nothing_is_given_away() {
-    let (layer, stored) = (FenceLayer::new(Away), Stored::default());
+async fn keeper_failure_is_a_503_without_details() {
+    let (layer, stored) = (FenceLayer::new(FailingKeeper), Stored::default());
     let (status, problem) = send(&layer, &stored, "PUT", lease("report", 41), "x").await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(!problem.contains("10.0.0.7"), "{problem}");

@@ -8,7 +8,7 @@ use leasehold_harness::servers::{Server, there};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error, NoTls};
 
-use super::until;
+use super::wait_until;
 
 /// Starts a server with the fence table and an account table.
 async fn start() -> Option<(Server, Client)> {
@@ -28,78 +28,72 @@ async fn connect(server: &Server) -> Client {
     client
 }
 
-async fn shown(db: &Client, name: &str, token: i64) -> Result<bool, Error> {
+async fn is_admitted(db: &Client, name: &str, token: i64) -> Result<bool, Error> {
     Ok(db.execute(SHOW_TOKEN, &[&name, &token]).await? == 1)
 }
 
 #[tokio::test]
-async fn a_lower_token_is_refused_an_equal_one_passes_and_names_are_bytes() {
+async fn rejects_lower_tokens_and_compares_names_as_bytes() {
     let Some((_server, db)) = start().await else { return };
     for (token, passes) in [(41, true), (41, true), (43, true), (42, false), (43, true)] {
-        assert_eq!(shown(&db, "Größe", token).await.unwrap(), passes, "{token}");
+        assert_eq!(is_admitted(&db, "Größe", token).await.unwrap(), passes, "{token}");
     }
     for other in ["größe", "Grosse", "Größe ", "Gro\u{308}ße"] {
-        assert!(shown(&db, other, 1).await.unwrap(), "{other:?} is another lock");
+        assert!(is_admitted(&db, other, 1).await.unwrap(), "{other:?} is another lock");
     }
-    for wrong in [0, -1, 1 << 53] {
-        assert!(shown(&db, "order:18", wrong).await.is_err(), "{wrong}");
+    for invalid in [0, -1, 1 << 53] {
+        assert!(is_admitted(&db, "order:18", invalid).await.is_err(), "{invalid}");
     }
 }
 
 /// Presents the second token while the first transaction is open, then ends the first with `end`. Returns the
 /// result for the second token.
-async fn second(
-    server: &Server,
-    level: &str,
-    name: &str,
-    tokens: [i64; 2],
-    end: &str,
-) -> Result<bool, Error> {
+async fn race(server: &Server, level: &str, name: &str, tokens: [i64; 2], end: &str) -> Result<bool, Error> {
     let (one, other) = (connect(server).await, connect(server).await);
     let begin = format!("BEGIN ISOLATION LEVEL {level}");
     one.batch_execute(&begin).await.unwrap();
     other.batch_execute(&begin).await.unwrap();
-    assert!(shown(&one, name, tokens[0]).await.unwrap());
+    assert!(is_admitted(&one, name, tokens[0]).await.unwrap());
     let name = name.to_owned();
-    let waits = tokio::spawn(async move { shown(&other, &name, tokens[1]).await });
-    until("the second waits", || {
+    let blocked = tokio::spawn(async move { is_admitted(&other, &name, tokens[1]).await });
+    wait_until("the second transaction blocks", || {
         ask(server, "SELECT count(*) FROM pg_locks WHERE NOT granted").unwrap() == "1"
     })
     .await;
     one.batch_execute(end).await.unwrap();
-    tokio::time::timeout(Duration::from_secs(30), waits).await.unwrap().unwrap()
+    tokio::time::timeout(Duration::from_secs(30), blocked).await.unwrap().unwrap()
 }
 
 #[tokio::test]
-async fn of_two_at_once_the_older_never_comes_second() {
+async fn concurrent_stale_token_is_rejected() {
     let Some((server, _db)) = start().await else { return };
     let level = "READ COMMITTED";
     // The name has no row in the first round and has one in the second.
     for tokens in [[42, 41], [44, 43]] {
-        assert!(!second(&server, level, "a", tokens, "COMMIT").await.unwrap());
+        assert!(!race(&server, level, "a", tokens, "COMMIT").await.unwrap());
     }
     for tokens in [[41, 42], [43, 44]] {
-        assert!(second(&server, level, "b", tokens, "COMMIT").await.unwrap());
+        assert!(race(&server, level, "b", tokens, "COMMIT").await.unwrap());
     }
     // A token that was rolled back has no effect.
     for tokens in [[42, 41], [44, 43]] {
-        assert!(second(&server, level, "c", tokens, "ROLLBACK").await.unwrap());
+        assert!(race(&server, level, "c", tokens, "ROLLBACK").await.unwrap());
     }
     for (name, tokens) in [("d", [42, 41]), ("d", [44, 43]), ("e", [41, 42]), ("e", [43, 44])] {
-        let error = second(&server, "REPEATABLE READ", name, tokens, "COMMIT").await.unwrap_err();
+        let error = race(&server, "REPEATABLE READ", name, tokens, "COMMIT").await.unwrap_err();
         assert_eq!(error.code(), Some(&SqlState::T_R_SERIALIZATION_FAILURE), "{error:?}");
     }
 }
 
 #[tokio::test]
-async fn who_has_read_the_past_is_not_let_in_with_it() {
+async fn stale_snapshot_fails() {
     let Some((server, new)) = start().await else { return };
     let old = connect(&server).await;
     for name in ["a", "a"] {
         old.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ").await.unwrap();
         old.query_one("SELECT balance FROM account", &[]).await.unwrap();
-        assert!(shown(&new, name, 41).await.unwrap());
-        let error = shown(&old, name, 42).await.unwrap_err();
+        assert!(is_admitted(&new, name, 41).await.unwrap());
+        let error = is_admitted(&old, name, 42).await.unwrap_err();
         assert_eq!(error.code(), Some(&SqlState::T_R_SERIALIZATION_FAILURE), "{error:?}");
         old.batch_execute("ROLLBACK").await.unwrap();
     }

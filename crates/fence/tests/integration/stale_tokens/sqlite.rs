@@ -3,7 +3,7 @@
 use leasehold_fence::sqlite::{SHOW_TOKEN, TABLE};
 use rusqlite::{Connection, ErrorCode, TransactionBehavior};
 
-fn shown(db: &Connection, name: &str, token: i64) -> rusqlite::Result<bool> {
+fn is_admitted(db: &Connection, name: &str, token: i64) -> rusqlite::Result<bool> {
     Ok(db.execute(SHOW_TOKEN, (name, token))? == 1)
 }
 
@@ -15,32 +15,32 @@ fn memory() -> Connection {
 }
 
 #[test]
-fn a_lower_token_is_refused_and_an_equal_one_passes() {
+fn rejects_lower_tokens() {
     let db = memory();
     for (token, passes) in [(41, true), (41, true), (43, true), (42, false), (43, true), (44, true)] {
-        assert_eq!(shown(&db, "order:17", token), Ok(passes), "{token}");
+        assert_eq!(is_admitted(&db, "order:17", token), Ok(passes), "{token}");
     }
     let last = (1 << 53) - 1;
-    assert_eq!(shown(&db, "order:17", last), Ok(true));
-    assert_eq!(shown(&db, "order:17", last - 1), Ok(false));
+    assert_eq!(is_admitted(&db, "order:17", last), Ok(true));
+    assert_eq!(is_admitted(&db, "order:17", last - 1), Ok(false));
 }
 
 #[test]
-fn names_are_bytes_and_what_is_no_token_is_an_error() {
+fn compares_names_as_bytes_and_rejects_invalid_tokens() {
     let db = memory();
-    assert_eq!(shown(&db, "Größe", 50), Ok(true));
+    assert_eq!(is_admitted(&db, "Größe", 50), Ok(true));
     for other in ["größe", "Grosse", "Größe ", "Gro\u{308}ße"] {
-        assert_eq!(shown(&db, other, 1), Ok(true), "{other:?} is another lock");
+        assert_eq!(is_admitted(&db, other, 1), Ok(true), "{other:?} is another lock");
     }
-    for wrong in [0, -1, 1 << 53] {
-        assert!(shown(&db, "order:18", wrong).is_err(), "{wrong}");
+    for invalid in [0, -1, 1 << 53] {
+        assert!(is_admitted(&db, "order:18", invalid).is_err(), "{invalid}");
     }
     assert!(db.execute(SHOW_TOKEN, ("order:18", "soon")).is_err());
     assert!(db.execute(SHOW_TOKEN, (&b"order:18"[..], 1)).is_err());
 }
 
 #[test]
-fn who_has_read_the_past_is_not_let_in_with_it() {
+fn stale_snapshot_fails() {
     let folder = tempfile::tempdir().unwrap();
     let open = || Connection::open(folder.path().join("bank.db")).unwrap();
     let (mut old, mut new) = (open(), open());
@@ -51,12 +51,12 @@ fn who_has_read_the_past_is_not_let_in_with_it() {
     let early = old.transaction().unwrap();
     let balance: i64 = early.query_row("SELECT balance FROM account", [], |row| row.get(0)).unwrap();
     let round = new.transaction_with_behavior(TransactionBehavior::Immediate).unwrap();
-    assert_eq!(shown(&round, "account", 41), Ok(true));
+    assert_eq!(is_admitted(&round, "account", 41), Ok(true));
     round.execute("UPDATE account SET balance = balance - 10", []).unwrap();
     round.commit().unwrap();
     // This token is higher, but the transaction's snapshot is stale.
-    let error = shown(&early, "account", 42).unwrap_err();
+    let error = is_admitted(&early, "account", 42).unwrap_err();
     assert_eq!((balance, error.sqlite_error_code()), (100, Some(ErrorCode::DatabaseBusy)));
     drop(early);
-    assert_eq!(shown(&old, "account", 42), Ok(true), "he begins again");
+    assert_eq!(is_admitted(&old, "account", 42), Ok(true), "a new transaction passes");
 }

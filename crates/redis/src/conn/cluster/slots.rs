@@ -5,13 +5,13 @@ use std::fmt;
 use leasehold_core::StoreErrorKind;
 use redis::Value;
 
-use crate::config::Place;
-use crate::error::{Fail, Result};
-use crate::schema::keys::SLOTS;
-use crate::schema::reply::{Answer, text};
+use crate::config::ServerAddr;
+use crate::error::{Failure, Result};
+use crate::schema::keys::SLOT_COUNT;
+use crate::schema::reply::{Reply, text};
 
 /// Marks a slot that has no master.
-const NOBODY: u16 = u16::MAX;
+const NO_MASTER: u16 = u16::MAX;
 
 /// The address of a cluster node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -23,17 +23,17 @@ pub(crate) struct Address {
 impl Address {
     /// Parses the address in a `MOVED` or `ASK` redirect. If the redirect has no host, uses that of the node
     /// that sent it.
-    pub(crate) fn parse(text: &str, asked: &Self) -> Option<Self> {
+    pub(crate) fn parse(text: &str, source: &Self) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        let host = if is_unknown(host) { asked.host.clone() } else { host.to_owned() };
+        let host = if is_unknown(host) { source.host.clone() } else { host.to_owned() };
         Some(Self { host, port: port.parse().ok()? })
     }
 
-    pub(crate) fn of(place: &Place) -> Option<Self> {
-        match place {
-            Place::Tcp { host, port, tls: _ } => Some(Self { host: host.clone(), port: *port }),
-            Place::Unix(_) => None,
+    pub(crate) fn from_addr(addr: &ServerAddr) -> Option<Self> {
+        match addr {
+            ServerAddr::Tcp { host, port, tls: _ } => Some(Self { host: host.clone(), port: *port }),
+            ServerAddr::Unix(_) => None,
         }
     }
 }
@@ -81,24 +81,24 @@ pub(crate) enum Change {
 
 impl Slots {
     /// Creates a map in which no slot has an owner.
-    pub(crate) fn nobodys() -> Self {
-        Self { masters: Vec::new(), owner: vec![NOBODY; SLOTS] }
+    pub(crate) fn empty() -> Self {
+        Self { masters: Vec::new(), owner: vec![NO_MASTER; SLOT_COUNT] }
     }
 
-    /// Parses the `CLUSTER SLOTS` response of node `asked`.
-    pub(crate) fn parse(value: Value, asked: &Address) -> Result<Self> {
-        let mut slots = Self::nobodys();
-        for range in Answer::new(value)?.rest() {
-            let mut range = Answer::new(range)?;
-            let (first, last) = (range.natural()?, range.natural()?);
-            let mut nodes = range.rest().map(|node| address(node, asked));
-            let address = nodes.next().ok_or_else(|| Fail::garbled("a slot range has no node"))??;
+    /// Parses the `CLUSTER SLOTS` response of node `source`.
+    pub(crate) fn parse(value: Value, source: &Address) -> Result<Self> {
+        let mut slots = Self::empty();
+        for range in Reply::new(value)?.rest() {
+            let mut range = Reply::new(range)?;
+            let (first, last) = (range.unsigned()?, range.unsigned()?);
+            let mut nodes = range.rest().map(|node| address(node, source));
+            let address = nodes.next().ok_or_else(|| Failure::malformed("a slot range has no node"))??;
             let replicas = nodes.collect::<Result<Vec<_>>>()?;
             let at = slots.master(address);
             slots.masters[usize::from(at)].replicas = replicas;
             let range = usize::try_from(first).ok().zip(usize::try_from(last).ok());
             let range = range.and_then(|(first, last)| slots.owner.get_mut(first..=last));
-            range.ok_or_else(|| Fail::garbled("a slot is out of range"))?.fill(at);
+            range.ok_or_else(|| Failure::malformed("a slot is out of range"))?.fill(at);
         }
         Ok(slots)
     }
@@ -110,29 +110,29 @@ impl Slots {
             self.masters.push(Master { address, replicas: Vec::new() });
             self.masters.len() - 1
         });
-        u16::try_from(at).unwrap_or(NOBODY)
+        u16::try_from(at).unwrap_or(NO_MASTER)
     }
 
     /// Returns the address of the slot's master.
     pub(crate) fn owner(&self, slot: u16) -> Option<&Address> {
-        self.of(usize::from(slot)).map(|master| &master.address)
+        self.master_of(usize::from(slot)).map(|master| &master.address)
     }
 
-    fn of(&self, slot: usize) -> Option<&Master> {
+    fn master_of(&self, slot: usize) -> Option<&Master> {
         self.masters.get(usize::from(*self.owner.get(slot)?))
     }
 
     /// Reassigns one slot after a `MOVED` redirect.
     pub(crate) fn moved(&mut self, slot: u16, to: Address) -> Change {
-        let from = self.of(usize::from(slot)).cloned();
-        let copied = from.as_ref().is_some_and(|from| from.replicas.contains(&to));
+        let from = self.master_of(usize::from(slot)).cloned();
+        let was_replica = from.as_ref().is_some_and(|from| from.replicas.contains(&to));
         let at = self.master(to);
         let Some(owner) = self.owner.get_mut(usize::from(slot)) else { return Change::None };
         if *owner == at {
             return Change::None;
         }
         *owner = at;
-        if copied { Change::Promoted } else { Change::Moved }
+        if was_replica { Change::Promoted } else { Change::Moved }
     }
 
     /// Returns all masters that own slots.
@@ -143,13 +143,15 @@ impl Slots {
 
     /// Returns whether no slot has an owner.
     pub(crate) fn is_empty(&self) -> bool {
-        self.owner.iter().all(|owner| *owner == NOBODY)
+        self.owner.iter().all(|owner| *owner == NO_MASTER)
     }
 
     /// Returns the most severe change since `older`.
     pub(crate) fn since(&self, older: &Self) -> Change {
         let change = |slot| {
-            let (Some(now), Some(then)) = (self.of(slot), older.of(slot)) else { return Change::None };
+            let (Some(now), Some(then)) = (self.master_of(slot), older.master_of(slot)) else {
+                return Change::None;
+            };
             if now.address == then.address {
                 Change::None
             } else if then.replicas.contains(&now.address) || now.replicas.contains(&then.address) {
@@ -158,48 +160,53 @@ impl Slots {
                 Change::Moved
             }
         };
-        (0..SLOTS).map(change).max().unwrap_or(Change::None)
+        (0..SLOT_COUNT).map(change).max().unwrap_or(Change::None)
     }
 
     /// Returns the slots without an owner, formatted as ranges such as `0-100`.
-    pub(crate) fn uncovered(&self) -> Vec<String> {
+    pub(crate) fn uncovered_slots(&self) -> Vec<String> {
         let mut ranges: Vec<(usize, usize)> = Vec::new();
-        for slot in (0..SLOTS).filter(|slot| self.of(*slot).is_none()) {
+        for slot in (0..SLOT_COUNT).filter(|slot| self.master_of(*slot).is_none()) {
             match ranges.last_mut() {
                 Some((_, last)) if *last + 1 == slot => *last = slot,
                 _ => ranges.push((slot, slot)),
             }
         }
-        let told = |(first, last)| if first == last { format!("{first}") } else { format!("{first}-{last}") };
-        ranges.into_iter().map(told).collect()
+        let format_range =
+            |(first, last)| if first == last { format!("{first}") } else { format!("{first}-{last}") };
+        ranges.into_iter().map(format_range).collect()
     }
 }
 
 /// Parses a node entry: host, port, id and metadata. If the node does not know its host or is configured to
-/// hide it, falls back to the IP address in the metadata or the host of `asked`.
-fn address(node: Value, asked: &Address) -> Result<Address> {
-    let mut node = Answer::new(node)?;
+/// hide it, falls back to the IP address in the metadata or the host of `source`.
+fn address(node: Value, source: &Address) -> Result<Address> {
+    let mut node = Reply::new(node)?;
     let host = match node.next()? {
         Value::Nil => String::new(),
-        told => text(told)?,
+        value => text(value)?,
     };
-    let port = u16::try_from(node.natural()?).map_err(|_| Fail::garbled("a port is out of range"))?;
+    let port = u16::try_from(node.unsigned()?).map_err(|_| Failure::malformed("a port is out of range"))?;
     if port == 0 {
         // A TLS-only node announces its plaintext port, 0, unless `tls-cluster` is enabled.
         let message = "the cluster nodes do not announce a TLS port";
-        return Err(Fail::new(StoreErrorKind::Protocol, message).help("set tls-cluster yes on every node"));
+        return Err(Failure::new(StoreErrorKind::Protocol, message).help("set tls-cluster yes on every node"));
     }
     if !is_unknown(&host) {
         return Ok(Address { host, port });
     }
-    let also = node.rest().nth(1).and_then(|also| Answer::new(also).ok()).and_then(|also| also.texts().ok());
+    let metadata = node
+        .rest()
+        .nth(1)
+        .and_then(|metadata| Reply::new(metadata).ok())
+        .and_then(|metadata| metadata.strings().ok());
     let named = |what| {
-        let pairs = also.as_deref().unwrap_or_default();
+        let pairs = metadata.as_deref().unwrap_or_default();
         let pair = pairs.chunks_exact(2).find(|pair| pair[0] == what && !is_unknown(&pair[1]));
         pair.map(|pair| pair[1].clone())
     };
     let host = if host == "?" { named("ip") } else { None };
-    Ok(Address { host: host.unwrap_or_else(|| asked.host.clone()), port })
+    Ok(Address { host: host.unwrap_or_else(|| source.host.clone()), port })
 }
 
 #[cfg(test)]
@@ -227,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn each_slot_has_the_master_that_stands_first() {
+    fn first_node_of_a_range_is_its_master() {
         let slots = map(vec![
             range(0, 100, vec![node(text("a"), 1), node(text("b"), 2)]),
             range(102, 16_383, vec![node(text("c"), 3)]),
@@ -237,12 +244,12 @@ mod tests {
         assert_eq!(slots.owner(101), None);
         assert_eq!(slots.owner(16_383), Some(&at("c", 3)));
         assert_eq!(slots.masters(), [at("a", 1), at("c", 3)]);
-        assert_eq!(slots.uncovered(), ["101"]);
-        assert_eq!(Slots::nobodys().uncovered(), ["0-16383"]);
+        assert_eq!(slots.uncovered_slots(), ["101"]);
+        assert_eq!(Slots::empty().uncovered_slots(), ["0-16383"]);
     }
 
     #[test]
-    fn a_node_without_a_name_is_where_the_one_is_that_was_asked() {
+    fn unknown_host_falls_back_to_the_source_node() {
         let by_ip = Value::Array(vec![text("ip"), text("10.0.0.7")]);
         let by_ip = Value::Array(vec![text("?"), Value::Int(4), text("id"), by_ip]);
         let slots = map(vec![
@@ -257,8 +264,8 @@ mod tests {
     }
 
     #[test]
-    fn where_a_slot_went_is_read_as_nodes_write_it() {
-        let asked = at("asked", 1);
+    fn parses_redirect_addresses() {
+        let source = at("asked", 1);
         for (text, read) in [
             ("10.0.0.1:7000", Some(at("10.0.0.1", 7000))),
             ("::1:7000", Some(at("::1", 7000))),
@@ -268,17 +275,17 @@ mod tests {
             ("node", None),
             ("node:x", None),
         ] {
-            assert_eq!(Address::parse(text, &asked), read, "{text}");
+            assert_eq!(Address::parse(text, &source), read, "{text}");
         }
         assert_eq!(at("::1", 7).to_string(), "[::1]:7");
     }
 
     #[test]
-    fn a_replica_that_took_over_is_told_from_a_slot_that_went_elsewhere() {
+    fn distinguishes_failover_from_migration() {
         let [a, b, c] = ["a", "b", "c"].map(|host| node(text(host), 1));
         let before = map(vec![range(0, 9, vec![a.clone(), b.clone()]), range(10, 19, vec![c.clone()])]);
         assert_eq!(before.since(&before), Change::None);
-        assert_eq!(before.since(&Slots::nobodys()), Change::None);
+        assert_eq!(before.since(&Slots::empty()), Change::None);
         let moved = map(vec![range(0, 5, vec![a.clone(), b.clone()]), range(6, 19, vec![c.clone()])]);
         assert_eq!(moved.since(&before), Change::Moved);
         let promoted = map(vec![range(0, 9, vec![b.clone()]), range(10, 19, vec![c.clone()])]);
@@ -289,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn one_slot_can_be_moved_alone() {
+    fn moves_a_single_slot() {
         let mut slots = map(vec![range(0, 16_383, vec![node(text("a"), 1)])]);
         assert_eq!(slots.moved(7, at("b", 2)), Change::Moved);
         assert_eq!((slots.owner(6), slots.owner(7)), (Some(&at("a", 1)), Some(&at("b", 2))));
@@ -300,8 +307,8 @@ mod tests {
     }
 
     #[test]
-    fn what_no_cluster_says_is_not_understood() {
-        for told in [
+    fn rejects_malformed_slot_maps() {
+        for value in [
             Value::Int(1),
             Value::Array(vec![Value::Int(1)]),
             Value::Array(vec![range(0, 1, Vec::new())]),
@@ -310,7 +317,7 @@ mod tests {
             Value::Array(vec![range(0, 1, vec![node(text("a"), 70_000)])]),
             Value::Array(vec![range(0, 1, vec![node(text("a"), 0)])]),
         ] {
-            assert!(Slots::parse(told.clone(), &at("x", 1)).is_err(), "{told:?}");
+            assert!(Slots::parse(value.clone(), &at("x", 1)).is_err(), "{value:?}");
         }
     }
 }

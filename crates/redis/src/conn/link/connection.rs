@@ -9,24 +9,24 @@ use redis::aio::MultiplexedConnection;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
-use crate::config::Place;
-use crate::conn::sentinel::Found;
+use crate::config::ServerAddr;
+use crate::conn::sentinel::Target;
 
 /// A connection is considered dead after this many consecutive unanswered requests. The client library does
 /// not detect a silent connection.
-const MOST_MISSES: u32 = 2;
+const MAX_MISSES: u32 = 2;
 
 /// Signals that the server may have lost leases.
 #[derive(Debug, Default)]
-pub(crate) struct Doubts {
+pub(crate) struct LossSignals {
     pub(super) cut: Notify,
     pub(super) replaced: Notify,
 }
 
-impl Doubts {
+impl LossSignals {
     /// Signals suspected data loss.
-    pub(crate) fn raise(&self, doubt: SuspectedLoss) {
-        match doubt {
+    pub(crate) fn raise(&self, loss: SuspectedLoss) {
+        match loss {
             SuspectedLoss::Cut => self.cut.notify_one(),
             SuspectedLoss::Replaced => self.replaced.notify_one(),
         }
@@ -43,9 +43,9 @@ impl Doubts {
 }
 
 /// An open connection.
-pub(crate) struct Live {
-    pub(super) connection: MultiplexedConnection,
-    pub(super) at: Found,
+pub(crate) struct Connection {
+    pub(super) inner: MultiplexedConnection,
+    pub(super) target: Target,
     misses: AtomicU32,
     /// When the last request that got a reply was sent, in nanoseconds of the boot clock.
     last_used: AtomicU64,
@@ -55,10 +55,10 @@ pub(crate) struct Live {
     /// The driver task, unless the client library owns it.
     driver: Option<AbortHandle>,
     /// The end of `restart_delay`. Until then, leases that the server lost in a restart may still be in use.
-    pub(super) shut_until: Option<BootTime>,
+    pub(super) no_grants_until: Option<BootTime>,
 }
 
-impl Drop for Live {
+impl Drop for Connection {
     fn drop(&mut self) {
         if let Some(driver) = &self.driver {
             driver.abort();
@@ -68,35 +68,35 @@ impl Drop for Live {
 
 /// Tracks a request in flight. A request cancelled by the caller's own deadline still counts as unanswered;
 /// otherwise a silent connection would be kept forever.
-pub(super) struct Asking<'a> {
-    pub(super) live: &'a Live,
+pub(super) struct InFlight<'a> {
+    pub(super) conn: &'a Connection,
     pub(super) clock: &'a Clock,
     pub(super) since: BootTime,
     /// The minimum wait for a cancellation to count as unanswered. `None` once the request has finished.
-    pub(super) least: Option<Duration>,
+    pub(super) min_wait: Option<Duration>,
 }
 
-impl Drop for Asking<'_> {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        if self.least.is_some_and(|least| self.clock.now().since(self.since) >= least) {
-            self.live.miss();
+        if self.min_wait.is_some_and(|min_wait| self.clock.now().since(self.since) >= min_wait) {
+            self.conn.record_miss();
         }
     }
 }
 
-impl Live {
+impl Connection {
     pub(super) fn new(
-        connection: MultiplexedConnection,
-        at: Found,
+        inner: MultiplexedConnection,
+        target: Target,
         dead: Arc<AtomicBool>,
         driver: Option<AbortHandle>,
     ) -> Self {
         let (misses, last_used) = (AtomicU32::new(0), AtomicU64::new(0));
-        Self { connection, at, misses, last_used, dead, driver, shut_until: None }
+        Self { inner, target, misses, last_used, dead, driver, no_grants_until: None }
     }
 
     /// Records a reply to a request that was sent at this time.
-    pub(super) fn answered(&self, sent: BootTime) {
+    pub(super) fn record_reply(&self, sent: BootTime) {
         self.misses.store(0, Ordering::SeqCst);
         self.last_used.store(sent.as_nanos(), Ordering::Relaxed);
     }
@@ -105,28 +105,28 @@ impl Live {
         BootTime::from_nanos(self.last_used.load(Ordering::Relaxed))
     }
 
-    pub(super) fn miss(&self) {
-        if self.misses.fetch_add(1, Ordering::SeqCst) + 1 >= MOST_MISSES {
-            self.give_up();
+    pub(super) fn record_miss(&self) {
+        if self.misses.fetch_add(1, Ordering::SeqCst) + 1 >= MAX_MISSES {
+            self.mark_dead();
         }
     }
 
     /// Marks the connection as dead, so that the next request reconnects.
-    pub(crate) fn give_up(&self) {
+    pub(crate) fn mark_dead(&self) {
         self.dead.store(true, Ordering::SeqCst);
     }
 
     /// Returns the server's address.
-    pub(crate) fn place(&self) -> &Place {
-        self.at.door.place()
+    pub(crate) fn addr(&self) -> &ServerAddr {
+        self.target.connector.addr()
     }
 
     pub(super) fn is_usable(&self) -> bool {
-        !self.dead.load(Ordering::SeqCst) && self.at.is_current()
+        !self.dead.load(Ordering::SeqCst) && self.target.is_current()
     }
 }
 
-impl std::fmt::Debug for Live {
+impl std::fmt::Debug for Connection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Live").field("dead", &self.dead).finish_non_exhaustive()
     }

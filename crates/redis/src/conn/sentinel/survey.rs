@@ -2,13 +2,13 @@
 
 use tokio::time::timeout;
 
-use super::{Lookout, answer, pairs};
-use crate::conn::connector::Door;
-use crate::error::Fail;
+use super::{SentinelClient, call, pairs};
+use crate::conn::connector::Connector;
+use crate::error::Failure;
 
 /// Fields from one sentinel's `SENTINEL MASTER` response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct MasterInfo {
     /// How many sentinels must agree that the master is down.
     pub(crate) quorum: u32,
     /// The number of other sentinels.
@@ -16,30 +16,33 @@ pub(crate) struct Told {
     pub(crate) replicas: u32,
 }
 
-impl Lookout {
+impl SentinelClient {
     /// Returns the sentinels' responses, and the addresses of those that gave none.
-    pub(crate) async fn survey(&self) -> (Vec<Told>, Vec<String>) {
+    pub(crate) async fn survey(&self) -> (Vec<MasterInfo>, Vec<String>) {
         let mut responses = Vec::new();
         let mut silent = Vec::new();
-        let requests = self.sentinels.iter().map(|door| async move { (door, self.master_info(door).await) });
-        for (door, info) in futures_util::future::join_all(requests).await {
+        let requests = self
+            .sentinels
+            .iter()
+            .map(|connector| async move { (connector, self.master_info(connector).await) });
+        for (connector, info) in futures_util::future::join_all(requests).await {
             match info {
                 Some(info) => responses.push(info),
-                None => silent.push(door.place().to_string()),
+                None => silent.push(connector.addr().to_string()),
             }
         }
         (responses, silent)
     }
 
-    async fn master_info(&self, door: &Door) -> Option<Told> {
-        let asking = async {
-            let (mut connection, _) = door.open(|| ()).await?;
+    async fn master_info(&self, connector: &Connector) -> Option<MasterInfo> {
+        let request = async {
+            let (mut connection, _) = connector.open(|| ()).await?;
             let command = redis::cmd("SENTINEL").arg("MASTER").arg(&self.master).to_owned();
-            Ok::<_, Fail>(pairs(answer(&mut connection, &command).await?)?.collect::<Vec<_>>())
+            Ok::<_, Failure>(pairs(call(&mut connection, &command).await?)?.collect::<Vec<_>>())
         };
-        let told = timeout(self.manner.limit, asking).await.ok()?.ok()?;
-        let number = |key: &str| told.iter().find(|(name, _)| name == key)?.1.parse().ok();
-        Some(Told {
+        let fields = timeout(self.options.request_timeout, request).await.ok()?.ok()?;
+        let number = |key: &str| fields.iter().find(|(name, _)| name == key)?.1.parse().ok();
+        Some(MasterInfo {
             quorum: number("quorum")?,
             others: number("num-other-sentinels")?,
             replicas: number("num-slaves")?,

@@ -52,8 +52,8 @@ local function decide_for_holder(claim, holder_at)
     return check_proposal(claim) or {'upgrade', holder_at}
   end
   if claim.proposed then
-    local token = plain and plain.token or tonumber(string.match(redis.call('HGET', INDEX, 'g' .. claim.id),
-      '^%d+|%d+|%d+|(%d+)|'))
+    local token = plain and plain.token
+      or tonumber(string.match(redis.call('HGET', INDEX, 'g' .. claim.id), '^%d+|%d+|%d+|(%d+)|'))
     local last = tonumber(redis.call('GET', TOKENS) or 0)
     local raised = claim.proposed > token and accepts(claim.proposed, last)
     if not raised and claim.proposed ~= token then return {'r', last > 0 and last or token, holder_at = holder_at} end
@@ -117,9 +117,8 @@ local function write_tombstone(tombstone, micros) redis.call('SET', tombstone, '
 -- Adds a holder, as a plain lease if that can represent it.
 local function add_holder(claim, position, take, of, first, run, duration)
   if take == EXCLUSIVE and claim.delay + claim.at_least == 0 and #holders == 0 then
-    plain = {id = claim.id, position = position, first = first, run = run, ttl = claim.ttl, since = now, owner =
-      claim.owner,
-      conversion = claim.conversion, token = first, count = 1, note = claim.note}
+    plain = {id = claim.id, position = position, first = first, run = run, ttl = claim.ttl, since = now,
+      owner = claim.owner, conversion = claim.conversion, token = first, count = 1, note = claim.note}
     current, left = format_lease(plain), duration / 1000
     redis.call('SET', PLAIN_KEY, current, 'PX', ms(duration))
   else
@@ -286,8 +285,8 @@ function ACTIONS.repeat_or_downgrade(claim, verdict)
   -- WAIT covers only this connection's writes, and the grant may have been made over another one. So a repeated claim
   -- always writes: it sets the expiry of a key again, which needs no memory.
   local key = holder_at and INDEX or claim.tombstone
-  local key_life = math.max(redis.call('PTTL', key), left, 1)
-  if redis.call('PEXPIRE', key, num(key_life)) == 0 then
+  local key_ttl_ms = math.max(redis.call('PTTL', key), left, 1)
+  if redis.call('PEXPIRE', key, num(key_ttl_ms)) == 0 then
     write_tombstone(claim.tombstone, left * 1000 + claim.ttl + TOMBSTONE_TTL)
   end
   cancel_upgrade(claim, holder_at)
@@ -302,16 +301,17 @@ function ACTIONS.repeat_or_downgrade(claim, verdict)
   end
   -- Others may now hold the lock too, so the lease moves into the queue's keys.
   freed = true
-  local p = plain
-  p.policy, p.delay, p.at_least, p.conversion = 'A', 0, 0, claim.conversion
-  local entry = new_entry(p, claim.take, claim.of, p.since)
-  redis.call('ZADD', HOLDERS, num(p.position), entry)
-  redis.call('ZADD', DEADLINES, num(now + left * 1000), p.id)
-  redis.call('HSET', INDEX, p.id, p.owner .. '|' .. p.note, 'g' .. p.id,
-    num(p.first) .. '|' .. num(p.run) .. '|0|' .. num(p.token) .. '|' .. num(p.count))
+  local lease = plain
+  lease.policy, lease.delay, lease.at_least, lease.conversion = 'A', 0, 0, claim.conversion
+  local entry = new_entry(lease, claim.take, claim.of, lease.since)
+  redis.call('ZADD', HOLDERS, num(lease.position), entry)
+  redis.call('ZADD', DEADLINES, num(now + left * 1000), lease.id)
+  redis.call('HSET', INDEX, lease.id, lease.owner .. '|' .. lease.note, 'g' .. lease.id,
+    num(lease.first) .. '|' .. num(lease.run) .. '|0|'
+      .. num(lease.token) .. '|' .. num(lease.count))
   redis.call('SET', PLAIN_KEY, OCCUPIED, 'PX', ms(left * 1000))
   -- In the queue, the tombstone's TTL encodes the lease's expiry, and that of a plain lease may be too long for this.
-  redis.call('PEXPIRE', claim.tombstone, ms(left * 1000 + p.ttl + TOMBSTONE_TTL))
+  redis.call('PEXPIRE', claim.tombstone, ms(left * 1000 + lease.ttl + TOMBSTONE_TTL))
   holders, plain, current = {entry}, nil, OCCUPIED
   extend_queue_keys(left * 1000)
   return repeat_grant(1)

@@ -49,8 +49,8 @@ if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
       end
       if joins then
         local ahead = last and redis.call('ZCARD', waiters_key) or 0
-        redis.call('ZADD', waiters_key, string.format('%d', math.max(last or 0, position) + 1), string.sub(ARGV[5], 1,
-          97) .. now)
+        redis.call('ZADD', waiters_key, string.format('%d', math.max(last or 0, position) + 1),
+          string.sub(ARGV[5], 1, 97) .. now)
         redis.call('ZADD', deadlines_key, string.format('%d%s', time[1] + 2, micros), id)
         local channel, rest = string.match(ARGV[5], '^|%d*|%d*|%d*|%d*|%x*|([^|]*)|(.*)$', 98)
         if channel ~= '' then

@@ -20,8 +20,8 @@ local function hand_off(key, index)
     return true
   end
   local now = time[1] .. string.sub('00000' .. time[2], -6)
-  local token, last = now, redis.pcall('GETSET', TOKENS, run == 1 and now or string.format('%.0f',
-    now_micros + run - 1))
+  local token, last = now,
+    redis.pcall('GETSET', TOKENS, run == 1 and now or string.format('%.0f', now_micros + run - 1))
   -- A full server must not reject a release.
   if type(last) == 'table' then return nil end
   if last and (#last > 16 or #last == 16 and last >= now) then

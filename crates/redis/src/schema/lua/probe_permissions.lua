@@ -1,5 +1,6 @@
 -- Finds the commands that this user may not call from a script. KEYS: an unused key, which is deleted again.
--- ARGV: channels without subscribers, for the server and, in a cluster, for the slot. Returns pairs of command and error.
+-- ARGV: channels without subscribers, for the server and, in a cluster, for the slot.
+-- Returns pairs of command and error.
 local key, denied = KEYS[1], {}
 local function try(...)
   local reply = redis.pcall(...)

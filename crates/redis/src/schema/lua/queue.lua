@@ -18,8 +18,8 @@ local function num(n) return string.format('%.0f', n) end
 -- Redis keeps a key through the millisecond in which it expires and the state machine does not, so subtract one.
 local function ms(micros) return string.format('%.0f', math.max(1, math.ceil(micros / 1000) - 1)) end
 local function key_ttl(key)
-  local key_life = redis.call('PTTL', key)
-  return key_life < 0 and key_life or key_life + 1
+  local remaining = redis.call('PTTL', key)
+  return remaining < 0 and remaining or remaining + 1
 end
 
 -- A queue entry is one string: id, queue policy, lock mode, pending upgrade, TTL, delay, at_least, conversion, since.
@@ -32,8 +32,7 @@ local function since_of(entry) return tonumber(string.sub(entry, 98)) end
 local function conversion_of(entry) return hex(entry, 90) end
 local function new_entry(claim, take, of, since)
   return string.format('%s%s%08x%08x%08x%08x%08x%08x%08x%08x%.0f', claim.id, claim.policy, take, of, 0, 0,
-    claim.ttl / 1000, claim.delay,
-    claim.at_least, claim.conversion, since)
+    claim.ttl / 1000, claim.delay, claim.at_least, claim.conversion, since)
 end
 -- Returns the share that later claims must leave for this entry, including a pending upgrade.
 local function reserved_by(entry)
@@ -44,8 +43,7 @@ end
 -- Returns the entry with another lock mode and pending upgrade.
 local function with_mode(entry, take, of, wanted_take, wanted_of, conversion)
   return string.sub(entry, 1, 33) .. string.format('%08x%08x%08x%08x', take, of, wanted_take, wanted_of)
-    .. string.sub(entry, 66, 89)
-    .. string.format('%08x', conversion) .. string.sub(entry, 98)
+    .. string.sub(entry, 66, 89) .. string.format('%08x', conversion) .. string.sub(entry, 98)
 end
 
 local function parse_lease(value)
@@ -54,12 +52,12 @@ local function parse_lease(value)
     string.match(value, '^(%x+)|(%d+)|(%d+)|(%d+)|(%d+)|(%d+)|(%d+)|([^|]*)|(%d+)|(%d+)|(.*)$')
   if not id then return nil end
   return {id = id, position = tonumber(position), first = tonumber(first), run = tonumber(run), ttl = ttl * 1000,
-    since = tonumber(since), conversion = tonumber(conversion), owner = owner, token = tonumber(token), count =
-      tonumber(count), note = note}
+    since = tonumber(since), conversion = tonumber(conversion), owner = owner,
+    token = tonumber(token), count = tonumber(count), note = note}
 end
-local function format_lease(p)
-  return table.concat({p.id, num(p.position), num(p.first), num(p.run), num(p.ttl / 1000), num(p.since),
-    num(p.conversion), p.owner, num(p.token), num(p.count), p.note}, '|')
+local function format_lease(lease)
+  return table.concat({lease.id, num(lease.position), num(lease.first), num(lease.run), num(lease.ttl / 1000),
+    num(lease.since), num(lease.conversion), lease.owner, num(lease.token), num(lease.count), lease.note}, '|')
 end
 
 local function index_of(list, id)
@@ -86,9 +84,9 @@ end
 
 -- Returns until when a holder blocks the lock, including the cooldown that follows if its lease expires.
 local function blocked_until(entry, expires)
-  local delay, least = hex(entry, 74), hex(entry, 82)
-  if delay + least == 0 then return expires end
-  return math.max(expires + delay * 1000, since_of(entry) + least * 1000)
+  local delay, at_least = hex(entry, 74), hex(entry, 82)
+  if delay + at_least == 0 then return expires end
+  return math.max(expires + delay * 1000, since_of(entry) + at_least * 1000)
 end
 
 local function read_deadlines()
@@ -97,13 +95,13 @@ local function read_deadlines()
   return map
 end
 
--- Keeps the queue's keys for at least this long. They get an extra minute, and are extended again only once that has
+-- Keeps the queue's keys for at at_least this long. They get an extra minute, and are extended again only once that has
 -- been used up.
 local function extend_queue_keys(micros)
-  local key_life = redis.call('PTTL', INDEX)
+  local remaining = redis.call('PTTL', INDEX)
   local need = micros / 1000
-  if key_life < need then key_life = need + 60000 elseif #waiters ~= 1 and #holders ~= 1 then return end
-  for _, key in ipairs({WAITERS, HOLDERS, DEADLINES, INDEX}) do redis.call('PEXPIRE', key, num(key_life)) end
+  if remaining < need then remaining = need + 60000 elseif #waiters ~= 1 and #holders ~= 1 then return end
+  for _, key in ipairs({WAITERS, HOLDERS, DEADLINES, INDEX}) do redis.call('PEXPIRE', key, num(remaining)) end
 end
 
 -- Third-party clients see only the plain key, so it holds a placeholder until all holders in the queue and the cooldown
@@ -254,7 +252,7 @@ end
 local function placeholder_lost() return #holders > 0 and current ~= OCCUPIED end
 
 -- Returns the total share, the limit and the number of entries ahead of a waiter, or of a new claim with this policy.
-local function ahead_of(own, turn)
+local function ahead_of(own, policy)
   local taken, limit, count = 0, EXCLUSIVE, 0
   if plain or foreign then taken, count = EXCLUSIVE, 1 end
   local function add(entry)
@@ -264,7 +262,9 @@ local function ahead_of(own, turn)
   for _, entry in ipairs(holders) do add(entry) end
   for at = 1, own and own - 1 or #waiters do
     local entry = waiters[at]
-    if own or turn == 'F' or string.sub(entry, 33, 33) == 'F' or now - since_of(entry) >= LONG_WAIT then add(entry) end
+    if own or policy == 'F' or string.sub(entry, 33, 33) == 'F' or now - since_of(entry) >= LONG_WAIT then
+      add(entry)
+    end
   end
   return taken, limit, count
 end
@@ -290,9 +290,9 @@ local function next_expiry(own)
   return first or -1
 end
 
--- Notifies a client, and returns whether it is certain that no subscriber received it. In a cluster only a shard channel
--- can tell, because other subscribers may be on another node. If this user may not publish, the waiter keeps its
--- queue entry and finds out when it next polls.
+-- Notifies a client, and returns whether it is certain that no subscriber received it. In a cluster only a shard
+-- channel can tell, because other subscribers may be on another node. If this user may not publish, the waiter
+-- keeps its queue entry and finds out when it next polls.
 local function notify(channel, id)
   if string.sub(channel, 1, 9) == 'lh:wake:{' then return redis.pcall('SPUBLISH', channel, id) == 0 end
   return redis.pcall('PUBLISH', channel, id) == 0 and string.sub(channel, 9, 9) ~= '~'

@@ -3,15 +3,15 @@
 use leasehold_core::{Check, Health};
 
 use crate::cluster::*;
-use crate::support::setup::{CLUSTER_RIGHTS, LEAST_RIGHTS};
+use crate::support::setup::{CLUSTER_PERMISSIONS, MIN_PERMISSIONS};
 
-fn with(rights: &str) -> Shape {
-    let mut shape = bare();
-    shape.redis = shape.redis.line(format!("user {} {rights}", *LEAST_RIGHTS));
+fn with_permissions(permissions: &str) -> Shape {
+    let mut shape = masters_only();
+    shape.redis = shape.redis.line(format!("user {} {permissions}", *MIN_PERMISSIONS));
     shape
 }
 
-fn locks(cluster: &Cluster) -> RedisStore {
+fn restricted_store(cluster: &Cluster) -> RedisStore {
     let url = cluster.url("").replace("://", "://locks:password@");
     RedisStore::open(&url.parse().unwrap()).unwrap()
 }
@@ -22,25 +22,29 @@ async fn check(store: &RedisStore, name: &str) -> Check {
 }
 
 #[tokio::test]
-async fn the_least_rights_of_a_cluster_suffice() {
-    let cluster = cluster!(with(&CLUSTER_RIGHTS));
-    let (one, two) = (locks(&cluster), locks(&cluster));
+async fn minimum_permissions_suffice() {
+    let cluster = cluster!(with_permissions(&CLUSTER_PERMISSIONS));
+    let (one, two) = (restricted_store(&cluster), restricted_store(&cluster));
     let (holder, waiter) = (claim("least"), Claim { turn: QueuePolicy::Fifo, ..claim("least") });
     let token = granted(&one, &holder).await;
-    let standing = two.claim(&waiter).await.unwrap();
-    let (slot, from, to) = place(&cluster, "least");
-    let under_way = cluster.begin(slot, to).unwrap();
-    under_way.key("lock:least").unwrap();
-    is_kept(&one, &holder, token).await;
-    under_way.all().unwrap();
-    under_way.finish().unwrap();
-    notified(&two, &waiter, &standing.cursor).await;
+    let status = two.claim(&waiter).await.unwrap();
+    let (slot, from, to) = locate(&cluster, "least");
+    let migration = cluster.begin(slot, to).unwrap();
+    migration.key("lock:least").unwrap();
+    assert_renewed(&one, &holder, token).await;
+    migration.all().unwrap();
+    migration.finish().unwrap();
+    notified(&two, &waiter, &status.cursor).await;
     two.claim(&waiter).await.unwrap();
-    end(&one, &holder).await;
+    release(&one, &holder).await;
     granted(&two, &waiter).await;
     assert_eq!(one.list("", None).await.unwrap().len(), 1);
     for node in [from, to] {
-        assert_eq!(say(&cluster, node, &["ACL", "LOG"]).lines().next(), Some("*0"), "nothing was refused");
+        assert_eq!(
+            command(&cluster, node, &["ACL", "LOG"]).lines().next(),
+            Some("*0"),
+            "no command may be denied"
+        );
     }
     for name in ["rights", "slots"] {
         let check = check(&one, name).await;
@@ -51,23 +55,23 @@ async fn the_least_rights_of_a_cluster_suffice() {
 }
 
 #[tokio::test]
-async fn rights_that_are_missing_are_told() {
-    let cluster = cluster!(with("+cluster|slots"));
-    let store = locks(&cluster);
+async fn doctor_reports_missing_permissions() {
+    let cluster = cluster!(with_permissions("+cluster|slots"));
+    let store = restricted_store(&cluster);
     granted(&store, &claim("few")).await;
     let check = check(&store, "rights").await;
     assert_eq!(check.health, Health::Failed);
-    for right in ["SPUBLISH", "SSUBSCRIBE", "ASKING"] {
-        assert!(check.says.contains(right), "{check:?}");
+    for permission in ["SPUBLISH", "SSUBSCRIBE", "ASKING"] {
+        assert!(check.says.contains(permission), "{check:?}");
     }
     let fix = check.fix.unwrap();
-    assert!(fix.contains(&*CLUSTER_RIGHTS), "{fix}");
+    assert!(fix.contains(&*CLUSTER_PERMISSIONS), "{fix}");
 }
 
 #[tokio::test]
-async fn who_may_not_ask_where_slots_are_is_told_so() {
-    let cluster = cluster!(with(""));
-    let error = locks(&cluster).claim(&claim("none")).await.unwrap_err();
+async fn denied_slot_map_is_a_clear_error() {
+    let cluster = cluster!(with_permissions(""));
+    let error = restricted_store(&cluster).claim(&claim("none")).await.unwrap_err();
     assert!(!error.outcome_unknown() && !error.is_retryable(), "{error:?}");
     assert!(error.help().unwrap().contains("docs/stores/redis.md"), "{error:?}");
 }

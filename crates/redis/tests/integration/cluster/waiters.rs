@@ -4,31 +4,31 @@ use crate::cluster::*;
 
 /// Returns the node's call count for each command, including calls from scripts.
 fn counts(cluster: &Cluster, node: usize, commands: &[&str]) -> Vec<u64> {
-    let told = say(cluster, node, &["INFO", "commandstats"]);
+    let text = command(cluster, node, &["INFO", "commandstats"]);
     let calls = |command: &&str| {
-        let line = told.lines().find_map(|line| line.strip_prefix(&format!("cmdstat_{command}:calls=")));
+        let line = text.lines().find_map(|line| line.strip_prefix(&format!("cmdstat_{command}:calls=")));
         line.and_then(|line| line.split(',').next()?.parse().ok()).unwrap_or(0)
     };
     commands.iter().map(calls).collect()
 }
 
 async fn waiting(store: &RedisStore, claim: &Claim) -> Cursor {
-    let standing = store.claim(claim).await.unwrap();
-    assert!(matches!(standing.state, State::Waiting { .. }), "{}: {:?}", claim.name, standing.state);
-    standing.cursor
+    let status = store.claim(claim).await.unwrap();
+    assert!(matches!(status.state, State::Waiting { .. }), "{}: {:?}", claim.name, status.state);
+    status.cursor
 }
 
 #[tokio::test]
-async fn a_lock_costs_two_scripts_and_a_hand_over_one_push_more() {
-    let cluster = cluster!(bare());
-    let (one, two) = (never_polling(&cluster.url("")), never_polling(&cluster.url("")));
-    let (_, node, _) = place(&cluster, "counted");
+async fn lock_costs_two_scripts_and_handoff_one_notification() {
+    let cluster = cluster!(masters_only());
+    let (one, two) = (non_polling_store(&cluster.url("")), non_polling_store(&cluster.url("")));
+    let (_, node, _) = locate(&cluster, "counted");
     // Do the one-time work first: load scripts and subscribe to channels.
     let (first, second) = (claim("counted"), claim("counted"));
     granted(&one, &first).await;
     waiting(&two, &second).await;
-    end(&two, &second).await;
-    end(&one, &first).await;
+    release(&two, &second).await;
+    release(&one, &first).await;
     let commands = ["eval", "evalsha", "ssubscribe", "spublish", "publish", "cluster|slots"];
     let mut before = counts(&cluster, node, &commands);
     let mut since = || {
@@ -39,78 +39,78 @@ async fn a_lock_costs_two_scripts_and_a_hand_over_one_push_more() {
     };
     let first = claim("counted");
     granted(&one, &first).await;
-    end(&one, &first).await;
+    release(&one, &first).await;
     assert_eq!(since(), [0, 2, 0, 0, 0, 0]);
     let (first, second) = (claim("counted"), claim("counted"));
     granted(&one, &first).await;
     let cursor = waiting(&two, &second).await;
     since();
-    end(&one, &first).await;
+    release(&one, &first).await;
     notified(&two, &second, &cursor).await;
     granted(&two, &second).await;
     assert_eq!(since(), [0, 2, 0, 1, 0, 0]);
 }
 
 #[tokio::test]
-async fn who_waits_is_told_at_once_also_after_the_slot_went_elsewhere() {
-    let cluster = cluster!(bare());
-    let (one, two) = (never_polling(&cluster.url("")), never_polling(&cluster.url("")));
+async fn waiter_is_notified_after_a_migration() {
+    let cluster = cluster!(masters_only());
+    let (one, two) = (non_polling_store(&cluster.url("")), non_polling_store(&cluster.url("")));
     let (holder, waiter) = (claim("told"), Claim { turn: QueuePolicy::Fifo, ..claim("told") });
     let token = granted(&one, &holder).await;
     let cursor = waiting(&two, &waiter).await;
-    let (slot, _, to) = place(&cluster, "told");
+    let (slot, _, to) = locate(&cluster, "told");
     cluster.move_slot(slot, to).unwrap();
     // The subscription ends when the slot moves, so the wait returns. The waiter keeps its position.
     notified(&two, &waiter, &cursor).await;
     let cursor = waiting(&two, &waiter).await;
     assert_eq!(two.inspect(&waiter.name).await.unwrap().waiters.len(), 1);
-    is_kept(&one, &holder, token).await;
-    end(&one, &holder).await;
+    assert_renewed(&one, &holder, token).await;
+    release(&one, &holder).await;
     notified(&two, &waiter, &cursor).await;
     assert!(granted(&two, &waiter).await > token);
     assert_eq!(counts(&cluster, to, &["spublish"]), [1]);
 }
 
 #[tokio::test]
-async fn nobody_is_passed_because_the_slot_went_elsewhere() {
-    let cluster = cluster!(bare());
+async fn migration_keeps_the_queue_order() {
+    let cluster = cluster!(masters_only());
     let stores = [store(&cluster, ""), store(&cluster, ""), store(&cluster, "")];
     let claims = [(); 3].map(|()| Claim { turn: QueuePolicy::Fifo, ..claim("order") });
     granted(&stores[0], &claims[0]).await;
     for at in [1, 2] {
         waiting(&stores[at], &claims[at]).await;
     }
-    let (slot, _, to) = place(&cluster, "order");
+    let (slot, _, to) = locate(&cluster, "order");
     cluster.move_slot(slot, to).unwrap();
     // The waiters may retry in any order, so retry in reverse.
     for at in [2, 1] {
         waiting(&stores[at], &claims[at]).await;
     }
-    end(&stores[0], &claims[0]).await;
+    release(&stores[0], &claims[0]).await;
     waiting(&stores[2], &claims[2]).await;
     granted(&stores[1], &claims[1]).await;
 }
 
 #[tokio::test]
-async fn without_channels_of_slots_everybody_is_told_and_no_place_is_skipped() {
-    let mut shape = bare();
+async fn broadcast_replaces_denied_shard_channels() {
+    let mut shape = masters_only();
     shape.redis = shape.redis.line("user default on nopass ~* &* +@all -ssubscribe");
     let cluster = cluster!(shape);
-    let (one, two) = (never_polling(&cluster.url("")), never_polling(&cluster.url("")));
+    let (one, two) = (non_polling_store(&cluster.url("")), non_polling_store(&cluster.url("")));
     let (holder, waiter) = (claim("all"), Claim { turn: QueuePolicy::Fifo, ..claim("all") });
     granted(&one, &holder).await;
     let cursor = waiting(&two, &waiter).await;
-    end(&one, &holder).await;
+    release(&one, &holder).await;
     notified(&two, &waiter, &cursor).await;
     granted(&two, &waiter).await;
-    let (slot, from, to) = place(&cluster, "all");
+    let (slot, from, to) = locate(&cluster, "all");
     assert_eq!(counts(&cluster, from, &["publish", "spublish"]), [1, 0]);
     // The slot's new node has no subscriber. The notification still arrives and the waiter keeps its
     // position.
     let next = Claim { turn: QueuePolicy::Fifo, ..claim("all") };
     let cursor = waiting(&one, &next).await;
     cluster.move_slot(slot, to).unwrap();
-    end(&two, &waiter).await;
+    release(&two, &waiter).await;
     assert_eq!(counts(&cluster, to, &["publish"]), [1]);
     assert_eq!(
         one.inspect(&next.name).await.unwrap().waiters.len(),
@@ -122,19 +122,19 @@ async fn without_channels_of_slots_everybody_is_told_and_no_place_is_skipped() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_foreign_lock_is_heard_where_its_slot_is() {
-    let mut shape = bare();
+async fn keyspace_event_wakes_the_waiter() {
+    let mut shape = masters_only();
     shape.redis = shape.redis.line("notify-keyspace-events Kgx");
     let cluster = cluster!(shape);
-    let store = never_polling(&cluster.url(""));
-    let (_, node, _) = place(&cluster, "foreign");
-    assert!(say(&cluster, node, &["SET", "lock:foreign", "theirs", "PX", "60000"]).starts_with("+OK"));
+    let store = non_polling_store(&cluster.url(""));
+    let (_, node, _) = locate(&cluster, "foreign");
+    assert!(command(&cluster, node, &["SET", "lock:foreign", "theirs", "PX", "60000"]).starts_with("+OK"));
     let waiter = claim("foreign");
     let mut cursor = waiting(&store, &waiter).await;
     // After subscribing, the waiter checks again in case the key was already deleted.
     notified(&store, &waiter, &cursor).await;
     cursor = waiting(&store, &waiter).await;
-    say(&cluster, node, &["DEL", "lock:foreign"]);
+    command(&cluster, node, &["DEL", "lock:foreign"]);
     notified(&store, &waiter, &cursor).await;
     granted(&store, &waiter).await;
 }

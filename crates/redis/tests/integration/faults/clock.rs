@@ -6,7 +6,7 @@ use crate::faults::*;
 
 /// Steps the server's clock and waits until it takes effect, since some servers cache the time.
 async fn step(server: &Server, seconds: i64) {
-    let time = || say::<Vec<i64>>(server, &["TIME"])[0];
+    let time = || command::<Vec<i64>>(server, &["TIME"])[0];
     let before = time();
     server.step(seconds);
     while (time() - before).abs() < 60 {
@@ -15,35 +15,35 @@ async fn step(server: &Server, seconds: i64) {
 }
 
 #[tokio::test]
-async fn a_clock_that_steps_back_makes_no_lease_of_ours_longer_than_it_asked_for() {
-    if let Some(why) = missing() {
-        return eprintln!("skipped: {why}");
+async fn backward_step_does_not_extend_leases() {
+    if let Some(reason) = skip_reason() {
+        return eprintln!("skipped: {reason}");
     }
     let server = match Server::with_clock(&[]) {
         Ok(server) => server,
-        Err(why) => return eprintln!("skipped: {why}"),
+        Err(reason) => return eprintln!("skipped: {reason}"),
     };
     let store = store(&server, "");
     let (plain, reader) = (claim("back"), shared("back:read"));
     let tokens = [granted(&store, &plain).await, granted(&store, &reader).await];
-    let _: String = say(&server, &["SET", "lock:theirs", "x", "PX", "10000"]);
+    let _: String = command(&server, &["SET", "lock:theirs", "x", "PX", "10000"]);
     step(&server, -3600).await;
-    waits(&store, &attempt(claim("back"))).await;
-    waits(&store, &attempt(claim("back:read"))).await;
+    waits(&store, &non_blocking(claim("back"))).await;
+    waits(&store, &non_blocking(claim("back:read"))).await;
     waits(&store, &claim("theirs")).await;
     // A non-blocking claim takes the fast path, which leaves the expiry alone. A waiting claim shortens it.
     waits(&store, &claim("back")).await;
     for key in ["lock:back", "lock:back:read"] {
-        let left: i64 = say(&server, &["PTTL", key]);
+        let left: i64 = command(&server, &["PTTL", key]);
         assert!((1..=30_000).contains(&left), "{key} stays for {left} ms");
     }
-    let left: i64 = say(&server, &["PTTL", "lock:theirs"]);
-    assert!(left > 3_000_000, "what is not ours is left alone: {left} ms");
+    let left: i64 = command(&server, &["PTTL", "lock:theirs"]);
+    assert!(left > 3_000_000, "a third-party key is left unchanged: {left} ms");
     // Tokens still increase.
     end(&store, &plain).await;
     let waiter = claim("other");
     assert!(granted(&store, &waiter).await > tokens[1]);
     // After a forward step every lease has expired, and the holder's renewal reports the loss.
     step(&server, 7200).await;
-    is_lost(&store, &reader, tokens[1]).await;
+    assert_lost(&store, &reader, tokens[1]).await;
 }

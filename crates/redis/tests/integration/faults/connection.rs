@@ -10,47 +10,47 @@ use rustix::process::Signal;
 use crate::faults::*;
 
 #[tokio::test]
-async fn a_server_that_forgot_its_scripts_is_told_them_again() {
+async fn flushed_scripts_are_resent() {
     let server = server!();
     let store = store(&server, "");
     for _ in 0..2 {
         let claim = claim("scripts");
         let token = granted(&store, &claim).await;
-        let _: () = say(&server, &["SCRIPT", "FLUSH"]);
-        is_kept(&store, &claim, token).await;
-        let _: () = say(&server, &["SCRIPT", "FLUSH"]);
+        let _: () = command(&server, &["SCRIPT", "FLUSH"]);
+        assert_renewed(&store, &claim, token).await;
+        let _: () = command(&server, &["SCRIPT", "FLUSH"]);
         assert_eq!(end(&store, &claim).await, Release::Released);
     }
 }
 
 #[tokio::test]
-async fn a_killed_connection_loses_no_lease() {
+async fn killed_connection_keeps_the_lease() {
     let server = server!();
     let store = store(&server, "");
     let claim = claim("killed");
     let token = granted(&store, &claim).await;
-    let _: i64 = say(&server, &["CLIENT", "KILL", "TYPE", "normal"]);
+    let _: i64 = command(&server, &["CLIENT", "KILL", "TYPE", "normal"]);
     // The first request after the kill may have an unknown outcome. The next one succeeds.
     if let Err(error) = renew(&store, &claim, token).await {
         assert!(error.is_retryable(), "{error}");
     }
-    is_kept(&store, &claim, token).await;
+    assert_renewed(&store, &claim, token).await;
     assert_eq!(end(&store, &claim).await, Release::Released);
 }
 
 #[tokio::test]
-async fn a_killed_subscription_ends_the_waits_and_is_made_anew() {
+async fn killed_subscription_wakes_waiters_and_is_restored() {
     let server = server!();
     let (one, two) = (store(&server, ""), store(&server, ""));
     let (holder, waiter) = (claim("pushed"), claim("pushed"));
     granted(&one, &holder).await;
-    let standing = two.claim(&waiter).await.unwrap();
-    let _: i64 = say(&server, &["CLIENT", "KILL", "TYPE", "pubsub"]);
-    let ended = two.changed(&waiter.name, &standing.cursor);
+    let status = two.claim(&waiter).await.unwrap();
+    let _: i64 = command(&server, &["CLIENT", "KILL", "TYPE", "pubsub"]);
+    let ended = two.changed(&waiter.name, &status.cursor);
     tokio::time::timeout(Duration::from_secs(5), ended).await.unwrap().unwrap();
-    let standing = two.claim(&waiter).await.unwrap();
-    assert!(matches!(standing.state, State::Waiting { .. }));
-    let woken = two.changed(&waiter.name, &standing.cursor);
+    let status = two.claim(&waiter).await.unwrap();
+    assert!(matches!(status.state, State::Waiting { .. }));
+    let woken = two.changed(&waiter.name, &status.cursor);
     let release = async { assert_eq!(end(&one, &holder).await, Release::Released) };
     let (woken, ()) =
         tokio::time::timeout(Duration::from_secs(5), async { tokio::join!(woken, release) }).await.unwrap();
@@ -59,7 +59,7 @@ async fn a_killed_subscription_ends_the_waits_and_is_made_anew() {
 }
 
 #[tokio::test]
-async fn a_silent_server_is_an_error_within_the_deadline_and_answers_again_after_it() {
+async fn frozen_server_times_out_and_recovers() {
     let server = server!();
     let store = store(&server, "?timeout=2s");
     let claim = claim("frozen");
@@ -71,11 +71,11 @@ async fn a_silent_server_is_an_error_within_the_deadline_and_answers_again_after
         assert!(error.is_retryable() && error.help().is_some() || error.outcome_unknown(), "{error}");
     }
     server.signal(Signal::CONT);
-    is_kept(&store, &claim, token).await;
+    assert_renewed(&store, &claim, token).await;
 }
 
 #[tokio::test]
-async fn nobody_there_is_an_error_without_effect() {
+async fn unreachable_server_fails_without_effect() {
     let server = server!();
     let url = server.url();
     drop(server);
@@ -86,7 +86,7 @@ async fn nobody_there_is_an_error_without_effect() {
 }
 
 #[tokio::test]
-async fn an_idle_connection_is_kept_if_it_works_and_replaced_if_it_was_silently_dropped() {
+async fn idle_connection_is_checked_before_use() {
     let server = server!();
     let proxy = Proxy::start(server.running().address(), 1).unwrap();
     let (url, clock) = (format!("redis://{}?timeout=2s", proxy.address()), Clock::frozen());

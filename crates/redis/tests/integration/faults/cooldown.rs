@@ -6,7 +6,7 @@ use leasehold_core::{Clock, Note, ReleaseMode, State, Store};
 use crate::faults::*;
 
 #[tokio::test]
-async fn only_the_named_owners_cooldown_ends_and_its_waiter_is_woken() {
+async fn ends_only_the_owners_cooldown_and_wakes_the_waiter() {
     let server = server!();
     let one = store(&server, "");
     // The waiter's clock is frozen, so no timer ends its wait.
@@ -20,11 +20,11 @@ async fn only_the_named_owners_cooldown_ends_and_its_waiter_is_woken() {
     let by = one.inspect(&holder.name).await.unwrap().closed.unwrap().by;
 
     assert!(!one.end_cooldown(&holder.name, &Owner { pid: by.pid + 1, ..by.clone() }).await.unwrap());
-    let standing = two.claim(&waiter).await.unwrap();
-    assert!(matches!(standing.state, State::Closed(_)), "{standing:?}");
+    let status = two.claim(&waiter).await.unwrap();
+    assert!(matches!(status.state, State::Closed(_)), "{status:?}");
 
     assert!(one.end_cooldown(&holder.name, &Owner { program: "other".to_owned(), ..by }).await.unwrap());
-    assert_eq!(say::<i64>(&server, &["EXISTS", "lock:job"]), 0);
-    tokio::time::timeout(PATIENCE, two.changed(&waiter.name, &standing.cursor)).await.unwrap().unwrap();
+    assert_eq!(command::<i64>(&server, &["EXISTS", "lock:job"]), 0);
+    tokio::time::timeout(PATIENCE, two.changed(&waiter.name, &status.cursor)).await.unwrap().unwrap();
     granted(&two, &waiter).await;
 }

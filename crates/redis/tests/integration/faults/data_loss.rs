@@ -7,70 +7,70 @@ use leasehold_core::{Store, SuspectedLoss};
 use crate::faults::*;
 
 /// Longer than any operation here takes. Unsolicited reports arrive immediately.
-const SOON: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-async fn doubt(store: &RedisStore) -> SuspectedLoss {
-    tokio::time::timeout(SOON, store.doubt()).await.unwrap()
+async fn next_loss(store: &RedisStore) -> SuspectedLoss {
+    tokio::time::timeout(TIMEOUT, store.doubt()).await.unwrap()
 }
 
 /// Asserts that no further data loss is reported within a short wait.
-async fn is_sure(store: &RedisStore) {
+async fn assert_no_loss(store: &RedisStore) {
     store.inspect(&name("sure")).await.unwrap();
-    let doubt = tokio::time::timeout(Duration::from_millis(50), store.doubt()).await;
-    assert!(doubt.is_err(), "{doubt:?}");
+    let loss = tokio::time::timeout(Duration::from_millis(50), store.doubt()).await;
+    assert!(loss.is_err(), "{loss:?}");
 }
 
 #[tokio::test]
-async fn a_server_that_was_started_again_is_noticed_without_a_request_and_known_by_the_next() {
+async fn restart_is_reported_as_cut_then_replaced() {
     let mut server = server!();
     let store = store(&server, "");
     granted(&store, &claim("x")).await;
-    is_sure(&store).await;
+    assert_no_loss(&store).await;
     server.restart();
-    assert_eq!(doubt(&store).await, SuspectedLoss::Cut);
+    assert_eq!(next_loss(&store).await, SuspectedLoss::Cut);
     granted(&store, &claim("y")).await;
-    assert_eq!(doubt(&store).await, SuspectedLoss::Replaced);
-    is_sure(&store).await;
+    assert_eq!(next_loss(&store).await, SuspectedLoss::Replaced);
+    assert_no_loss(&store).await;
 }
 
 #[tokio::test]
-async fn a_killed_connection_to_the_same_server_is_a_cut_and_no_more() {
+async fn killed_connection_is_only_a_cut() {
     let server = server!();
     let store = store(&server, "");
     granted(&store, &claim("x")).await;
-    let _: i64 = say(&server, &["CLIENT", "KILL", "TYPE", "normal"]);
-    assert_eq!(doubt(&store).await, SuspectedLoss::Cut);
-    is_sure(&store).await;
+    let _: i64 = command(&server, &["CLIENT", "KILL", "TYPE", "normal"]);
+    assert_eq!(next_loss(&store).await, SuspectedLoss::Cut);
+    assert_no_loss(&store).await;
 }
 
 #[tokio::test]
-async fn a_connection_that_we_gave_up_ourselves_is_no_news() {
+async fn own_close_is_not_reported() {
     let server = server!();
     let store = store(&server, "");
     granted(&store, &claim("x")).await;
     store.close().await.unwrap();
-    is_sure(&store).await;
+    assert_no_loss(&store).await;
 }
 
 #[tokio::test]
-async fn a_master_that_became_a_replica_is_noticed_by_what_it_refuses() {
+async fn demoted_master_is_reported() {
     let server = server!();
     let store = store(&server, "?timeout=2s");
     let claim = claim("x");
     let token = granted(&store, &claim).await;
-    let _: () = say(&server, &["REPLICAOF", "127.0.0.1", "1"]);
+    let _: () = command(&server, &["REPLICAOF", "127.0.0.1", "1"]);
     renew(&store, &claim, token).await.unwrap_err();
-    assert_eq!(doubt(&store).await, SuspectedLoss::Replaced);
+    assert_eq!(next_loss(&store).await, SuspectedLoss::Replaced);
     // This also holds when its connections were killed, as Sentinel does on demotion.
     renew(&store, &claim, token).await.unwrap_err();
-    assert_eq!(doubt(&store).await, SuspectedLoss::Replaced);
-    let _: () = say(&server, &["REPLICAOF", "NO", "ONE"]);
-    is_kept(&store, &claim, token).await;
-    is_sure(&store).await;
+    assert_eq!(next_loss(&store).await, SuspectedLoss::Replaced);
+    let _: () = command(&server, &["REPLICAOF", "NO", "ONE"]);
+    assert_renewed(&store, &claim, token).await;
+    assert_no_loss(&store).await;
 }
 
 #[tokio::test]
-async fn a_server_that_was_just_started_grants_nothing_until_what_it_forgot_has_run_out() {
+async fn restart_delay_blocks_grants() {
     let mut server = server!();
     let delayed = store(&server, "?restart_delay=1s");
     let (first, second) = (claim("x"), claim("x"));
@@ -98,7 +98,7 @@ async fn a_server_that_was_just_started_grants_nothing_until_what_it_forgot_has_
     // The restart closed the old connection.
     drop(delayed.inspect(&first.name).await);
     // Renewals and releases are not delayed.
-    is_lost(&delayed, &first, token).await;
+    assert_lost(&delayed, &first, token).await;
     assert_eq!(end(&delayed, &first).await, Release::NotHeld);
     assert!(
         delayed.claim_all(&[claim("y"), claim("z")]).await.is_err(),

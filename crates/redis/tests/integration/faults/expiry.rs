@@ -13,8 +13,8 @@ const KEYS_WITHOUT_EXPIRY: &str = "
 
 /// Starts a server whose clock follows the returned one, and a store in it.
 fn start() -> Option<(Server, RedisStore, Clock)> {
-    if let Some(why) = missing() {
-        eprintln!("skipped: {why}");
+    if let Some(reason) = skip_reason() {
+        eprintln!("skipped: {reason}");
         return None;
     }
     let (server, clock) = (Server::with_clock(&[]).unwrap(), Clock::frozen());
@@ -30,7 +30,7 @@ fn advance(server: &Server, clock: &Clock, by: Duration) {
 }
 
 #[tokio::test]
-async fn a_lock_is_free_after_its_upgraded_holder_crashed() {
+async fn lock_is_free_after_an_upgraded_holder_crashes() {
     let Some((server, store, clock)) = start() else { return };
     for text in ["current", "older"] {
         let reader = Claim { share: LockMode::UPGRADEABLE, ..claim(text) };
@@ -38,41 +38,41 @@ async fn a_lock_is_free_after_its_upgraded_holder_crashed() {
         granted(&store, &Claim { share: LockMode::EXCLUSIVE, reshape: 1, ..reader }).await;
     }
     // An older client's upgrade drops this expiry.
-    let _: i64 = say(&server, &["PERSIST", "lh:{lock:older}:h"]);
-    advance(&server, &clock, LONG + Duration::from_secs(61));
-    granted(&store, &attempt(shared("current"))).await;
-    granted(&store, &attempt(shared("older"))).await;
+    let _: i64 = command(&server, &["PERSIST", "lh:{lock:older}:h"]);
+    advance(&server, &clock, LONG_TTL + Duration::from_secs(61));
+    granted(&store, &non_blocking(shared("current"))).await;
+    granted(&store, &non_blocking(shared("older"))).await;
 }
 
-fn random_claim(dice: &mut fastrand::Rng) -> Claim {
+fn random_claim(rng: &mut fastrand::Rng) -> Claim {
     let shares =
         [LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::UPGRADEABLE, LockMode::permits(1, 2).unwrap()];
     let aftermath = LockDelay { delay: Duration::from_secs(5), at_least: Duration::from_secs(100) };
     Claim {
-        share: dice.choice(shares).unwrap(),
-        turn: dice.choice([QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo]).unwrap(),
-        ttl: Duration::from_secs(dice.choice([1, 30, 200]).unwrap()),
-        aftermath: if dice.u8(..4) == 0 { aftermath } else { LockDelay::NONE },
+        share: rng.choice(shares).unwrap(),
+        turn: rng.choice([QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo]).unwrap(),
+        ttl: Duration::from_secs(rng.choice([1, 30, 200]).unwrap()),
+        aftermath: if rng.u8(..4) == 0 { aftermath } else { LockDelay::NONE },
         ..claim("random")
     }
 }
 
 #[tokio::test]
-async fn every_key_of_a_lock_has_an_expiry_after_each_random_operation() {
+async fn every_key_has_an_expiry() {
     let Some((server, store, clock)) = start() else { return };
-    let (mut dice, mut connection) = (fastrand::Rng::with_seed(1), server.connect());
-    let mut claims: Vec<Claim> = (0..3).map(|_| random_claim(&mut dice)).collect();
+    let (mut rng, mut connection) = (fastrand::Rng::with_seed(1), server.connect());
+    let mut claims: Vec<Claim> = (0..3).map(|_| random_claim(&mut rng)).collect();
     for step in 0..4000 {
-        let claim = &mut claims[dice.usize(..3)];
-        let operation = dice.u8(..12);
+        let claim = &mut claims[rng.usize(..3)];
+        let operation = rng.u8(..12);
         let result = match operation {
             0..=4 => {
                 match operation {
-                    0 | 1 => *claim = random_claim(&mut dice),
-                    2 => (claim.share, claim.reshape) = (random_claim(&mut dice).share, claim.reshape + 1),
+                    0 | 1 => *claim = random_claim(&mut rng),
+                    2 => (claim.share, claim.reshape) = (random_claim(&mut rng).share, claim.reshape + 1),
                     3 => {
                         *claim =
-                            Claim { share: claim.share, succeeds: Some(claim.id), ..random_claim(&mut dice) }
+                            Claim { share: claim.share, succeeds: Some(claim.id), ..random_claim(&mut rng) }
                     }
                     _ => {}
                 }
@@ -82,11 +82,11 @@ async fn every_key_of_a_lock_has_an_expiry_after_each_random_operation() {
             6 | 7 => store.release(&claim.name, claim.id, ReleaseMode::Open).await.map(drop),
             8 => {
                 let cooldown =
-                    ReleaseMode::Closed { lasting: Duration::from_secs(dice.u64(1..100)), note: Note::NONE };
+                    ReleaseMode::Closed { lasting: Duration::from_secs(rng.u64(1..100)), note: Note::NONE };
                 store.release(&claim.name, claim.id, cooldown).await.map(drop)
             }
             9 => store.end_cooldown(&claim.name, &claim.owner).await.map(drop),
-            10 if dice.u8(..4) == 0 => {
+            10 if rng.u8(..4) == 0 => {
                 redis::cmd("DEL").arg("lock:random").exec(&mut connection).unwrap();
                 Ok(())
             }
@@ -94,7 +94,7 @@ async fn every_key_of_a_lock_has_an_expiry_after_each_random_operation() {
                 advance(
                     &server,
                     &clock,
-                    Duration::from_millis(dice.choice([100, 1500, 40_000, 300_000]).unwrap()),
+                    Duration::from_millis(rng.choice([100, 1500, 40_000, 300_000]).unwrap()),
                 );
                 Ok(())
             }

@@ -13,22 +13,22 @@ async fn write(store: &RedisStore, text: &str) {
 }
 
 /// The texts of the newest records, which must be the same by name and over all names.
-async fn read(store: &RedisStore, most: usize) -> Vec<String> {
+async fn read(store: &RedisStore, limit: usize) -> Vec<String> {
     let texts = |records: Vec<(RecordId, Record)>| -> Vec<String> {
         records.into_iter().map(|(_, record)| record.text).collect()
     };
-    let by_name = texts(store.records(Some(&name("job")), RecordId(0), most).await.unwrap());
-    assert_eq!(by_name, texts(store.records(None, RecordId(0), most).await.unwrap()));
+    let by_name = texts(store.records(Some(&name("job")), RecordId(0), limit).await.unwrap());
+    assert_eq!(by_name, texts(store.records(None, RecordId(0), limit).await.unwrap()));
     by_name
 }
 
 #[tokio::test]
-async fn records_are_kept_per_prefix_and_those_of_older_clients_stay_visible() {
+async fn records_are_per_prefix_and_old_ones_stay_visible() {
     let server = server!();
     let old = "1700000000000000\u{1f}run\u{1f}job\u{1f}me\u{1f}old";
-    let _: i64 = say(&server, &["HSET", "leasehold:{records}:all", "7", old]);
-    let _: i64 = say(&server, &["ZADD", "leasehold:{records}:ids", "7", "7"]);
-    let _: i64 = say(&server, &["ZADD", "leasehold:{records}:of:job", "7", "7"]);
+    let _: i64 = command(&server, &["HSET", "leasehold:{records}:all", "7", old]);
+    let _: i64 = command(&server, &["ZADD", "leasehold:{records}:ids", "7", "7"]);
+    let _: i64 = command(&server, &["ZADD", "leasehold:{records}:of:job", "7", "7"]);
     let [default, staging, prod] =
         ["", "?prefix=staging:", "?prefix=prod:"].map(|options| store(&server, options));
     write(&staging, "staging").await;
@@ -39,17 +39,17 @@ async fn records_are_kept_per_prefix_and_those_of_older_clients_stay_visible() {
     assert_eq!(read(&staging, 1).await, ["staging"]);
     assert_eq!(read(&prod, 10).await, ["old"]);
     assert_eq!(read(&prod, 1).await, ["old"]);
-    assert_eq!(say::<i64>(&server, &["ZCARD", "leasehold:{records}:of:job"]), 2);
+    assert_eq!(command::<i64>(&server, &["ZCARD", "leasehold:{records}:of:job"]), 2);
 }
 
 #[tokio::test]
-async fn a_marker_in_an_unknown_format_is_an_error_and_is_left_alone() {
+async fn unknown_marker_format_is_an_error() {
     let server = server!();
     let store = store(&server, "");
     let key = "lh:{lock:job}:m:once";
-    for command in [&["HSET", key, "today", "v2|1|2|me|"][..], &["SET", key, "v2"]] {
-        let _: redis::Value = say(&server, command);
-        let before: Vec<u8> = say(&server, &["DUMP", key]);
+    for args in [&["HSET", key, "today", "v2|1|2|me|"][..], &["SET", key, "v2"]] {
+        let _: redis::Value = command(&server, args);
+        let before: Vec<u8> = command(&server, &["DUMP", key]);
         for error in [
             store.marks(MarkerKind::Once, &name("job")).await.unwrap_err(),
             store.mark(&marker("today")).await.unwrap_err(),
@@ -59,16 +59,16 @@ async fn a_marker_in_an_unknown_format_is_an_error_and_is_left_alone() {
             assert_eq!((error.code(), error.outcome_unknown()), (Code::NEWER_SCHEMA, false), "{error}");
             assert!(error.to_string().contains(key), "{error}");
         }
-        assert_eq!(say::<Vec<u8>>(&server, &["DUMP", key]), before);
+        assert_eq!(command::<Vec<u8>>(&server, &["DUMP", key]), before);
     }
 }
 
 #[tokio::test]
-async fn the_eviction_policy_is_reported_if_the_server_may_evict_and_says_so() {
+async fn reports_the_eviction_policy() {
     let server = server!("--maxmemory", "100mb");
     let store = store(&server, "");
     let evicts = Some("maxmemory-policy volatile-lru");
-    for (command, expected) in [
+    for (args, expected) in [
         (["CONFIG", "SET", "maxmemory-policy", "noeviction"], None),
         (["CONFIG", "SET", "maxmemory-policy", "volatile-lru"], evicts),
         (["CONFIG", "SET", "maxmemory", "0"], None),
@@ -76,7 +76,7 @@ async fn the_eviction_policy_is_reported_if_the_server_may_evict_and_says_so() {
         (["ACL", "SETUSER", "default", "-info"], evicts),
         (["ACL", "SETUSER", "default", "-config"], None),
     ] {
-        let _: () = say(&server, &command);
-        assert_eq!(store.eviction_policy().await.as_deref(), expected, "after {command:?}");
+        let _: () = command(&server, &args);
+        assert_eq!(store.eviction_policy().await.as_deref(), expected, "after {args:?}");
     }
 }

@@ -8,65 +8,65 @@ use leasehold_core::{Claim, Release, ReleaseMode, Store};
 use crate::faults::*;
 
 #[tokio::test]
-async fn a_lease_that_is_gone_is_lost_at_the_next_renewal_and_tokens_rise() {
+async fn deleted_lease_is_lost_and_tokens_rise() {
     let mut server = server!();
     let store = store(&server, "?timeout=2s");
     let mut last = None;
-    for trouble in ["FLUSHALL", "DEL", "restart", "SWAPDB"] {
+    for fault in ["FLUSHALL", "DEL", "restart", "SWAPDB"] {
         let (plain, reader) = (claim("plain"), shared("reader"));
         let tokens = [granted(&store, &plain).await, granted(&store, &reader).await];
-        assert!(Some(tokens[0]) > last && tokens[1] > tokens[0], "{trouble}: {tokens:?} after {last:?}");
+        assert!(Some(tokens[0]) > last && tokens[1] > tokens[0], "{fault}: {tokens:?} after {last:?}");
         last = Some(tokens[1]);
-        match trouble {
-            "DEL" => assert_eq!(say::<i64>(&server, &["DEL", "lock:plain", "lock:reader"]), 2),
+        match fault {
+            "DEL" => assert_eq!(command::<i64>(&server, &["DEL", "lock:plain", "lock:reader"]), 2),
             "restart" => server.restart(),
-            "SWAPDB" => say(&server, &["SWAPDB", "0", "1"]),
-            _ => say(&server, &[trouble]),
+            "SWAPDB" => command(&server, &["SWAPDB", "0", "1"]),
+            _ => command(&server, &[fault]),
         }
-        if trouble == "restart" {
+        if fault == "restart" {
             // The first request on the old connection discovers that it is dead.
             drop(store.inspect(&plain.name).await);
         }
-        is_lost(&store, &plain, tokens[0]).await;
-        is_lost(&store, &reader, tokens[1]).await;
+        assert_lost(&store, &plain, tokens[0]).await;
+        assert_lost(&store, &reader, tokens[1]).await;
         assert_eq!(end(&store, &plain).await, Release::NotHeld);
         end(&store, &reader).await;
-        if trouble == "SWAPDB" {
-            let _: () = say(&server, &["FLUSHALL"]);
+        if fault == "SWAPDB" {
+            let _: () = command(&server, &["FLUSHALL"]);
         }
     }
 }
 
 #[tokio::test]
-async fn a_reader_whose_mark_was_taken_has_lost_though_others_read_on() {
+async fn readers_are_lost_with_their_placeholder() {
     let server = server!();
     let store = store(&server, "");
     let (first, second) = (shared("marked"), shared("marked"));
     let tokens = [granted(&store, &first).await, granted(&store, &second).await];
-    assert_eq!(say::<i64>(&server, &["DEL", "lock:marked"]), 1);
-    assert_eq!(say::<String>(&server, &["SET", "lock:marked", "theirs", "NX"]), "OK");
+    assert_eq!(command::<i64>(&server, &["DEL", "lock:marked"]), 1);
+    assert_eq!(command::<String>(&server, &["SET", "lock:marked", "theirs", "NX"]), "OK");
     // A lost lease is never restored, and blocks others no longer than it would have otherwise.
-    waits(&store, &attempt(shared("marked"))).await;
-    is_lost(&store, &first, tokens[0]).await;
-    assert_eq!(say::<i64>(&server, &["DEL", "lock:marked"]), 1);
-    waits(&store, &attempt(shared("marked"))).await;
-    is_lost(&store, &second, tokens[1]).await;
-    granted(&store, &attempt(claim("marked"))).await;
+    waits(&store, &non_blocking(shared("marked"))).await;
+    assert_lost(&store, &first, tokens[0]).await;
+    assert_eq!(command::<i64>(&server, &["DEL", "lock:marked"]), 1);
+    waits(&store, &non_blocking(shared("marked"))).await;
+    assert_lost(&store, &second, tokens[1]).await;
+    granted(&store, &non_blocking(claim("marked"))).await;
 }
 
 #[tokio::test]
-async fn ten_thousand_acquires_that_were_dropped_leave_nothing() {
+async fn ten_thousand_cancelled_acquires_leave_nothing() {
     let server = server!();
     let store = store(&server, "");
-    let mut dice = fastrand::Rng::with_seed(1);
+    let mut rng = fastrand::Rng::with_seed(1);
     // The holder is never renewed, so its TTL must outlast the test.
     let holder = Claim { ttl: Duration::from_secs(3600), ..claim("dropped") };
     granted(&store, &holder).await;
     let mut ids = Vec::new();
     for at in 0..10_000 {
         let name = ["dropped", "free"][at % 2];
-        let claim = if dice.bool() { claim(name) } else { shared(name) };
-        let dropped = tokio::time::timeout(Duration::from_micros(dice.u64(..300)), store.claim(&claim)).await;
+        let claim = if rng.bool() { claim(name) } else { shared(name) };
+        let dropped = tokio::time::timeout(Duration::from_micros(rng.u64(..300)), store.claim(&claim)).await;
         drop(dropped);
         ids.push(claim);
         // Release the abandoned claims, as the engine's cleanup does.
@@ -80,22 +80,22 @@ async fn ten_thousand_acquires_that_were_dropped_leave_nothing() {
     for text in ["dropped", "free"] {
         let snapshot = store.inspect(&name(text)).await.unwrap();
         assert!(snapshot.holders.is_empty() && snapshot.waiters.is_empty(), "{snapshot:?}");
-        granted(&store, &attempt(claim(text))).await;
+        granted(&store, &non_blocking(claim(text))).await;
     }
-    let keys: Vec<String> = say(&server, &["KEYS", "*"]);
+    let keys: Vec<String> = command(&server, &["KEYS", "*"]);
     let left: Vec<_> = keys.iter().filter(|key| !key.contains(":x:") && !key.contains("tokens")).collect();
     assert_eq!(left.len(), 2, "only the last two leases are left: {left:?}");
 }
 
 #[tokio::test]
-async fn a_release_does_not_restore_a_deleted_key_for_other_readers() {
+async fn release_does_not_restore_a_deleted_placeholder() {
     let server = server!();
     let store = store(&server, "");
     let (first, second) = (shared("readers"), shared("readers"));
     granted(&store, &first).await;
     let token = granted(&store, &second).await;
-    assert_eq!(say::<i64>(&server, &["DEL", "lock:readers"]), 1);
+    assert_eq!(command::<i64>(&server, &["DEL", "lock:readers"]), 1);
     let released = end(&store, &first).await;
-    is_lost(&store, &second, token).await;
+    assert_lost(&store, &second, token).await;
     assert_eq!(released, Release::NotHeld, "the first reader had lost its lease too");
 }

@@ -7,7 +7,7 @@ use leasehold_core::{Claim, Code, LockMode, Note, Release, Renew, Renewal, Store
 use crate::faults::*;
 
 #[tokio::test]
-async fn at_maxmemory_leases_are_renewed_and_given_back_and_none_is_granted() {
+async fn renews_and_releases_but_does_not_grant() {
     let server = server!("--maxmemory-policy", "noeviction");
     let store = store(&server, "");
     let (plain, reader, upgradeable) =
@@ -16,8 +16,8 @@ async fn at_maxmemory_leases_are_renewed_and_given_back_and_none_is_granted() {
     for claim in [&plain, &reader, &upgradeable] {
         tokens.push((claim, granted(&store, claim).await));
     }
-    let _: () = say(&server, &["CONFIG", "SET", "maxmemory", "1"]);
-    for new in [attempt(claim("new")), claim("plain"), shared("reader")] {
+    let _: () = command(&server, &["CONFIG", "SET", "maxmemory", "1"]);
+    for new in [non_blocking(claim("new")), claim("plain"), shared("reader")] {
         let error = store.claim(&new).await.unwrap_err();
         assert_eq!((error.code(), error.outcome_unknown()), (Code::FULL, false), "{error}");
     }
@@ -33,23 +33,23 @@ async fn at_maxmemory_leases_are_renewed_and_given_back_and_none_is_granted() {
         assert_eq!(end(&store, claim).await, Release::Released);
         assert_eq!(end(&store, claim).await, Release::NotHeld);
     }
-    let _: () = say(&server, &["CONFIG", "SET", "maxmemory", "0"]);
-    granted(&store, &attempt(claim("plain"))).await;
-    granted(&store, &attempt(claim("reader"))).await;
+    let _: () = command(&server, &["CONFIG", "SET", "maxmemory", "0"]);
+    granted(&store, &non_blocking(claim("plain"))).await;
+    granted(&store, &non_blocking(claim("reader"))).await;
 }
 
 #[tokio::test]
-async fn a_reader_that_was_renewed_at_maxmemory_outlasts_its_first_end() {
+async fn renewal_extends_a_shared_lease() {
     let server = server!("--maxmemory-policy", "noeviction");
     let store = store(&server, "");
     let reader = Claim { ttl: Duration::from_millis(1500), ..shared("full") };
     let token = granted(&store, &reader).await;
-    let _: () = say(&server, &["CONFIG", "SET", "maxmemory", "1"]);
+    let _: () = command(&server, &["CONFIG", "SET", "maxmemory", "1"]);
     for _ in 0..6 {
         tokio::time::sleep(Duration::from_millis(400)).await;
-        is_kept(&store, &reader, token).await;
+        assert_renewed(&store, &reader, token).await;
     }
-    let _: () = say(&server, &["CONFIG", "SET", "maxmemory", "0"]);
-    waits(&store, &attempt(claim("full"))).await;
+    let _: () = command(&server, &["CONFIG", "SET", "maxmemory", "0"]);
+    waits(&store, &non_blocking(claim("full"))).await;
     assert_eq!(end(&store, &reader).await, Release::Released);
 }

@@ -7,51 +7,51 @@ use leasehold_core::{
 };
 
 use crate::faults::*;
-use crate::support::setup::LEAST_RIGHTS;
+use crate::support::setup::MIN_PERMISSIONS;
 
 #[tokio::test]
-async fn the_least_rights_suffice_and_fewer_are_a_clear_error() {
+async fn minimum_permissions_suffice() {
     let server = server!();
-    let rights = LEAST_RIGHTS.strip_prefix("locks on >password ").unwrap();
-    let _: () = say(&server, &["ACL", "SETUSER", "admin", "on", ">pw", "~*", "&*", "+@all"]);
+    let permissions = MIN_PERMISSIONS.strip_prefix("locks on >password ").unwrap();
+    let _: () = command(&server, &["ACL", "SETUSER", "admin", "on", ">pw", "~*", "&*", "+@all"]);
     let admin =
         redis::Client::open(format!("unix://{}?user=admin&pass=pw", server.socket().display())).unwrap();
     let mut admin = admin.get_connection().unwrap();
-    let mut allow = |rights: &str| {
-        let mut command = redis::cmd("ACL");
-        command.arg("SETUSER").arg("default");
-        for right in rights.split_whitespace() {
-            command.arg(right);
+    let mut allow = |permissions: &str| {
+        let mut acl = redis::cmd("ACL");
+        acl.arg("SETUSER").arg("default");
+        for permission in permissions.split_whitespace() {
+            acl.arg(permission);
         }
-        command.exec(&mut admin).unwrap();
+        acl.exec(&mut admin).unwrap();
     };
     allow("on nopass");
-    allow(rights);
+    allow(permissions);
     let (one, two) = (store(&server, ""), store(&server, ""));
     let (holder, waiter, reader) = (claim("rights"), claim("rights"), shared("rights:read"));
     let tokens = [granted(&one, &holder).await, granted(&one, &reader).await];
     waits(&two, &waiter).await;
-    is_kept(&one, &holder, tokens[0]).await;
-    is_kept(&one, &reader, tokens[1]).await;
+    assert_renewed(&one, &holder, tokens[0]).await;
+    assert_renewed(&one, &reader, tokens[1]).await;
     one.inspect(&holder.name).await.unwrap();
     assert_eq!(one.list("rights", None).await.unwrap(), [name("rights"), name("rights:read")]);
     let closed = ReleaseMode::Closed { lasting: Duration::from_millis(300), note: Note::NONE };
     assert_eq!(one.release(&holder.name, holder.id, closed).await.unwrap(), Release::Released);
     assert_eq!(end(&two, &waiter).await, Release::Withdrawn);
     let ledger = one.ledger().unwrap();
-    let mark = Marker {
+    let marker = Marker {
         kind: MarkerKind::Once,
         name: name("rights"),
         key: "today".to_owned(),
         by: "me".to_owned(),
         text: String::new(),
-        lasting: LONG,
+        lasting: LONG_TTL,
         age: Duration::ZERO,
     };
-    assert_eq!(ledger.mark(&mark).await.unwrap(), MarkerOutcome::Made);
-    assert_eq!(ledger.marks(MarkerKind::Once, &mark.name).await.unwrap().len(), 1);
-    assert!(ledger.unmark(MarkerKind::Once, &mark.name, "today").await.unwrap());
-    let (name, by, text) = (mark.name.clone(), String::new(), String::new());
+    assert_eq!(ledger.mark(&marker).await.unwrap(), MarkerOutcome::Made);
+    assert_eq!(ledger.marks(MarkerKind::Once, &marker.name).await.unwrap().len(), 1);
+    assert!(ledger.unmark(MarkerKind::Once, &marker.name, "today").await.unwrap());
+    let (name, by, text) = (marker.name.clone(), String::new(), String::new());
     let record = Record { kind: RecordKind::Run, name, by, text, age: Duration::ZERO };
     ledger.record(&record).await.unwrap();
     assert_eq!(ledger.records(None, RecordId(0), 10).await.unwrap().len(), 1);
@@ -60,22 +60,22 @@ async fn the_least_rights_suffice_and_fewer_are_a_clear_error() {
     allow("-evalsha -eval");
     for error in [
         renew(&one, &reader, tokens[1]).await.unwrap_err(),
-        two.claim(&attempt(claim("x"))).await.unwrap_err(),
+        two.claim(&non_blocking(claim("x"))).await.unwrap_err(),
     ] {
         assert_eq!((error.code(), error.is_retryable()), (Code::DENIED, false), "{error}");
         assert!(error.help().unwrap().contains("ACL"), "{error}");
     }
     allow("resetpass >other");
     let refused = store(&server, "");
-    let error = refused.claim(&attempt(claim("x"))).await.unwrap_err();
+    let error = refused.claim(&non_blocking(claim("x"))).await.unwrap_err();
     assert_eq!(error.code(), Code::DENIED, "{error}");
     assert!(error.help().unwrap().contains("password"), "{error}");
 }
 
 #[tokio::test]
-async fn a_holder_that_may_not_publish_releases_and_the_waiter_is_granted() {
+async fn release_works_without_publish() {
     let server = server!();
-    let _: () = say(&server, &["ACL", "SETUSER", "mute", "on", ">pw", "~*", "resetchannels", "+@all"]);
+    let _: () = command(&server, &["ACL", "SETUSER", "mute", "on", ">pw", "~*", "resetchannels", "+@all"]);
     let url = format!("redis://mute:pw@{}", server.running().address());
     let (mute, other) = (RedisStore::open(&url.parse().unwrap()).unwrap(), store(&server, ""));
     let fair = |text| Claim { turn: QueuePolicy::Fifo, ..claim(text) };
@@ -89,7 +89,7 @@ async fn a_holder_that_may_not_publish_releases_and_the_waiter_is_granted() {
 }
 
 #[tokio::test]
-async fn a_wrong_login_or_database_is_a_configuration_error() {
+async fn wrong_login_or_database_is_denied() {
     let server = server!("--requirepass", "pw");
     for (login, database, cause) in
         [("", 0, "password"), ("", 3, "password"), (":wrong@", 0, "password"), (":pw@", 99, "no database")]

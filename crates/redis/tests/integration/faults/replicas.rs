@@ -6,30 +6,30 @@ use rustix::process::Signal;
 use crate::faults::*;
 
 #[tokio::test]
-async fn a_replica_is_refused_with_its_own_words() {
+async fn demoted_server_is_rejected() {
     let server = server!();
     let store = store(&server, "?timeout=2s");
     let claim = claim("replica");
     let token = granted(&store, &claim).await;
     // The server is demoted while the lease is held, so its data can no longer be trusted.
-    let _: () = say(&server, &["REPLICAOF", "127.0.0.1", "1"]);
+    let _: () = command(&server, &["REPLICAOF", "127.0.0.1", "1"]);
     for _ in 0..2 {
         let error = renew(&store, &claim, token).await.unwrap_err();
         assert!(error.to_string().contains("replica"), "{error}");
         assert!(error.help().unwrap().contains("sentinel"), "{error}");
     }
-    let _: () = say(&server, &["REPLICAOF", "NO", "ONE"]);
-    is_kept(&store, &claim, token).await;
+    let _: () = command(&server, &["REPLICAOF", "NO", "ONE"]);
+    assert_renewed(&store, &claim, token).await;
 }
 
 #[tokio::test]
-async fn too_few_replicas_are_no_grant() {
+async fn too_few_replicas_prevent_a_grant() {
     let server = server!();
     let store = store(&server, "?min_replicas=1&timeout=2s");
-    let claim = attempt(claim("alone"));
+    let claim = non_blocking(claim("alone"));
     let error = store.claim(&claim).await.unwrap_err();
     assert!(error.to_string().contains("fewer than 1 replicas"), "{error}");
-    assert_eq!(say::<i64>(&server, &["EXISTS", "lock:alone"]), 0, "it was given back");
+    assert_eq!(command::<i64>(&server, &["EXISTS", "lock:alone"]), 0, "the grant must be released");
 }
 
 /// Returns whether the replica acknowledges current writes. It shows as `online` earlier, and can go silent
@@ -45,42 +45,42 @@ fn has_caught_up(master: &Server) -> bool {
 
 /// Starts a master on a TCP port and a fully synced replica.
 async fn with_replica() -> Option<(Server, Server)> {
-    if let Some(why) = missing() {
-        eprintln!("skipped: {why}");
+    if let Some(reason) = skip_reason() {
+        eprintln!("skipped: {reason}");
         return None;
     }
     let master = Server::start(&["--repl-diskless-sync-delay", "0"]).unwrap();
     let port = master.running().address().port().to_string();
     let replica = Server::start(&["--replicaof", "127.0.0.1", &port]).unwrap();
-    until("the replica has caught up", || has_caught_up(&master)).await;
+    wait_until("the replica has caught up", || has_caught_up(&master)).await;
     Some((master, replica))
 }
 
 #[tokio::test]
-async fn what_a_replica_must_have_counts_only_once_it_has_it() {
+async fn writes_need_replica_confirmation() {
     let Some((master, replica)) = with_replica().await else { return };
     // A live replica responds within half of this timeout, even on a busy machine.
     let store = store(&master, "?min_replicas=1&timeout=3s");
     let held = claim("held");
     let token = granted(&store, &held).await;
-    is_kept(&store, &held, token).await;
+    assert_renewed(&store, &held, token).await;
     replica.signal(Signal::STOP);
     // An unreplicated renewal could be lost with the master, so it counts as neither renewed nor lost.
     let error = renew(&store, &held, token).await.unwrap_err();
     assert!(error.to_string().contains("fewer than 1 replicas") && error.outcome_unknown(), "{error}");
-    let error = store.claim(&attempt(claim("new"))).await.unwrap_err();
+    let error = store.claim(&non_blocking(claim("new"))).await.unwrap_err();
     assert!(error.to_string().contains("fewer than 1 replicas"), "{error}");
     assert!(error.help().unwrap().contains("INFO replication"), "{error}");
-    assert_eq!(say::<i64>(&master, &["EXISTS", "lock:new"]), 0, "it was given back");
+    assert_eq!(command::<i64>(&master, &["EXISTS", "lock:new"]), 0, "the grant must be released");
     replica.signal(Signal::CONT);
-    until("the replica has caught up", || has_caught_up(&master)).await;
-    is_kept(&store, &held, token).await;
-    granted(&store, &attempt(claim("new"))).await;
+    wait_until("the replica has caught up", || has_caught_up(&master)).await;
+    assert_renewed(&store, &held, token).await;
+    granted(&store, &non_blocking(claim("new"))).await;
     assert_eq!(end(&store, &held).await, Release::Released);
 }
 
 #[tokio::test]
-async fn a_replica_in_good_health_is_refused_at_connect() {
+async fn replica_is_rejected_on_connect() {
     let Some((_master, replica)) = with_replica().await else { return };
     let error = store(&replica, "").claim(&claim("x")).await.unwrap_err();
     assert_eq!((error.code(), error.outcome_unknown()), (Code::UNREACHABLE, false), "{error}");
@@ -102,7 +102,7 @@ fn assert_too_few(error: &leasehold_core::Error) {
 }
 
 #[tokio::test]
-async fn a_claim_repeated_over_a_new_connection_waits_for_replicas() {
+async fn repeated_claim_waits_for_replicas() {
     let Some((primary, _replica)) = with_stalled_replica().await else { return };
     // This client stands for a first attempt whose connection was cut during `WAIT`.
     let first = store(&primary, "");
@@ -116,7 +116,7 @@ async fn a_claim_repeated_over_a_new_connection_waits_for_replicas() {
 }
 
 #[tokio::test]
-async fn a_release_hands_no_unreplicated_grant_to_a_waiter() {
+async fn handoff_gives_no_unreplicated_grant() {
     let Some((primary, _replica)) = with_stalled_replica().await else { return };
     let (one, two) = (store(&primary, ""), store(&primary, REPLICATED));
     let (holder, waiter) = (claim("handed"), Claim { turn: QueuePolicy::Fifo, ..claim("handed") });
@@ -127,7 +127,7 @@ async fn a_release_hands_no_unreplicated_grant_to_a_waiter() {
 }
 
 #[tokio::test]
-async fn new_and_existing_markers_wait_for_replicas() {
+async fn markers_wait_for_replicas() {
     let Some((primary, replica)) = with_stalled_replica().await else { return };
     for _ in 0..2 {
         let error = store(&primary, REPLICATED).mark(&marker("today")).await.unwrap_err();
@@ -135,28 +135,28 @@ async fn new_and_existing_markers_wait_for_replicas() {
         assert!(error.outcome_unknown(), "{error}");
     }
     replica.signal(Signal::CONT);
-    until("the replica has caught up", || has_caught_up(&primary)).await;
+    wait_until("the replica has caught up", || has_caught_up(&primary)).await;
     let outcome = store(&primary, "?min_replicas=1&timeout=20s").mark(&marker("today")).await.unwrap();
     assert!(matches!(outcome, MarkerOutcome::Already(_)), "{outcome:?}");
 }
 
 #[tokio::test]
-async fn an_unreplicated_upgrade_does_not_release_the_lease() {
+async fn unreplicated_upgrade_keeps_the_lease() {
     let server = server!();
     let reader = Claim { share: LockMode::UPGRADEABLE, ..claim("upgraded") };
     granted(&store(&server, ""), &reader).await;
     let upgrade = Claim { share: LockMode::EXCLUSIVE, reshape: 1, succeeds: Some(reader.id), ..reader };
     let error = store(&server, REPLICATED).claim(&upgrade).await.unwrap_err();
     assert_too_few(&error);
-    waits(&store(&server, ""), &attempt(claim("upgraded"))).await;
+    waits(&store(&server, ""), &non_blocking(claim("upgraded"))).await;
     assert!(error.outcome_unknown(), "{error}");
 }
 
 #[tokio::test]
-async fn a_loss_is_reported_although_replicas_are_missing() {
+async fn loss_is_reported_without_replicas() {
     let server = server!();
     let claim = claim("deleted");
     let token = granted(&store(&server, ""), &claim).await;
-    assert_eq!(say::<i64>(&server, &["DEL", "lock:deleted"]), 1);
-    is_lost(&store(&server, REPLICATED), &claim, token).await;
+    assert_eq!(command::<i64>(&server, &["DEL", "lock:deleted"]), 1);
+    assert_lost(&store(&server, REPLICATED), &claim, token).await;
 }

@@ -8,7 +8,7 @@ use leasehold_harness::servers::cluster::{Cluster, Shape};
 use leasehold_harness::servers::redis::{Redis, ask};
 
 use super::server::Server;
-use super::setup::Way;
+use super::setup::Setup;
 
 /// A single server or a cluster.
 #[derive(Debug)]
@@ -45,17 +45,19 @@ impl Host {
     }
 
     /// Returns the store URL for this connection mode.
-    pub(crate) fn url(&self, way: Way) -> String {
+    pub(crate) fn url(&self, setup: Setup) -> String {
         match self {
-            Self::Server(server) => way.url(server),
+            Self::Server(server) => setup.url(server),
             // A busy machine may respond slowly.
-            Self::Cluster(cluster, _) if way == Way::OneSlot => cluster.url("?timeout=10s&prefix={suite}:"),
+            Self::Cluster(cluster, _) if setup == Setup::OneSlot => {
+                cluster.url("?timeout=10s&prefix={suite}:")
+            }
             Self::Cluster(cluster, _) => cluster.url("?timeout=10s"),
         }
     }
 
     /// Deletes all data.
-    pub(crate) fn empty(&self) -> io::Result<()> {
+    pub(crate) fn flush(&self) -> io::Result<()> {
         match self {
             Self::Server(server) => {
                 redis::cmd("FLUSHALL").exec(&mut server.connect()).map_err(io::Error::other)

@@ -16,12 +16,12 @@ use rustix::process::Signal;
 pub(crate) struct Server {
     running: harness::Server,
     clock: Option<ToldClock>,
-    watched: Option<Beside>,
+    watched: Option<Sentinels>,
 }
 
 /// The sentinels that monitor a server. They resolve to it until a failover.
 #[derive(Debug)]
-struct Beside {
+struct Sentinels {
     url: String,
     _others: Watched,
 }
@@ -29,16 +29,16 @@ struct Beside {
 impl Server {
     /// Starts a server without persistence, with these extra options.
     pub(crate) fn start(options: &[&str]) -> io::Result<Self> {
-        Self::like(with(options))
+        Self::with_config(config_with(options))
     }
 
     /// Starts a server with a test-controlled clock.
     pub(crate) fn with_clock(options: &[&str]) -> io::Result<Self> {
-        Self::like(told(with(options))?)
+        Self::with_config(with_test_clock(config_with(options))?)
     }
 
     /// Starts a server with this configuration.
-    pub(crate) fn like(redis: Redis) -> io::Result<Self> {
+    pub(crate) fn with_config(redis: Redis) -> io::Result<Self> {
         let has_clock = redis.clock.is_some();
         Self::of(redis.start().map_err(io::Error::other)?, has_clock, None)
     }
@@ -50,10 +50,10 @@ impl Server {
         let mut watched = Watched::start(&shape).map_err(io::Error::other)?;
         let url = watched.url("");
         let running = watched.servers.remove(0);
-        Self::of(running, has_clock, Some(Beside { url, _others: watched }))
+        Self::of(running, has_clock, Some(Sentinels { url, _others: watched }))
     }
 
-    fn of(running: harness::Server, has_clock: bool, watched: Option<Beside>) -> io::Result<Self> {
+    fn of(running: harness::Server, has_clock: bool, watched: Option<Sentinels>) -> io::Result<Self> {
         let clock = if has_clock { Some(ToldClock::of(&running)?) } else { None };
         Ok(Self { running, clock, watched })
     }
@@ -64,7 +64,7 @@ impl Server {
     }
 
     /// Returns the server's directory.
-    pub(crate) fn home(&self) -> &Path {
+    pub(crate) fn dir(&self) -> &Path {
         self.running.folder()
     }
 
@@ -116,7 +116,7 @@ impl Server {
 }
 
 /// Returns the default test configuration plus `options`, each given as `--name` followed by its values.
-fn with(options: &[&str]) -> Redis {
+fn config_with(options: &[&str]) -> Redis {
     let mut lines: Vec<String> = Vec::new();
     for option in options {
         match (option.strip_prefix("--"), lines.last_mut()) {
@@ -129,11 +129,11 @@ fn with(options: &[&str]) -> Redis {
 }
 
 /// Adds a test-controlled clock to a configuration.
-pub(crate) fn told(redis: Redis) -> io::Result<Redis> {
+pub(crate) fn with_test_clock(redis: Redis) -> io::Result<Redis> {
     Ok(Redis { clock: Some(clock::library().map_err(io::Error::other)?), ..redis })
 }
 
 /// Returns the reason if no server binary is available.
-pub(crate) fn missing() -> Option<String> {
-    harness::require("redis-server").err().map(|missing| missing.to_string())
+pub(crate) fn skip_reason() -> Option<String> {
+    harness::require("redis-server").err().map(|error| error.to_string())
 }

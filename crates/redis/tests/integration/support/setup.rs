@@ -6,11 +6,11 @@ use std::sync::LazyLock;
 use leasehold_harness::servers::redis::{self as servers, Redis};
 
 use super::host::Host;
-use super::server::{Server, told};
+use super::server::{Server, with_test_clock};
 
 /// A connection mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Setup {
     /// Plain TCP without options.
     Plain,
     /// A Unix socket.
@@ -18,7 +18,7 @@ pub(crate) enum Way {
     /// TLS with the CA named in the URL, a non-default database and a key prefix.
     Tls,
     /// An ACL user with only the documented permissions, in a non-default database.
-    LeastRights,
+    MinPermissions,
     /// A Unix socket, with the real clock.
     RealTime,
     /// A cluster, with locks spread over all slots.
@@ -29,18 +29,18 @@ pub(crate) enum Way {
     Sentinel,
 }
 
-impl Way {
+impl Setup {
     /// Starts a server for this mode. All modes except `RealTime` use a test-controlled clock.
     pub(crate) fn start(self) -> io::Result<Host> {
         let redis = match self {
-            Self::Sentinel => return Server::watched(told(Redis::default())?).map(Host::Server),
+            Self::Sentinel => return Server::watched(with_test_clock(Redis::default())?).map(Host::Server),
             Self::Plain | Self::Socket => Redis::default(),
             Self::Tls => Redis { tls: true, ..Redis::default() },
-            Self::LeastRights => Redis::default().line(format!("user {}", *LEAST_RIGHTS)),
+            Self::MinPermissions => Redis::default().line(format!("user {}", *MIN_PERMISSIONS)),
             Self::RealTime => return Server::start(&[]).map(Host::Server),
             Self::Cluster | Self::OneSlot => return Host::cluster(),
         };
-        Ok(Host::Server(Server::like(told(redis)?)?))
+        Ok(Host::Server(Server::with_config(with_test_clock(redis)?)?))
     }
 
     /// Returns the store URL for a server started for this mode.
@@ -50,15 +50,15 @@ impl Way {
             Self::Plain => servers::url(running),
             Self::Socket | Self::RealTime => server.url(),
             Self::Tls => servers::tls_url(running).replace('?', "/5?prefix=app:&"),
-            Self::LeastRights => format!("redis://locks:password@{}/3", running.address()),
+            Self::MinPermissions => format!("redis://locks:password@{}/3", running.address()),
             Self::Sentinel => server.sentinel_url().to_owned(),
-            Self::Cluster | Self::OneSlot => unreachable!("a cluster is no one server"),
+            Self::Cluster | Self::OneSlot => unreachable!("a cluster is not a single server"),
         }
     }
 }
 
 /// The ACL user from the docs, in config file syntax: its name and permissions.
-pub(crate) static LEAST_RIGHTS: LazyLock<String> = LazyLock::new(|| {
+pub(crate) static MIN_PERMISSIONS: LazyLock<String> = LazyLock::new(|| {
     let page = include_str!("../../../../../docs/stores/redis.md");
     let (_, after) = page.split_once("ACL SETUSER ").unwrap();
     let (user, _) = after.split_once("```").unwrap();
@@ -66,7 +66,7 @@ pub(crate) static LEAST_RIGHTS: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// The additional permissions that a cluster needs.
-pub(crate) static CLUSTER_RIGHTS: LazyLock<String> = LazyLock::new(|| {
+pub(crate) static CLUSTER_PERMISSIONS: LazyLock<String> = LazyLock::new(|| {
     let page = include_str!("../../../../../docs/stores/redis.md");
     let (_, after) = page.split_once("In a cluster also\n\n```\n").unwrap();
     after.split_once("\n```").unwrap().0.trim().to_owned()
