@@ -1,17 +1,17 @@
 //! The benchmarks, one module each. Each produces tables and performance targets.
 
 mod flames;
-mod hand_on;
-mod held;
-mod pairs;
-mod profile;
+mod handoff;
+mod renewal;
+mod uncontended;
+mod instructions;
 mod stores;
 
 use leasehold_harness::Trouble;
 
-use crate::field::Effort;
-use crate::figures::{Aim, Figures, short};
-use crate::samples::Samples;
+use crate::runner::Effort;
+use crate::metrics::{Aim, Figures, short};
+use crate::perf::Samples;
 use crate::subjects::Subject;
 
 /// The results of one benchmark.
@@ -49,15 +49,15 @@ struct Part {
 }
 
 const PARTS: &[Part] = &[
-    Part { name: "pairs", measure: pairs::measure },
-    Part { name: "hand-on", measure: hand_on::measure },
-    Part { name: "held", measure: held::measure },
+    Part { name: "pairs", measure: uncontended::measure },
+    Part { name: "hand-on", measure: handoff::measure },
+    Part { name: "held", measure: renewal::measure },
     Part { name: "sqlite", measure: stores::sqlite },
     Part { name: "etcd", measure: stores::etcd },
     Part { name: "zookeeper", measure: stores::zookeeper },
     Part { name: "postgres", measure: stores::postgres },
     Part { name: "mariadb", measure: stores::mariadb },
-    Part { name: "profile", measure: profile::measure },
+    Part { name: "profile", measure: instructions::measure },
     Part { name: "flames", measure: flames::measure },
 ];
 

@@ -6,9 +6,9 @@ use leasehold_harness::Trouble;
 use plotters::coord::Shift;
 use plotters::prelude::*;
 
-use crate::figures::short;
-use crate::parts::Picture;
-use crate::samples::{CLIENTS, IDLE, Samples};
+use crate::metrics::short;
+use crate::benchmarks::Picture;
+use crate::perf::{CLIENTS, IDLE, Samples};
 
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 

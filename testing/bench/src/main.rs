@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
-use leasehold_bench::field::Effort;
-use leasehold_bench::{parts, subjects};
+use leasehold_bench::runner::Effort;
+use leasehold_bench::{benchmarks, subjects};
 use leasehold_harness::Trouble;
 
 /// Benchmarks acquire and release for Leasehold, other libraries and a raw socket.
@@ -46,9 +46,9 @@ fn main() -> Result<(), Trouble> {
     if let Some(Part::Play { what, url, one_thread }) = part {
         return subjects::play(&what, &url, one_thread);
     }
-    let tables = parts::measure(Effort { rounds, millis, parts: 1 }, &only)?;
+    let tables = benchmarks::measure(Effort { rounds, millis, parts: 1 }, &only)?;
     if let Some(out) = out.filter(|_| only.is_empty()) {
-        leasehold_bench::page::write(&out, &about, &tables)?;
+        leasehold_bench::report::write(&out, &about, &tables)?;
     }
     Ok(())
 }

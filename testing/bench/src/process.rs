@@ -5,7 +5,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use leasehold_harness::Trouble;
 
-use crate::order::{Order, Told};
+use crate::protocol::{Order, Told};
 
 /// A subject process, which is killed on drop.
 #[derive(Debug)]

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use leasehold_harness::Trouble;
 
-use crate::parts::{Picture, Table};
-use crate::pictures::draw;
+use crate::benchmarks::{Picture, Table};
+use crate::charts::draw;
 
 /// The text before the results. `METHOD` follows them.
 const HEAD: &str = "\

@@ -9,8 +9,8 @@ use leasehold::Clock;
 use leasehold_harness::Trouble;
 use tokio::task::JoinSet;
 
-use crate::order::{Order, Told};
-use crate::{heap, spoken};
+use crate::protocol::{Order, Told};
+use crate::{heap, recording};
 
 /// A lock client under benchmark, used as an application would use it.
 pub trait Locks: Send + Sync + 'static {
@@ -45,7 +45,7 @@ pub async fn lap<L: Locks>(locks: Arc<L>, order: Order) -> Result<Told, Trouble>
     let mut tasks = JoinSet::new();
     for task in 0..order.tasks {
         let (locks, clock, baton) = (locks.clone(), clock.clone(), baton.clone());
-        let name = order.name.clone().unwrap_or_else(|| spoken::name(task));
+        let name = order.name.clone().unwrap_or_else(|| recording::name(task));
         tasks.spawn(async move {
             let lock = locks.lock(&name);
             let me = u64::from(std::process::id()) << 32 | task as u64;

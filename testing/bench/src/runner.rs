@@ -6,10 +6,10 @@ use leasehold_harness::Trouble;
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::redis::{ask, url};
 
-use crate::figures::Figures;
-use crate::meter::Used;
-use crate::order::{Order, Told};
-use crate::player::Player;
+use crate::metrics::Figures;
+use crate::usage::Used;
+use crate::protocol::{Order, Told};
+use crate::process::Player;
 use crate::subjects::Subject;
 
 /// The subjects of a benchmark, and their processes.

@@ -1,16 +1,16 @@
 //! The benchmark subjects, one module per kind.
 
-mod bare;
-mod by_hand;
-mod by_wake;
+mod baseline;
+mod handwritten;
+mod pubsub;
 mod etcd;
 mod holder;
-mod ours;
-mod peers;
+mod library;
+mod third_party;
 mod polling;
 mod raw;
 mod recipes;
-mod repeating;
+mod replay;
 mod zookeeper;
 
 use std::io::{BufRead as _, Write as _};
@@ -22,10 +22,10 @@ use leasehold_harness::Trouble;
 use leasehold_harness::interop::clients::{Tongue, interpreter};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::field::myself;
-use crate::lap::{Locks, lap};
-use crate::order::{Order, Told};
-use crate::spoken;
+use crate::runner::myself;
+use crate::round::{Locks, lap};
+use crate::protocol::{Order, Told};
+use crate::recording;
 
 /// A lock implementation to benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -156,9 +156,9 @@ pub fn play(what: &str, url: &str, one_thread: bool) -> Result<(), Trouble> {
         "raw-counting" => say(recipes::COUNTED.spoken(url)?),
         "raw-reentrant" => say(recipes::REENTRANT.spoken(url)?),
         "raw-least" => say(recipes::LEAST.spoken(url)?),
-        "raw-speaking" => say(runtime.block_on(spoken::listen(url))?),
+        "raw-speaking" => say(runtime.block_on(recording::listen(url))?),
         "bare" => {
-            let bare = runtime.block_on(bare::Bare::open(url))?;
+            let bare = runtime.block_on(baseline::Bare::open(url))?;
             obey(|order| bare.lap(&order, &runtime))
         }
         "holder" => {
@@ -169,18 +169,18 @@ pub fn play(what: &str, url: &str, one_thread: bool) -> Result<(), Trouble> {
             let mut raw = raw::Raw::open(url, recipes::PLAIN.spoken(url)?)?;
             obey(|order| raw.prolong(&order))
         }
-        "ours" => run(&runtime, runtime.block_on(ours::Ours::open(url, QueuePolicy::Any))?),
-        "ours-fair" => run(&runtime, runtime.block_on(ours::Ours::open(url, QueuePolicy::Fifo))?),
-        "ours-trying" => run(&runtime, runtime.block_on(ours::Ours::open(url, QueuePolicy::Now))?),
+        "ours" => run(&runtime, runtime.block_on(library::Ours::open(url, QueuePolicy::Any))?),
+        "ours-fair" => run(&runtime, runtime.block_on(library::Ours::open(url, QueuePolicy::Fifo))?),
+        "ours-trying" => run(&runtime, runtime.block_on(library::Ours::open(url, QueuePolicy::Now))?),
         "etcd-put" => run(&runtime, runtime.block_on(etcd::Etcd::putting(url))?),
         "etcd-lock" => run(&runtime, runtime.block_on(etcd::Etcd::locking(url))?),
         "zookeeper-node" => run(&runtime, runtime.block_on(zookeeper::ZooKeeper::open(url, false))?),
         "zookeeper-recipe" => run(&runtime, runtime.block_on(zookeeper::ZooKeeper::open(url, true))?),
         "polling" => run(&runtime, runtime.block_on(polling::Polling::open(url))?),
-        "by-hand" => run(&runtime, runtime.block_on(by_hand::ByHand::open(url))?),
-        "repeating" => run(&runtime, runtime.block_on(repeating::Repeating::open(url))?),
-        "by-wake" => run(&runtime, runtime.block_on(by_wake::ByWake::open(url))?),
-        "rslock" => run(&runtime, peers::Rslock::open(url)),
+        "by-hand" => run(&runtime, runtime.block_on(handwritten::ByHand::open(url))?),
+        "repeating" => run(&runtime, runtime.block_on(replay::Repeating::open(url))?),
+        "by-wake" => run(&runtime, runtime.block_on(pubsub::ByWake::open(url))?),
+        "rslock" => run(&runtime, third_party::Rslock::open(url)),
         other => Err(format!("there is no {other} here").into()),
     }
 }

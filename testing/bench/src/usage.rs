@@ -5,7 +5,7 @@ use std::io;
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::redis::ask;
 
-use crate::player::Player;
+use crate::process::Player;
 
 /// One reading. Excludes threads that have exited.
 #[derive(Debug, Clone, Copy, Default)]

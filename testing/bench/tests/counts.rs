@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use leasehold_bench::order::Order;
-use leasehold_bench::player::Player;
-use leasehold_bench::spoken::{self, Template};
+use leasehold_bench::protocol::Order;
+use leasehold_bench::process::Player;
+use leasehold_bench::recording::{self, Template};
 use leasehold_harness::servers::redis::{Redis, url};
 use leasehold_harness::servers::there;
 
@@ -21,8 +21,8 @@ const MOST_BYTES: usize = 885;
 async fn a_redis_lock_is_two_commands_of_few_bytes() {
     let Some(server) = there(Redis::default().start()) else { return };
     // This fails unless there are exactly two commands.
-    let said = spoken::listen(&url(&server)).await.unwrap();
-    let bytes = |template: &Template| template.command(&spoken::name(1), 1).get_packed_command().len();
+    let said = recording::listen(&url(&server)).await.unwrap();
+    let bytes = |template: &Template| template.command(&recording::name(1), 1).get_packed_command().len();
     let bytes = bytes(&said.take) + bytes(&said.give);
     assert!(bytes <= MOST_BYTES, "{bytes} bytes");
     println!("{bytes} bytes in two commands");

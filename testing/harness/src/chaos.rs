@@ -1,4 +1,4 @@
 //! Chaos tests: clients contend for locks while one fault is injected, or every fault in turn.
 
-pub mod campaign;
+pub mod runner;
 pub mod torture;

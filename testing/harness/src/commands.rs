@@ -1,23 +1,23 @@
 //! The subcommands: long runs for `cargo xtask prove`, and the child processes that workloads start.
 
 mod bank;
-mod beat;
+mod heartbeat;
 mod cancelled;
 mod contender;
-mod doer;
+mod once_worker;
 mod faults;
-mod fight;
-mod foreign;
-mod foreign_release;
+mod contention;
+mod interop;
+mod interop_release;
 mod handover;
-mod inside;
+mod critical_section;
 mod once;
 mod primitives;
-mod puppet;
+mod lock_process;
 mod quorum_dead;
-mod resident;
+mod soak_worker;
 mod soak;
-mod teller;
+mod bank_worker;
 mod torture;
 mod waiting;
 mod with_rslock;
@@ -31,23 +31,23 @@ use clap::Parser;
 #[derive(Debug, Parser)]
 pub(crate) enum Command {
     Bank(bank::Arguments),
-    Beat(beat::Arguments),
+    Beat(heartbeat::Arguments),
     Cancelled(cancelled::Arguments),
     Contender(contender::Arguments),
-    Doer(doer::Arguments),
+    Doer(once_worker::Arguments),
     Faults(faults::Arguments),
-    Fight(fight::Arguments),
-    Foreign(foreign::Arguments),
-    ForeignRelease(foreign_release::Arguments),
+    Fight(contention::Arguments),
+    Foreign(interop::Arguments),
+    ForeignRelease(interop_release::Arguments),
     Handover(handover::Arguments),
-    Inside(inside::Arguments),
+    Inside(critical_section::Arguments),
     Once(once::Arguments),
     Primitives(primitives::Arguments),
-    Puppet(puppet::Arguments),
+    Puppet(lock_process::Arguments),
     QuorumDead(quorum_dead::Arguments),
-    Resident(resident::Arguments),
+    Resident(soak_worker::Arguments),
     Soak(soak::Arguments),
-    Teller(teller::Arguments),
+    Teller(bank_worker::Arguments),
     Torture(torture::Arguments),
     Waiting(waiting::Arguments),
     WithRslock(with_rslock::Arguments),
@@ -58,23 +58,23 @@ impl Command {
     pub(crate) fn run(self) -> ExitCode {
         match self {
             Self::Bank(arguments) => bank::run(arguments).report(),
-            Self::Beat(arguments) => beat::run(arguments).report(),
+            Self::Beat(arguments) => heartbeat::run(arguments).report(),
             Self::Cancelled(arguments) => cancelled::run(arguments).report(),
             Self::Contender(arguments) => contender::run(arguments).report(),
-            Self::Doer(arguments) => doer::run(arguments).report(),
+            Self::Doer(arguments) => once_worker::run(arguments).report(),
             Self::Faults(arguments) => faults::run(arguments).report(),
-            Self::Fight(arguments) => fight::run(arguments).report(),
-            Self::Foreign(arguments) => foreign::run(arguments).report(),
-            Self::ForeignRelease(arguments) => foreign_release::run(arguments).report(),
+            Self::Fight(arguments) => contention::run(arguments).report(),
+            Self::Foreign(arguments) => interop::run(arguments).report(),
+            Self::ForeignRelease(arguments) => interop_release::run(arguments).report(),
             Self::Handover(arguments) => handover::run(arguments).report(),
-            Self::Inside(arguments) => inside::run(arguments).report(),
+            Self::Inside(arguments) => critical_section::run(arguments).report(),
             Self::Once(arguments) => once::run(arguments).report(),
             Self::Primitives(arguments) => primitives::run(arguments).report(),
-            Self::Puppet(arguments) => puppet::run(arguments).report(),
+            Self::Puppet(arguments) => lock_process::run(arguments).report(),
             Self::QuorumDead(arguments) => quorum_dead::run(arguments).report(),
-            Self::Resident(arguments) => resident::run(arguments).report(),
+            Self::Resident(arguments) => soak_worker::run(arguments).report(),
             Self::Soak(arguments) => soak::run(arguments).report(),
-            Self::Teller(arguments) => teller::run(arguments).report(),
+            Self::Teller(arguments) => bank_worker::run(arguments).report(),
             Self::Torture(arguments) => torture::run(arguments).report(),
             Self::Waiting(arguments) => waiting::run(arguments).report(),
             Self::WithRslock(arguments) => with_rslock::run(arguments).report(),

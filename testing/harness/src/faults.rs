@@ -1,4 +1,4 @@
 //! Fault injection on the network path to a server and on the host of a client.
 
-pub mod hardship;
+pub mod host;
 pub mod proxy;

@@ -2,9 +2,9 @@
 //! journal each critical section.
 
 pub mod clients;
-pub mod ground;
+pub mod deployment;
 pub mod journal;
-pub mod ours;
+pub mod contenders;
 pub mod release;
 
 use std::fmt;
@@ -16,9 +16,9 @@ use leasehold::{Clock, Leasehold};
 use crate::servers::NoServer;
 use crate::{Trouble, programs};
 use clients::{Foreign, NoClient, Order};
-use ground::{Ground, Servers};
+use deployment::{Ground, Servers};
 use journal::Verdict;
-use ours::{BUSY, Did, LIBRARY, OurCommand, RUN};
+use contenders::{BUSY, Did, LIBRARY, OurCommand, RUN};
 
 /// The lock name.
 const NAME: &str = "demo";
@@ -184,7 +184,7 @@ impl Arena {
                     false => Ok(None),
                 }
             };
-            let library = ours::library(&client, NAME, &journal, hold, until);
+            let library = contenders::library(&client, NAME, &journal, hold, until);
             let (theirs, library, run) = tokio::try_join!(running.go(lasting), library, run)?;
             client.close().await?;
             let verdict = Verdict::of(&std::fs::read_to_string(&journal)?);
@@ -242,13 +242,13 @@ impl Arena {
         }
         let command = self.command();
         let status = command.say(&["status", NAME]).await?;
-        let said = ours::text(&status.stdout);
+        let said = contenders::text(&status.stdout);
         if status.status.code() != Some(0) || !said.contains("a third-party client") {
             return Err(format!("status: {} {said}", status.status).into());
         }
         let run = command.say(&["run", NAME, "--wait", "50ms", "--busy", "fail", "--", "false"]).await?;
         if run.status.code() != Some(BUSY) {
-            return Err(format!("run: {} {}", run.status, ours::text(&run.stderr)).into());
+            return Err(format!("run: {} {}", run.status, contenders::text(&run.stderr)).into());
         }
         let break_it = command.say(&["break", NAME, "--token", "1", "--yes"]).await?;
         if break_it.status.success() {

@@ -9,28 +9,28 @@
 //! whole history.
 
 #[cfg(test)]
-mod brute;
-mod drive;
-mod fate;
+mod brute_force;
+mod driver;
+mod host_faults;
 mod history;
 mod model;
 #[cfg(test)]
 mod mutate;
 #[cfg(test)]
-mod published;
+mod known_histories;
 mod record;
-mod scene;
-mod sites;
+mod environment;
+mod stores;
 mod suite;
 mod tasks;
 mod wgl;
 
-pub use drive::NAMES;
+pub use driver::NAMES;
 pub use history::{History, Lingers, histories};
 pub use model::{Hold, Kind, Rules, State, Step, Want};
 pub use record::{Event, Recorder, Records, Told};
-pub use scene::{ByUrl, FarWithFaults, Host, Scene, Site, WithFaults};
-pub use sites::{
+pub use environment::{ByUrl, FarWithFaults, Host, Scene, Site, WithFaults};
+pub use stores::{
     cluster, etcd, etcd_with_faults, memory_with_faults, mysql, mysql_with_faults, postgres,
     postgres_with_faults, quorum, quorum_with_faults, redis, redis_with_faults, sqlite, zookeeper,
     zookeeper_with_faults,

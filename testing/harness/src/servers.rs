@@ -3,17 +3,17 @@
 //! # Adding a kind of server
 //!
 //! Add a file to this module. Shared code handles the port, the directory, the readiness wait, the log,
-//! killing, test networks, running as a non-root user (`nobody`) and cached data directories (`template`).
+//! killing, test networks, running as a non-root user (`unprivileged`) and cached data directories (`template`).
 //! The file provides:
 //!
 //! | item | used by |
 //! |---|---|
 //! | a public configuration type with `Default`, a `line` or `word` method for extra settings, `host: Option<Host>` and `start` | every test that needs the server |
-//! | a `Recipe`: the program, its command and files, and a readiness check, if possible without a client library (`talk`) | [`Server`] |
+//! | a `Recipe`: the program, its command and files, and a readiness check, if possible without a client library (`raw_client`) | [`Server`] |
 //! | `url(&Server)`, or `url` with a `more` suffix for several servers | store tests, which add a prefix and a timeout |
 //! | `ask`, and helpers that list and delete stored data | tests of outside changes to the store, and CLI tests |
 //! | a test that the server keeps its data across a kill and restart | the file itself |
-//! | with leader election: a [`Kind`](members::Kind) for [`Members`](members::Members), and a variant of [`Maker`](elected::Maker) | chaos and partition tests |
+//! | with leader election: a [`Kind`](members::Kind) for [`Members`](members::Members), and a variant of [`Maker`](consensus::Maker) | chaos and partition tests |
 //!
 //! The program is found by its name ([`find`]); `LEASEHOLD_TEST_SERVERS` selects another version under the
 //! same name. `xtask/src/servers/catalog.rs` lists where each program comes from.
@@ -22,14 +22,14 @@ pub mod certificates;
 pub mod clock;
 pub mod cluster;
 pub mod database;
-pub mod elected;
+pub mod consensus;
 pub mod etcd;
-mod family;
+mod process_tree;
 mod locate;
 pub mod members;
 pub mod mysql;
 pub mod net;
-mod nobody;
+mod unprivileged;
 pub mod nodes;
 pub mod pgbouncer;
 mod port;
@@ -37,10 +37,10 @@ pub mod postgres;
 pub mod redis;
 pub mod replica;
 pub mod sentinel;
-pub mod site;
+pub mod standalone;
 pub mod standby;
 pub mod synced;
-mod talk;
+mod raw_client;
 mod template;
 pub mod zookeeper;
 
@@ -190,13 +190,13 @@ impl Server {
     /// Kills the server with SIGKILL and waits for it to exit. Its files are kept.
     pub fn kill(&mut self) {
         let others = if self.runs() { self.others() } else { Vec::new() };
-        family::signal(&others, Signal::KILL);
+        process_tree::signal(&others, Signal::KILL);
         if let Some(mut child) = self.child.take() {
             // This also kills a stopped process.
             drop(child.kill());
             drop(child.wait());
         }
-        drop(family::gone(&others));
+        drop(process_tree::gone(&others));
     }
 
     /// Sends a shutdown signal and waits for the server to exit. [`go_on`](Self::go_on) restarts it.
@@ -219,7 +219,7 @@ impl Server {
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
         let pid = self.pid().ok_or(io::ErrorKind::NotFound)?;
         if signal == Signal::STOP || signal == Signal::CONT {
-            family::signal(&self.others(), signal);
+            process_tree::signal(&self.others(), signal);
         }
         Ok(kill_process(pid, signal)?)
     }
@@ -228,8 +228,8 @@ impl Server {
     fn others(&self) -> Vec<Pid> {
         let first = self.pid().filter(|_| self.recipe.is_many());
         first.map_or_else(Vec::new, |first| {
-            family::signal(&[first], Signal::STOP);
-            family::below(first)
+            process_tree::signal(&[first], Signal::STOP);
+            process_tree::below(first)
         })
     }
 

@@ -2,9 +2,9 @@
 
 pub mod bank;
 pub mod cancelled;
-pub mod fight;
+pub mod contention;
 pub mod once;
-pub mod puppet;
+pub mod lock_process;
 pub mod resource;
 pub mod soak;
 pub mod waiting;

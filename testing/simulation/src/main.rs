@@ -3,7 +3,7 @@
 //!
 //! Each runs in its own process, so that it depends only on its seed. Exits with 1 if any fails.
 
-mod chance;
+mod random;
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};
@@ -66,7 +66,7 @@ fn main() -> ExitCode {
 }
 
 fn tell(seed: u64, json: bool) -> ExitCode {
-    chance::seed(seed);
+    random::seed(seed);
     // Otherwise a panic would end only its task, and the scenario would continue.
     std::panic::set_hook(Box::new(|panic| {
         eprintln!("{panic}\n{}", std::backtrace::Backtrace::capture());

@@ -1,13 +1,13 @@
 //! Profiles the whole machine for each benchmark that has a target and a server.
 
 use leasehold_harness::Trouble;
-use leasehold_harness::servers::site::{Kind, Site};
+use leasehold_harness::servers::standalone::{Kind, Site};
 
 use super::{Picture, Table};
-use crate::field::{Effort, Field};
-use crate::figures::short;
-use crate::order::Order;
-use crate::samples::{CLIENTS, IDLE, KERNEL, SERVER, Samples};
+use crate::runner::{Effort, Field};
+use crate::metrics::short;
+use crate::protocol::Order;
+use crate::perf::{CLIENTS, IDLE, KERNEL, SERVER, Samples};
 use crate::subjects::{HOLDER, OURS, OURS_FAIR};
 
 /// A workload.

@@ -4,9 +4,9 @@ use leasehold_harness::Trouble;
 use leasehold_harness::servers::redis::Redis;
 
 use super::{All, Picture, Table, bars, beside, of, rows};
-use crate::field::{Effort, Field};
-use crate::figures::{Aim, Figures, short};
-use crate::order::Order;
+use crate::runner::{Effort, Field};
+use crate::metrics::{Aim, Figures, short};
+use crate::protocol::Order;
 use crate::subjects::{BY_WAKE, OURS, OURS_FAIR, OURS_ONE, RAW_SPEAKING, RSLOCK, Subject};
 
 const WAITERS: &[Subject] = &[OURS_FAIR, OURS, BY_WAKE, RSLOCK];

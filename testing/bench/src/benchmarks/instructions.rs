@@ -9,10 +9,10 @@ use leasehold_harness::servers::find;
 use leasehold_harness::servers::redis::{Redis, url};
 
 use super::{Picture, Table};
-use crate::field::Effort;
-use crate::figures::short;
-use crate::order::Order;
-use crate::player::Player;
+use crate::runner::Effort;
+use crate::metrics::short;
+use crate::protocol::Order;
+use crate::process::Player;
 use crate::subjects::{
     BY_HAND, OURS, OURS_TRYING, RAW, RAW_COUNTING, RAW_LEAST, RAW_REENTRANT, RAW_SPEAKING, RSLOCK, Subject,
 };

@@ -4,9 +4,9 @@ use leasehold_harness::Trouble;
 use leasehold_harness::servers::redis::Redis;
 
 use super::{Picture, Table};
-use crate::field::{Effort, Field};
-use crate::figures::{Aim, short};
-use crate::order::Order;
+use crate::runner::{Effort, Field};
+use crate::metrics::{Aim, short};
+use crate::protocol::Order;
 use crate::subjects::{HOLDER, PROLONGER};
 
 const LEASES: usize = 1_000_000;

@@ -1,12 +1,12 @@
 //! Benchmarks the other stores, each against the usual alternatives on that store.
 
 use leasehold_harness::Trouble;
-use leasehold_harness::servers::site::{Kind, Site};
+use leasehold_harness::servers::standalone::{Kind, Site};
 
 use super::{All, Picture, Table, bars, of, rows};
-use crate::field::{Effort, Field};
-use crate::figures::{Aim, short};
-use crate::order::Order;
+use crate::runner::{Effort, Field};
+use crate::metrics::{Aim, short};
+use crate::protocol::Order;
 use crate::subjects::{
     BARE, ETCD_LOCK, ETCD_PUT, OURS, OURS_FAIR, POLLING, REPEATING, Subject, ZOOKEEPER_NODE, ZOOKEEPER_RECIPE,
 };

@@ -4,9 +4,9 @@ use leasehold_harness::Trouble;
 use leasehold_harness::servers::redis::Redis;
 
 use super::{All, Picture, Table, bars, beside, of, rows};
-use crate::field::{Effort, Field};
-use crate::figures::{Aim, Figures, short};
-use crate::order::Order;
+use crate::runner::{Effort, Field};
+use crate::metrics::{Aim, Figures, short};
+use crate::protocol::Order;
 use crate::subjects::{
     BY_HAND, BY_HAND_ONE, DISTRIBUTED_LOCK, OURS, OURS_ONE, OURS_TRYING, RAW, RAW_REENTRANT, RAW_SPEAKING,
     REDIS_LOCK, REDIS_PY, REDLOCK, RSLOCK, Subject,

@@ -9,8 +9,8 @@ use leasehold_harness::Trouble;
 use rusqlite::Connection;
 use tokio::runtime::Runtime;
 
-use crate::order::{Order, Told};
-use crate::spoken;
+use crate::protocol::{Order, Told};
+use crate::recording;
 
 pub(super) enum Bare {
     Store(Leasehold),
@@ -45,7 +45,7 @@ impl Bare {
             Self::File(connection) => {
                 let [mut take, mut give] = [connection.prepare(TAKE)?, connection.prepare(GIVE)?];
                 for lock in (0..order.tasks).cycle() {
-                    let (name, since) = (spoken::name(lock), clock.now());
+                    let (name, since) = (recording::name(lock), clock.now());
                     if since >= begun.after(lasting) {
                         break;
                     }

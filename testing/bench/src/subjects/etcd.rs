@@ -9,7 +9,7 @@ use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
 use super::address;
-use crate::lap::Locks;
+use crate::round::Locks;
 
 /// The lease TTL in seconds. Longer than any benchmark.
 const TTL: i64 = 3600;

@@ -6,8 +6,8 @@ use leasehold_harness::Trouble;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Value};
 
-use crate::lap::Locks;
-use crate::spoken::{self, Spoken, Template};
+use crate::round::Locks;
+use crate::recording::{self, Spoken, Template};
 
 pub(super) struct ByHand {
     connection: MultiplexedConnection,
@@ -17,7 +17,7 @@ pub(super) struct ByHand {
 
 impl ByHand {
     pub(super) async fn open(url: &str) -> Result<Self, Trouble> {
-        let spoken = spoken::listen(url).await?;
+        let spoken = recording::listen(url).await?;
         // Like Leasehold, disable the library's per-request timeout.
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let connection =

@@ -7,8 +7,8 @@ use futures_util::stream::{self, TryStreamExt as _};
 use leasehold::{Clock, Lease, Leasehold};
 use leasehold_harness::Trouble;
 
-use crate::order::{Order, Told};
-use crate::spoken;
+use crate::protocol::{Order, Told};
+use crate::recording;
 
 /// Leases are renewed after a third of the TTL.
 const TTL: Duration = Duration::from_secs(30);
@@ -29,7 +29,7 @@ impl Holder {
 
     /// Holds `order.tasks` leases for one round. Reports renewal lateness in the latency fields.
     pub(super) async fn lap(&mut self, order: &Order) -> Result<Told, Trouble> {
-        let wanted = (self.held.len()..order.tasks).map(spoken::name);
+        let wanted = (self.held.len()..order.tasks).map(recording::name);
         let taken = stream::iter(wanted).map(|name| {
             let lock = self.client.lock(name).ttl(TTL);
             async move { lock.acquire().await }

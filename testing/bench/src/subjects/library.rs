@@ -6,7 +6,7 @@ use leasehold::{Lease, Leasehold, Lock};
 use leasehold_core::QueuePolicy;
 use leasehold_harness::Trouble;
 
-use crate::lap::Locks;
+use crate::round::Locks;
 
 pub(super) struct Ours {
     client: Leasehold,

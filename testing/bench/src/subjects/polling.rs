@@ -6,7 +6,7 @@ use leasehold_harness::Trouble;
 use sqlx::MySqlPool;
 use sqlx::mysql::MySqlPoolOptions;
 
-use crate::lap::Locks;
+use crate::round::Locks;
 
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS polled (name INTEGER PRIMARY KEY, held INTEGER)";
 const TAKE: &str = "UPDATE polled SET held = 1 WHERE name = 1 AND held = 0";

@@ -11,7 +11,7 @@ use redis::{Script, Value};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::lap::Locks;
+use crate::round::Locks;
 
 const CHANNEL: &str = "bench-released";
 const RELEASE: &str = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end

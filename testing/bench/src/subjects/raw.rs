@@ -9,9 +9,9 @@ use leasehold::Clock;
 use leasehold_harness::Trouble;
 use redis::{ConnectionAddr, IntoConnectionInfo as _};
 
-use crate::order::{Order, Told};
+use crate::protocol::{Order, Told};
 use crate::resp;
-use crate::spoken::{Spoken, name};
+use crate::recording::{Spoken, name};
 
 pub(super) struct Raw {
     stream: TcpStream,

@@ -3,7 +3,7 @@
 use leasehold_harness::Trouble;
 use redis::Script;
 
-use crate::spoken::{Spoken, Template};
+use crate::recording::{Spoken, Template};
 
 /// An optional script, and the command or script arguments.
 type Verb = (Option<&'static str>, &'static str);

@@ -14,8 +14,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::lap::Locks;
-use crate::spoken;
+use crate::round::Locks;
+use crate::recording;
 
 /// Queries per acquire, and per release. Each is one round trip.
 const TEXTS: usize = 2;
@@ -35,7 +35,7 @@ pub(super) struct Repeating {
 
 impl Repeating {
     pub(super) async fn open(url: &str) -> Result<Self, Trouble> {
-        let name = spoken::name(0);
+        let name = recording::name(0);
         let texts = listen(url, &name).await?;
         let id = texts.last().and_then(|text| id_in(text)).ok_or("no claim has an id any more")?;
         let claims = u64::from(std::process::id()) << 32;

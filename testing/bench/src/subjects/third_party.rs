@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_harness::Trouble;
 use rslock::{Lock, LockManager};
 
-use crate::lap::Locks;
+use crate::round::Locks;
 
 const TTL: Duration = Duration::from_secs(30);
 

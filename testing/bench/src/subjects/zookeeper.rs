@@ -4,7 +4,7 @@ use leasehold_harness::Trouble;
 use zookeeper_client::{Acls, Client, CreateMode, LockOptions, LockPrefix};
 
 use super::address;
-use crate::lap::Locks;
+use crate::round::Locks;
 
 pub(super) struct ZooKeeper {
     client: Client,

@@ -6,15 +6,15 @@
 //! every client must acquire a lock again afterwards. The seed fixes the clients' choices and the fault
 //! schedule but not thread scheduling, so a rerun is not an exact replay.
 
-mod database;
-mod elected;
-mod fault;
-mod nodes;
-mod ring;
-mod split;
-mod stage;
+mod sql;
+mod consensus;
+mod catalog;
+mod redlock;
+mod cluster;
+mod partition;
+mod environment;
 mod verdict;
-mod watched;
+mod sentinel;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,16 +24,16 @@ use leasehold_conformance::{Check, Failure};
 use leasehold_core::Clock;
 use leasehold_witness::{Fighter, Ground, Pen};
 
-use database::Vault;
-use elected::Assembly;
-use fault::Blow;
-pub use fault::{CLUSTER, ETCD, FAULTS, Fault, MARIADB, MYSQL, POSTGRES, QUORUM, SENTINEL, SPLIT, ZOOKEEPER};
-use nodes::Field;
-use ring::Ring;
-use split::Split;
-use stage::{Stage, Staged, Struck};
+use sql::Vault;
+use consensus::Assembly;
+use catalog::Blow;
+pub use catalog::{CLUSTER, ETCD, FAULTS, Fault, MARIADB, MYSQL, POSTGRES, QUORUM, SENTINEL, SPLIT, ZOOKEEPER};
+use redlock::Field;
+use cluster::Ring;
+use partition::Split;
+use environment::{Stage, Staged, Struck};
 pub use verdict::{Fought, Tally};
-use watched::Ward;
+use sentinel::Ward;
 
 use crate::servers::NoServer;
 use crate::servers::net::Host;

@@ -11,10 +11,10 @@ use leasehold_witness::Trouble;
 use leasehold_witness::fight::Fight;
 use leasehold_witness::handover::after_deaths;
 
-use crate::chaos::campaign::{Fault, Tally, Unfought, campaign};
-use crate::faults::hardship::{Hardship, Quarters};
-use crate::servers::site::{Kind, Site};
-use crate::workloads::fight::fight_until_conclusive;
+use crate::chaos::runner::{Fault, Tally, Unfought, campaign};
+use crate::faults::host::{Hardship, Quarters};
+use crate::servers::standalone::{Kind, Site};
+use crate::workloads::contention::fight_until_conclusive;
 
 /// The maximum time per fault.
 const LONGEST: Duration = Duration::from_secs(30);

@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::Args;
 use leasehold_conformance::check_history;
 use leasehold_harness::Trouble;
-use leasehold_harness::servers::site::{Kind, Site};
-use leasehold_harness::workloads::fight::fight_in;
+use leasehold_harness::servers::standalone::{Kind, Site};
+use leasehold_harness::workloads::contention::fight_in;
 use leasehold_witness::fight::Fight;
 use leasehold_witness::handover::{after_deaths, handovers, quantile};
 

@@ -7,7 +7,7 @@ use clap::Args;
 use leasehold::Token;
 use leasehold_harness::Trouble;
 use leasehold_harness::interop::journal::Visitor;
-use leasehold_harness::interop::ours::RUN;
+use leasehold_harness::interop::contenders::RUN;
 
 /// Records one visit of the critical section in a journal.
 #[derive(Debug, Args)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use leasehold_conformance::{Check, Failure};
-use leasehold_harness::chaos::campaign::{
+use leasehold_harness::chaos::runner::{
     CLUSTER, ETCD, FAULTS, Fault, MARIADB, MYSQL, POSTGRES, QUORUM, RECOVERY, SENTINEL, SPLIT, TTL, Unfought,
     ZOOKEEPER, campaign,
 };

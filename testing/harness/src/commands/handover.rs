@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold_harness::Trouble;
-use leasehold_harness::workloads::fight::fight_in;
+use leasehold_harness::workloads::contention::fight_in;
 use leasehold_witness::fight::Fight;
 use leasehold_witness::handover::{handovers, quantile};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use leasehold_harness::Trouble;
 use leasehold_harness::interop::clients::{DELETES, EXPIRES, FOREIGN};
-use leasehold_harness::interop::ground::Ground;
+use leasehold_harness::interop::deployment::Ground;
 use leasehold_harness::interop::{Arena, Contended, Contest};
 
 /// Each third-party client contends with the library and `leasehold run` for one lock.

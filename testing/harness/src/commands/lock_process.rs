@@ -1,4 +1,4 @@
-//! A child process that executes lock commands from stdin; see `leasehold_harness::workloads::puppet`.
+//! A child process that executes lock commands from stdin; see `leasehold_harness::workloads::lock_process`.
 
 use std::io::{BufRead, Write};
 use std::pin::pin;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::{Clock, Error, Lease, Leasehold};
 use leasehold_harness::Trouble;
-use leasehold_harness::workloads::puppet::Answer;
+use leasehold_harness::workloads::lock_process::Answer;
 
 /// Executes lock commands from stdin, one per line.
 #[derive(Debug, Args)]

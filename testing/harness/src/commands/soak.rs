@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum as _};
 use leasehold_conformance::Check;
-use leasehold_harness::servers::site::Kind;
+use leasehold_harness::servers::standalone::Kind;
 use leasehold_harness::workloads::soak::{Judged, soak};
 
 /// Runs a long mixed workload on all stores at once.

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use leasehold_conformance::{Check, ensure};
-use leasehold_harness::chaos::campaign::{
+use leasehold_harness::chaos::runner::{
     CLUSTER, ETCD, FAULTS, Fault, MARIADB, MYSQL, POSTGRES, QUORUM, SENTINEL, SPLIT, ZOOKEEPER,
 };
 use leasehold_harness::chaos::torture::{Ordeal, torture};
-use leasehold_harness::faults::hardship::Hardship;
-use leasehold_harness::servers::site::Kind;
+use leasehold_harness::faults::host::Hardship;
+use leasehold_harness::servers::standalone::Kind;
 
 /// Cycles through every known fault of a store.
 #[derive(Debug, Args)]

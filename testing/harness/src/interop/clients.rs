@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-use super::ground::Ground;
+use super::deployment::Ground;
 use crate::servers::find;
 use crate::{Trouble, programs};
 

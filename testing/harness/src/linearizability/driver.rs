@@ -7,10 +7,10 @@ use futures_util::future::join_all;
 use leasehold::{Clock, Error, Lease, Leasehold, Lock, LockModeSupport, Lost, Queueing, Result, Scope};
 use leasehold_conformance::{Check, Failure, drop_after};
 
-use super::fate::{afterwards, fate};
+use super::host_faults::{afterwards, fate};
 use super::model::{Hold, Kind, Want};
 use super::record::{Recorder, Records, Told};
-use super::scene::{HOSTS, Host, MOST, Scene};
+use super::environment::{HOSTS, Host, MOST, Scene};
 
 /// How many tasks a host has.
 const TASKS: usize = 2;

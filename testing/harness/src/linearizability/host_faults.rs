@@ -4,10 +4,10 @@ use std::cell::RefCell;
 
 use leasehold_conformance::{Check, Failure, Odds};
 
-use super::drive::{lock, most, scopes, story};
+use super::driver::{lock, most, scopes, story};
 use super::model::Kind;
 use super::record::{Recorder, Told};
-use super::scene::{Host, Scene};
+use super::environment::{Host, Scene};
 
 /// Randomly kills a host, partitions it for a while, or leaves it alone.
 pub(super) async fn fate(

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::brute::{KINDS, allowed, some_want, true_history};
+use super::brute_force::{KINDS, allowed, some_want, true_history};
 use super::model::{Kind, Step, Want};
-use super::sites::memory_with_faults;
+use super::stores::memory_with_faults;
 use super::suite;
 use super::wgl::{NEVER, Operation, Stamp, search};
 

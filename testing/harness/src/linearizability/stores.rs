@@ -11,7 +11,7 @@ use leasehold_postgres::PostgresStore;
 use leasehold_redis::{RedisNodes, RedisStore};
 use leasehold_zookeeper::ZooKeeperStore;
 
-use super::scene::{ByUrl, FarWithFaults, Site, WithFaults};
+use super::environment::{ByUrl, FarWithFaults, Site, WithFaults};
 use crate::servers::cluster::{Cluster, Shape};
 use crate::servers::database::Database;
 use crate::servers::etcd::{Etcd, url as etcd_url};

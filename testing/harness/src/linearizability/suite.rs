@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use leasehold_conformance::{Check, Failure};
 
-use super::drive::{self, Ran};
+use super::driver::{self, Ran};
 use super::history::{History, histories};
 use super::model::{Kind, Step};
 use super::record::{Records, Told};
-use super::scene::{Scene, Site};
+use super::environment::{Scene, Site};
 use super::wgl::{Verdict, search};
 
 /// The state limit of a search. Exceeding it is a failure.
@@ -145,7 +145,7 @@ pub fn check(records: &Records, histories: &[History]) -> Check {
                 )
             }
         };
-        return Err(Failure::new(format!("name {name}, {kind:?}: {why}\n{}", drive::story(records))));
+        return Err(Failure::new(format!("name {name}, {kind:?}: {why}\n{}", driver::story(records))));
     }
     Ok(())
 }
@@ -157,7 +157,7 @@ pub fn check(records: &Records, histories: &[History]) -> Check {
 /// As [`check`], or if the run itself fails.
 pub async fn one(site: &impl Site, seed: u64) -> Check<(Ran, Vec<History>)> {
     let scene: Scene = site.open(seed).await?;
-    let ran = drive::run(&scene, seed).await;
+    let ran = driver::run(&scene, seed).await;
     scene.close().await?;
     let ran = ran?;
     let found = histories(&ran.records, scene.ttl, scene.lingers);
@@ -176,7 +176,7 @@ pub fn prove(site: &impl Site, histories: u64, faults: bool) -> Check<Traffic> {
     if let Some(seed) = told("LEASEHOLD_SEED") {
         return prove_from(site, seed, told("LEASEHOLD_ROUNDS").unwrap_or(1));
     }
-    let runs = told("LEASEHOLD_ROUNDS").unwrap_or(histories.div_ceil(drive::NAMES as u64));
+    let runs = told("LEASEHOLD_ROUNDS").unwrap_or(histories.div_ceil(driver::NAMES as u64));
     let mut traffic = Traffic::default();
     for batch in 0..MAX_BATCHES {
         traffic = add_runs(traffic, site, 1 + batch * runs, runs)?;

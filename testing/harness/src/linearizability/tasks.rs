@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold::{Error, OnceOutcome, OnceRun, Result};
 use leasehold_conformance::{Check, Failure};
 
-use super::drive::{Task, called};
+use super::driver::{Task, called};
 use super::model::Want;
 use super::record::Told;
 

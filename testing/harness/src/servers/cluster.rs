@@ -1,13 +1,13 @@
 //! A real Redis Cluster: masters with their replicas, slots that a test moves step by step, and failovers.
 
-mod moving;
+mod migration;
 
 use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
 use leasehold_core::Clock;
-pub use moving::Move;
+pub use migration::Move;
 
 use super::net::Host;
 use super::redis::{Redis, ask, ok, refused, said};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::members::{Kind, ip_of};
 use super::net::Host;
-use super::{NoServer, Port, Recipe, Server, talk};
+use super::{NoServer, Port, Recipe, Server, raw_client};
 
 /// The store keeps tombstones under leases of at least this many seconds.
 const REMEMBERED: u64 = 16;
@@ -66,7 +66,7 @@ pub fn url(server: &Server) -> String {
 ///
 /// Fails if the request fails.
 pub fn ask(server: &Server, path: &str, body: &str) -> io::Result<String> {
-    talk::http(None, server.address(), path, Some(body))
+    raw_client::http(None, server.address(), path, Some(body))
 }
 
 /// Returns the number of KV and lease requests that the server has received.
@@ -76,7 +76,7 @@ pub fn ask(server: &Server, path: &str, body: &str) -> io::Result<String> {
 /// Fails if the server does not respond.
 pub fn requests(server: &Server) -> io::Result<u64> {
     // HTTP/1.0 avoids chunked encoding, which splits lines.
-    let metrics = talk::all_of(None, server.address(), "GET /metrics HTTP/1.0\r\n\r\n")?;
+    let metrics = raw_client::all_of(None, server.address(), "GET /metrics HTTP/1.0\r\n\r\n")?;
     let started = metrics.lines().filter(|line| line.starts_with("grpc_server_started_total"));
     let ours = started.filter(|line| line.contains("etcdserverpb.KV") || line.contains("etcdserverpb.Lease"));
     Ok(ours.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum())
@@ -141,7 +141,7 @@ impl Recipe for Etcd {
 
     fn answers(&self, _folder: &Path, port: u16) -> bool {
         // Healthy means that it has a leader and can accept writes.
-        let health = talk::http(self.host(), (self.ip(), port).into(), "/health", None);
+        let health = raw_client::http(self.host(), (self.ip(), port).into(), "/health", None);
         health.is_ok_and(|health| health.contains("true"))
     }
 
@@ -210,7 +210,7 @@ impl Members {
     ///
     /// Fails if the request fails.
     pub fn ask(&self, member: usize, path: &str, body: &str) -> io::Result<serde_json::Value> {
-        let said = talk::http(self.host(member), self.servers[member].address(), path, Some(body))?;
+        let said = raw_client::http(self.host(member), self.servers[member].address(), path, Some(body))?;
         serde_json::from_str(unchunked(&said)).map_err(io::Error::other)
     }
 

@@ -11,7 +11,7 @@ use super::locate::beside;
 use super::net::Host;
 use super::postgres::ESCAPED;
 pub use super::postgres::PASSWORD;
-use super::talk::said_by;
+use super::raw_client::said_by;
 use super::{NoServer, Recipe, Server, clock, replica, require, template};
 
 /// Which of the two servers.

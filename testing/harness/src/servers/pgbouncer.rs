@@ -8,7 +8,7 @@ use std::process::Command;
 use super::net::Host;
 pub use super::postgres::url;
 use super::postgres::{PASSWORD, ask_as};
-use super::{NoServer, Recipe, Server, find, nobody, talk};
+use super::{NoServer, Recipe, Server, find, unprivileged, raw_client};
 
 /// Opens and closes an admin console session, which works even without a PostgreSQL backend.
 const HELLO: &str = "\0\0\0\x2b\0\x03\0\0user\0pgbouncer\0database\0pgbouncer\0\0X\0\0\0\x04";
@@ -74,7 +74,7 @@ impl Recipe for PgBouncer {
 
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
         let Self { lines, host, behind } = self;
-        nobody::give(folder)?;
+        unprivileged::give(folder)?;
         // The password is for the backend. PgBouncer itself trusts all clients.
         let users = folder.join("users.txt");
         std::fs::write(&users, format!("\"locks\" \"{PASSWORD}\"\n\"pgbouncer\" \"\"\n"))?;
@@ -93,13 +93,13 @@ impl Recipe for PgBouncer {
         all.extend(lines.iter().cloned());
         let file = folder.join("pgbouncer.ini");
         std::fs::write(&file, all.join("\n") + "\n")?;
-        let mut command = nobody::command_on(host.as_ref(), program);
+        let mut command = unprivileged::command_on(host.as_ref(), program);
         command.arg(file).current_dir(folder);
         Ok(command)
     }
 
     fn answers(&self, _folder: &Path, port: u16) -> bool {
-        let said = talk::all_of(self.host(), (self.ip(), port).into(), HELLO);
+        let said = raw_client::all_of(self.host(), (self.ip(), port).into(), HELLO);
         said.is_ok_and(|said| said.starts_with('R'))
     }
 

@@ -12,8 +12,8 @@ use rustix::process::Signal;
 use super::certificates::Certificates;
 use super::locate::beside;
 use super::net::Host;
-use super::talk::said_by;
-use super::{NoServer, Recipe, Server, clock, nobody, standby, talk, template};
+use super::raw_client::said_by;
+use super::{NoServer, Recipe, Server, clock, unprivileged, standby, raw_client, template};
 
 /// The role's password, if [required](Postgres::password). It has characters that URLs must escape.
 pub const PASSWORD: &str = "open/sesame:100%@";
@@ -123,7 +123,7 @@ impl Recipe for Postgres {
         let Self { lines, password, tls, clock, host, primary } = self;
         let data = folder.join("data");
         if !data.exists() {
-            nobody::give(folder)?;
+            unprivileged::give(folder)?;
         }
         if let Some(primary) = primary
             && !data.exists()
@@ -161,7 +161,7 @@ impl Recipe for Postgres {
         let who =
             format!("local all all trust\nhost replication all all trust\n{over} all all all {login}\n");
         std::fs::write(data.join("pg_hba.conf"), who)?;
-        let mut command = nobody::command_on(host.as_ref(), &program.canonicalize()?);
+        let mut command = unprivileged::command_on(host.as_ref(), &program.canonicalize()?);
         command.arg("-D").arg(data).current_dir(folder);
         if let Some(library) = clock {
             clock::give(&mut command, library, folder)?;
@@ -172,7 +172,7 @@ impl Recipe for Postgres {
     fn answers(&self, _folder: &Path, port: u16) -> bool {
         // A ready server accepts us, asks for a password, or rejects us for not using TLS. Before that it
         // reports that it is starting up.
-        let said = talk::all_of(self.host(), (self.ip(), port).into(), HELLO);
+        let said = raw_client::all_of(self.host(), (self.ip(), port).into(), HELLO);
         said.is_ok_and(|said| said.starts_with('R') || said.contains(NOT_YOU))
     }
 
@@ -196,9 +196,9 @@ const SETUP: &str = "CREATE ROLE locks LOGIN PASSWORD '{}';\nCREATE DATABASE loc
 /// Initializes a data directory.
 fn make(program: &Path, data: &Path) -> io::Result<()> {
     let folder = data.parent().unwrap_or(data);
-    nobody::give(folder)?;
+    unprivileged::give(folder)?;
     let initdb = |order: &[&str]| {
-        let mut initdb = nobody::command_on(None, &beside(program, "initdb")?);
+        let mut initdb = unprivileged::command_on(None, &beside(program, "initdb")?);
         said_by(initdb.args(INITDB).args(order).arg("-D").arg(data).current_dir(folder))
     };
     match initdb(&ORDERED) {
@@ -209,7 +209,7 @@ fn make(program: &Path, data: &Path) -> io::Result<()> {
     words.write_all(SETUP.replace("{}", PASSWORD).as_bytes())?;
     io::Seek::rewind(&mut words)?;
     // Single-user mode needs no port.
-    let mut alone = nobody::command_on(None, &program.canonicalize()?);
+    let mut alone = unprivileged::command_on(None, &program.canonicalize()?);
     alone.args(["--single", "-D"]).arg(data).arg("postgres").current_dir(folder);
     said_by(alone.stdin(words)).map(drop)
 }

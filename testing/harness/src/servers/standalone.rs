@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::ValueEnum;
 
 use crate::servers::database::Database;
-use crate::servers::elected::{Elected, Maker};
+use crate::servers::consensus::{Elected, Maker};
 use crate::servers::redis::{Redis, ask, url};
 use crate::servers::{NoServer, Server, mysql, postgres};
 

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use super::net::Host;
 use super::postgres::{Postgres, ask};
-use super::talk::said_by;
-use super::{NoServer, Server, nobody, until};
+use super::raw_client::said_by;
+use super::{NoServer, Server, unprivileged, until};
 
 /// An asynchronous hot standby.
 #[derive(Debug)]
@@ -85,7 +85,7 @@ const HEARS: &str = "SELECT count(*) FROM pg_stat_wal_receiver";
 
 /// Takes a base backup of `primary` for a new standby.
 pub(super) fn copy(program: &Path, host: Option<&Host>, primary: SocketAddr, data: &Path) -> io::Result<()> {
-    let mut backup = nobody::command_on(host, program);
+    let mut backup = unprivileged::command_on(host, program);
     backup.args(["--username=postgres", "--no-password", "--checkpoint=fast", "--no-sync", "--pgdata"]);
     backup.arg(data).arg(format!("--host={}", primary.ip())).arg(format!("--port={}", primary.port()));
     said_by(&mut backup)?;

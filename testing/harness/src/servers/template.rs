@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use super::locate::cache_directory;
-use super::talk::said_by;
+use super::raw_client::said_by;
 
 /// Copies a template directory to the new path `into`. `make` creates the template once per `program` and
 /// `words`.

@@ -9,7 +9,7 @@ use zookeeper_client::{Client, Error};
 
 use super::members::{Kind, ip_of};
 use super::net::Host;
-use super::{NoServer, Port, Recipe, Server, talk};
+use super::{NoServer, Port, Recipe, Server, raw_client};
 
 /// The tick time in milliseconds. The minimum session timeout is two ticks.
 pub const TICK: u64 = 500;
@@ -69,7 +69,7 @@ pub fn url(server: &Server) -> String {
 ///
 /// Fails if the server does not respond.
 pub fn ask(server: &Server, word: &str) -> io::Result<String> {
-    talk::all_of(None, server.address(), word)
+    raw_client::all_of(None, server.address(), word)
 }
 
 /// Returns all descendants of a path with their data as text.
@@ -182,7 +182,7 @@ enum Mode {
 }
 
 fn mode(host: Option<&Host>, port: u16) -> io::Result<Mode> {
-    let said = talk::all_of(host, (Host::ip(host), port).into(), "srvr")?;
+    let said = raw_client::all_of(host, (Host::ip(host), port).into(), "srvr")?;
     let mode = said.lines().find_map(|line| line.strip_prefix("Mode: "));
     Ok(match mode {
         Some("standalone") => Mode::Alone,
@@ -243,7 +243,7 @@ impl Ensemble {
     ///
     /// Fails if the server does not respond.
     pub fn ask(&self, member: usize, word: &str) -> io::Result<String> {
-        talk::all_of(self.host(member), self.servers[member].address(), word)
+        raw_client::all_of(self.host(member), self.servers[member].address(), word)
     }
 
     /// Lists the ephemeral nodes that a member knows of.

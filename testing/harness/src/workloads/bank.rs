@@ -5,7 +5,7 @@
 //! write is rejected; without it money is lost or created.
 
 mod db;
-mod vault;
+mod accounts;
 
 use std::fmt;
 use std::process::Stdio;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use leasehold::{Clock, Leasehold};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
-pub use vault::{ACCOUNTS, Books, Vault};
+pub use accounts::{ACCOUNTS, Books, Vault};
 
 use crate::{Trouble, programs};
 

@@ -10,7 +10,7 @@ use leasehold_witness::contender::Part;
 use leasehold_witness::fight::{self, Fight, Fought};
 use tokio::process::Command;
 
-use crate::faults::hardship::Quarters;
+use crate::faults::host::Quarters;
 use crate::starvation::Starvation;
 use crate::{Trouble, programs};
 

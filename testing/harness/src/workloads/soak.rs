@@ -8,7 +8,7 @@ use std::time::Duration;
 use leasehold_conformance::{Check, Failure, ensure};
 use leasehold_core::{BootTime, Clock};
 
-use crate::servers::site::{Kind, Site};
+use crate::servers::standalone::{Kind, Site};
 use crate::{Trouble, programs};
 
 /// The tolerated memory growth, for pages that the allocator never returns.

@@ -5,9 +5,9 @@ use std::time::Duration;
 use leasehold::Leasehold;
 use leasehold_core::Clock;
 use leasehold_harness::servers::database::Database;
-use leasehold_harness::servers::elected::{Elected, Maker};
+use leasehold_harness::servers::consensus::{Elected, Maker};
 use leasehold_harness::servers::there;
-use leasehold_harness::workloads::fight::fight_until_conclusive;
+use leasehold_harness::workloads::contention::fight_until_conclusive;
 use leasehold_witness::fight::Fight;
 
 /// The duration in TTLs.

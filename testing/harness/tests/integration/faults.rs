@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_harness::chaos::campaign::{Fault, Unfought, campaign};
+use leasehold_harness::chaos::runner::{Fault, Unfought, campaign};
 use leasehold_harness::servers::NoServer;
 
 const ROUND: Duration = Duration::from_secs(3);
@@ -70,6 +70,6 @@ mod sqlite {
 
     #[tokio::test]
     async fn clients_killed_and_stopped() {
-        crate::fight::on_sqlite(12, Duration::from_secs(2)).await;
+        crate::contention::on_sqlite(12, Duration::from_secs(2)).await;
     }
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use leasehold_conformance::{Happened, Least, Record};
 use leasehold_core::Clock;
-use leasehold_harness::faults::hardship::{Hardship, Quarters};
-use leasehold_harness::servers::site::{Kind, Site};
+use leasehold_harness::faults::host::{Hardship, Quarters};
+use leasehold_harness::servers::standalone::{Kind, Site};
 use leasehold_harness::servers::there;
-use leasehold_harness::workloads::fight::fight_until_conclusive;
+use leasehold_harness::workloads::contention::fight_until_conclusive;
 use leasehold_witness::fight::Fight;
 
 const PROCESSES: u32 = 8;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold::Clock;
 use leasehold_harness::interop::clients::{DELETES, EXPIRES, FOREIGN, Foreign, NoClient};
-use leasehold_harness::interop::ground::Ground;
-use leasehold_harness::interop::ours::{LIBRARY, RUN};
+use leasehold_harness::interop::deployment::Ground;
+use leasehold_harness::interop::contenders::{LIBRARY, RUN};
 use leasehold_harness::interop::{Arena, Contended, Contest};
 use leasehold_harness::servers;
 

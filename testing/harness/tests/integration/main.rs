@@ -8,9 +8,9 @@
 mod bank;
 mod every_store;
 mod faults;
-mod fight;
-mod foreign;
-mod hardship;
+mod contention;
+mod interop;
+mod host_faults;
 mod net;
 mod partitions;
 mod primitives;

@@ -1,7 +1,7 @@
 //! Tests what each store guarantees when the network is partitioned while a command or program holds a lock.
 
 mod command;
-mod elected;
+mod consensus;
 mod holder;
 mod redis_cluster;
 mod redis_sentinel;

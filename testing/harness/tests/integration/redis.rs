@@ -2,7 +2,7 @@
 
 mod cancelled;
 mod cluster_servers;
-mod foreign_release;
-mod identity;
+mod interop_release;
+mod restart;
 mod sentinel;
 mod waiting;

@@ -1,16 +1,16 @@
 //! The fault catalog: each fault's duration and the guarantees that hold under it.
 
-mod database;
-mod elected;
+mod sql;
+mod consensus;
 
 use std::time::Duration;
 
-pub use database::{MARIADB, MYSQL, POSTGRES};
-pub use elected::{ETCD, ZOOKEEPER};
+pub use sql::{MARIADB, MYSQL, POSTGRES};
+pub use consensus::{ETCD, ZOOKEEPER};
 
 use super::{RECOVERY, TTL};
 use crate::servers::database::Database;
-use crate::servers::elected::Maker;
+use crate::servers::consensus::Maker;
 
 /// One fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use leasehold_conformance::{Check, Failure};
 use leasehold_core::Clock;
 use rustix::process::Signal;
 
-use super::fault::Turn;
-use super::stage::{Staged, Stroke, Struck, left, rest};
+use super::catalog::Turn;
+use super::environment::{Staged, Stroke, Struck, left, rest};
 use super::{NAMES, TTL};
 use crate::servers::NoServer;
 use crate::servers::cluster::{Cluster, Shape};

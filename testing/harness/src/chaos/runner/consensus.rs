@@ -9,11 +9,11 @@ use leasehold_core::{BootTime, Clock};
 use rustix::process::Signal;
 
 use super::FIGHTERS;
-use super::fault::{Fault, Harm};
-use super::stage::{Staged, Stroke, Struck, rest, victims};
+use super::catalog::{Fault, Harm};
+use super::environment::{Staged, Stroke, Struck, rest, victims};
 use crate::faults::proxy::{Mode, Proxy};
 use crate::servers::NoServer;
-use crate::servers::elected::{Elected, Maker};
+use crate::servers::consensus::{Elected, Maker};
 use leasehold_witness::Fighter;
 
 /// The time for any session to expire. A read-only session uses the maximum of 20 ticks, and expiry is

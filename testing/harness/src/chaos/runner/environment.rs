@@ -9,7 +9,7 @@ use leasehold_conformance::{Check, ensure};
 use leasehold_core::{BootTime, Clock};
 use rustix::process::Signal;
 
-use super::fault::{Blow, Fault};
+use super::catalog::{Blow, Fault};
 use super::{FIGHTERS, NAMES, TTL};
 use crate::faults::proxy::{Mode, Odds, Proxy};
 use crate::servers::net::Host;

@@ -6,13 +6,13 @@ use std::time::Duration;
 use leasehold_conformance::Check;
 use leasehold_core::Clock;
 
-use super::elected::none_left;
-use super::fault::Kind;
-use super::ring::left_in;
-use super::stage::{Staged, Stroke, Struck, left, rest};
+use super::consensus::none_left;
+use super::catalog::Kind;
+use super::cluster::left_in;
+use super::environment::{Staged, Stroke, Struck, left, rest};
 use crate::servers::NoServer;
 use crate::servers::cluster::{self, Cluster};
-use crate::servers::elected::Elected;
+use crate::servers::consensus::Elected;
 use crate::servers::net::{Host, Net};
 use crate::servers::nodes::Nodes;
 use crate::servers::redis::Redis;

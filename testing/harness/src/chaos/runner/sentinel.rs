@@ -8,7 +8,7 @@ use leasehold_core::Clock;
 use rustix::process::Signal;
 
 use super::TTL;
-use super::stage::{Staged, Stroke, Struck, left, rest};
+use super::environment::{Staged, Stroke, Struck, left, rest};
 use crate::servers::NoServer;
 use crate::servers::redis::Redis;
 use crate::servers::sentinel::{Shape, Watched};

@@ -8,8 +8,8 @@ use leasehold_core::Clock;
 use rustix::process::Signal;
 
 use super::OF_MANY;
-use super::fault::{Fault, Plight};
-use super::stage::{Staged, Stroke, Struck, rest, victims};
+use super::catalog::{Fault, Plight};
+use super::environment::{Staged, Stroke, Struck, rest, victims};
 use crate::faults::proxy::{Mode, Proxy};
 use crate::servers::clock::ToldClock;
 use crate::servers::database::{Database, Follower};

@@ -9,8 +9,8 @@ use leasehold_conformance::{Check, ClaimKey, Happened, Record, Report, Violation
 use leasehold_core::BootTime;
 use leasehold_witness::Books;
 
-use super::fault::{Blow, Fault, Harm, Plight};
-use super::stage::{Stroke, Struck};
+use super::catalog::{Blow, Fault, Harm, Plight};
+use super::environment::{Stroke, Struck};
 pub use tally::Tally;
 
 /// The deadline for notifying a holder after data loss or failover: the next renewal starts within a third of
@@ -288,7 +288,7 @@ mod tests {
     use leasehold_core::{LockMode, LockName, QueuePolicy, Token};
 
     use super::*;
-    use crate::chaos::campaign::TTL;
+    use crate::chaos::runner::TTL;
 
     const MS: u64 = 1_000_000;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_core::Clock;
 use leasehold_harness::servers::NoServer;
-use leasehold_harness::servers::elected::{Elected, Maker};
+use leasehold_harness::servers::consensus::{Elected, Maker};
 use leasehold_harness::servers::net::Net;
 use rustix::process::Signal;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leasehold_harness::workloads::puppet::Puppet;
+use leasehold_harness::workloads::lock_process::Puppet;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// A TTL so long that no lease expires during a test.

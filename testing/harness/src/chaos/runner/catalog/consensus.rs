@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::{Blow, Fault, Harm, Kind, fault};
-use crate::servers::elected::Maker;
+use super::{Blow, Fault, Harm, Kind, catalog};
+use crate::servers::consensus::Maker;
 
 /// A TTL that is no shorter than the test servers' minimum session or lease.
 const SESSION: Duration = Duration::from_secs(2);

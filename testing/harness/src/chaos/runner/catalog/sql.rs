@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Blow, Fault, Plight, fault, loses};
+use super::{Blow, Fault, Plight, catalog, loses};
 use crate::servers::database::Database;
 
 /// A longer TTL, since commits wait for the disk and new connections for a process.
