@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_bad_lap_changes_nothing() {
+    fn median_ignores_an_outlier() {
         let lap = |rate| Figures { rate, p50: 1.0 / rate, ..Figures::default() };
         let median = Figures::median(&[lap(10.0), lap(0.1), lap(11.0), lap(12.0), lap(9.0)]);
         assert_eq!((median.rate, median.p50), (10.0, 0.1));
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_are_short_and_aims_are_held_to_their_side() {
+    fn formats_numbers_and_checks_target_bounds() {
         assert_eq!(
             [0.456, 12.34, 345.6, 12_345.0, 1_234_567.0].map(short),
             ["0.46", "12.3", "346", "12.3 k", "1235 k"]

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_sample_is_somebody_s_and_no_folder_is_kept() {
+    fn samples_are_grouped_by_process_and_file_name() {
         let said = "    0  ffff halt ([kernel.kallsyms])\n7   7f <A as B>::c (/a/b/ours)\n7 ffff send ([kernel.kallsyms])\n\
                     8  55 main (/bin/theirs)";
         let samples = Samples::parse(said, &[7]);

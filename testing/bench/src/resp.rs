@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replies_end_where_they_end() {
+    fn finds_the_end_of_each_reply() {
         let whole = b"*3\r\n$1\r\ng\r\n:17\r\n*1\r\n$-1\r\n+OK\r\n";
         assert_eq!(end_of(whole, 0), Some(whole.len() - 5));
         assert_eq!(end_of(whole, whole.len() - 5), Some(whole.len()));
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_read_back_as_they_were_written() {
+    fn commands_round_trip() {
         let words = [b"SET".to_vec(), b"a\r\nb".to_vec(), Vec::new()];
         let mut bytes = Vec::new();
         write(&words, &mut bytes);

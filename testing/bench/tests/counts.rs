@@ -18,7 +18,7 @@ const ENOUGH: u64 = 200;
 const MOST_BYTES: usize = 885;
 
 #[tokio::test]
-async fn a_redis_lock_is_two_commands_of_few_bytes() {
+async fn redis_lock_takes_two_small_commands() {
     let Some(server) = there(Redis::default().start()) else { return };
     // This fails unless there are exactly two commands.
     let said = recording::listen(&url(&server)).await.unwrap();
@@ -29,7 +29,7 @@ async fn a_redis_lock_is_two_commands_of_few_bytes() {
 }
 
 #[test]
-fn a_redis_lock_allocates_little() {
+fn redis_lock_allocates_little() {
     let Some(server) = there(Redis::default().start()) else { return };
     let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold-bench"));
     command.args(["play", "ours", &url(&server), "--one-thread"]);

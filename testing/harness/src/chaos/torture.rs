@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_has_its_turn_before_any_has_another() {
+    fn every_case_runs_before_any_repeats() {
         let all: Vec<Ordeal> = Fault::all().take(5).map(Ordeal::Fault).collect();
         let dice = fastrand::Rng::with_seed(1);
         let (page, left) = (Page::default(), Vec::new());
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn one_broken_promise_spoils_the_page() {
+    fn one_failure_fails_the_summary() {
         let ordeal = Ordeal::Clients(Kind::Sqlite);
         let (dice, left) = (fastrand::Rng::new(), Vec::new());
         let mut table = Table { ordeals: &[], dice, left, drawn: 0, page: Page::default(), missing: None };

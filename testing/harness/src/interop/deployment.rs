@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_touched_does_not_go_on_as_it_was() {
+    fn snapshot_detects_a_modified_key() {
         let held = |what: &str, left| Held { what: what.to_owned(), left };
         assert!(held("a", Some(5)).goes_on_as(&held("a", Some(4))));
         assert!(held("a", None).goes_on_as(&held("a", None)));

@@ -131,14 +131,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_after_another_is_good_and_everybody_is_counted() {
+    fn sequential_entries_pass_and_are_counted() {
         let verdict = Verdict::of("+ a 1 7\n- a 1\n+ b 2\n- b 2\n+ a 1 9\n- a 1\n");
         assert!(verdict.is_good(), "{verdict}");
         assert_eq!((verdict.visits("a"), verdict.visits("b"), verdict.visits("c")), (2, 1, 0));
     }
 
     #[test]
-    fn two_inside_at_once_are_told_whichever_leaves_first() {
+    fn overlap_is_reported_in_either_exit_order() {
         for ends in ["- a 1\n- b 2\n", "- b 2\n- a 1\n"] {
             let verdict = Verdict::of(&format!("+ a 1\n+ b 2\n{ends}"));
             assert_eq!(verdict.overlaps, ["line 2: b entered while a was inside"]);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_told() {
+    fn anomalies_are_reported() {
         for (journal, told) in [
             ("+ a 1 7\n- a 1\n+ a 1 7\n- a 1\n", "line 3: the token 7 of a did not rise"),
             ("+ a 1 x\n- a 1\n", "line 1: the token x of a did not rise"),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_visitors_write_is_what_the_judge_reads() {
+    fn written_journal_round_trips() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("journal");
         let (mut a, mut b) = (Visitor::open(&path, "a").unwrap(), Visitor::open(&path, "b").unwrap());

@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn each_manner_gets_the_lock_in_the_end() {
+    async fn every_wait_mode_acquires_the_lock() {
         for manner in Manner::ALL {
             match measure(manner, 3, Duration::ZERO).await {
                 Ok(measured) => assert_eq!(measured.delays.len(), 1, "{manner:?}"),

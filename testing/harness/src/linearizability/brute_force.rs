@@ -246,7 +246,7 @@ fn wild_history(dice: &mut fastrand::Rng, kind: Kind) -> Vec<Operation> {
 }
 
 #[test]
-fn the_search_finds_what_brute_force_finds() {
+fn search_agrees_with_brute_force() {
     let mut met: BTreeMap<(Kind, bool), u32> = BTreeMap::new();
     for seed in 0..20_000 {
         let mut dice = fastrand::Rng::with_seed(seed);

@@ -76,7 +76,7 @@ fn judged(words: &str) -> Verdict {
 }
 
 #[test]
-fn what_others_found_linearizable_is_allowed() {
+fn accepts_known_linearizable_histories() {
     for words in [SECOND, SEVENTH] {
         let verdict = judged(words);
         assert!(verdict.is_allowed(), "{verdict:?}");
@@ -84,7 +84,7 @@ fn what_others_found_linearizable_is_allowed() {
 }
 
 #[test]
-fn what_others_found_not_linearizable_is_forbidden() {
+fn rejects_known_non_linearizable_histories() {
     for words in [FIRST, THIRD] {
         let verdict = judged(words);
         assert!(matches!(verdict, Verdict::Forbidden { .. }), "{verdict:?}");

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mutex_is_held_by_one_under_rising_tokens() {
+    fn mutex_has_one_holder_and_increasing_tokens() {
         let (one, two) = (granted(1, Want::All, 5), granted(2, Want::All, 6));
         let (ended, busy) = (Step::Ended { hold: 1 }, Step::Busy { want: Want::All });
         assert!(plays(Kind::Mutex, &[one, busy, Step::Holds { hold: 1, token: 5 }, ended, two]));
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_share_and_only_an_upgradeable_one_becomes_the_writer_under_a_higher_token() {
+    fn readers_share_and_upgrade_needs_a_higher_token() {
         let (read, maybe) = (granted(1, Want::Read, 5), granted(2, Want::Upgradeable, 6));
         let write = |token| Step::Changed { hold: 2, want: Want::Write, token };
         let back = Step::Changed { hold: 2, want: Want::Read, token: 7 };
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scope_takes_it_again_under_the_same_token() {
+    fn scope_reacquires_with_the_same_token() {
         let take = |hold, scope, token| granted(hold, Want::Scope(scope), token);
         let ended = |hold| Step::Ended { hold };
         assert!(plays(Kind::Reentrant, &[take(1, 7, 5), take(2, 7, 5), ended(1), ended(2), take(3, 8, 6)]));
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_done_once_is_not_done_again() {
+    fn finished_job_does_not_run_again() {
         let (start, done) = (granted(1, Want::All, 5), Step::Done { hold: 1 });
         let (ended, again) = (Step::Ended { hold: 1 }, granted(2, Want::All, 6));
         assert!(plays(Kind::Once, &[start, ended, Step::NotDone, again]));

@@ -179,7 +179,7 @@ fn mutate(
 }
 
 #[test]
-fn a_mutated_history_is_rejected_unless_brute_force_finds_an_order_for_it() {
+fn search_agrees_with_brute_force_on_mutated_histories() {
     let mut met: BTreeMap<Mutation, (u32, u32)> = BTreeMap::new();
     for seed in 0..6_000 {
         let mut dice = fastrand::Rng::with_seed(seed);
@@ -284,7 +284,7 @@ fn surely_false(operations: &[Operation], kind: Kind) -> Vec<(Mutation, Vec<Oper
 }
 
 #[test]
-fn what_cannot_be_true_of_a_real_history_is_rejected_always() {
+fn invalid_mutations_of_real_histories_are_rejected() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let mut met: BTreeMap<Mutation, u32> = BTreeMap::new();
     for seed in 1..=25 {

@@ -184,19 +184,19 @@ mod tests {
     }
 
     #[test]
-    fn two_that_overlap_are_put_in_the_order_of_their_tokens() {
+    fn concurrent_grants_are_ordered_by_token() {
         assert!(allowed(&[granted(1, 9, 1, 2), ended(10, 11, 1), granted(0, 5, 2, 1), ended(6, 8, 2)]));
         assert!(!allowed(&[granted(1, 2, 1, 2), ended(3, 4, 1), granted(5, 6, 2, 1), ended(7, 8, 2)]));
     }
 
     #[test]
-    fn what_may_not_have_happened_helps_only_where_it_fits() {
+    fn optional_operation_applies_only_within_its_interval() {
         assert!(allowed(&[granted(1, 2, 1, 1), ended(3, NEVER, 1), granted(0, 5, 2, 2)]));
         assert!(!allowed(&[granted(1, 2, 1, 1), ended(6, NEVER, 1), granted(0, 5, 2, 2)]));
     }
 
     #[test]
-    fn a_try_is_told_taken_only_because_of_somebody() {
+    fn busy_needs_a_concurrent_claim() {
         let busy = |from, to| Operation { from, to, step: Step::Busy { want: Want::All } };
         let lurks = |from, to| Operation { from, to, step: Step::Lurks { want: Want::All } };
         assert!(!allowed(&[busy(3, 4)]));
@@ -209,13 +209,13 @@ mod tests {
     }
 
     #[test]
-    fn too_many_states_are_no_verdict() {
+    fn search_gives_up_at_the_state_limit() {
         let many: Vec<Operation> = (0..20).map(|hold| granted(0, 99, hold, 50 - u64::from(hold))).collect();
         assert_eq!(search(Kind::Mutex, &many, 3), Verdict::GaveUp(3));
     }
 
     #[test]
-    fn more_operations_than_bits_in_a_word_are_no_matter() {
+    fn handles_more_than_64_operations() {
         let pair =
             |at: u32| [granted(at * 4, at * 4 + 1, at, u64::from(at) + 1), ended(at * 4 + 2, at * 4 + 3, at)];
         let many: Vec<Operation> = (0..100).flat_map(pair).collect();

@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_in_etcd_is_seen_until_it_is_revoked() {
+    fn etcd_leaks_are_listed_until_revoked() {
         let Some(elected) = there(Elected::start(Maker::Etcd, 1)) else { return };
         let Elected::Etcd(members) = &elected else { unreachable!() };
         members.ask(0, "/v3/lease/grant", r#"{"ID":"77","TTL":"5"}"#).unwrap();

@@ -324,7 +324,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn base64_round_trips() {
         assert_eq!([written("a"), written("ab"), written("abc")], ["YQ==", "YWI=", "YWJj"]);
         for text in ["", "lock/demo/7587", "~\u{ff}"] {
             assert_eq!(plain(&written(text)), text);
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn one_starts_dies_and_goes_on() {
+    fn keeps_its_data_when_killed() {
         let Some(mut server) = there(Etcd::default().start()) else { return };
         assert!(ask(&server, "/v3/kv/put", r#"{"key":"YQ==","value":"Yg=="}"#).unwrap().contains("revision"));
         server.kill();

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_directory_wins_and_a_link_to_another_server_is_passed_over() {
+    fn first_directory_wins_and_links_to_another_server_are_skipped() {
         let [first, second] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let (first, second) = (first.path(), second.path());
         for file in [first.join("mariadbd"), second.join("mariadbd"), second.join("mysqld")] {

@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_starts_dies_and_goes_on_with_what_it_had() {
+    fn keeps_its_data_when_killed_or_restarted() {
         let Some(mut server) = there(Postgres::default().start()) else { return };
         ask(&server, "CREATE TABLE a (b text); INSERT INTO a VALUES ('c')").unwrap();
         server.kill();
@@ -255,21 +255,21 @@ mod tests {
     }
 
     #[test]
-    fn its_role_owns_its_database_and_has_no_other_rights() {
+    fn role_has_permissions_only_in_its_database() {
         let Some(server) = there(Postgres::default().start()) else { return };
         let asks = |sql| ask_by(&server, &url(&server), sql).output().unwrap().status.success();
         assert!(asks("CREATE TABLE a (b text)") && !asks("CREATE ROLE other"));
     }
 
     #[test]
-    fn where_it_wants_a_password_only_who_knows_it_comes_in() {
+    fn enforces_the_password() {
         let Some(server) = there(Postgres { password: true, ..Postgres::default() }.start()) else { return };
         let asks = |url: String| ask_by(&server, &url, "SELECT 1").output().unwrap().status.success();
         assert!(asks(password_url(&server)) && !asks(url(&server)));
     }
 
     #[test]
-    fn where_it_wants_tls_nobody_comes_in_without() {
+    fn enforces_tls() {
         let Some(server) = there(Postgres { tls: true, ..Postgres::default() }.start()) else { return };
         let ca = Certificates::of(server.folder()).ca;
         let asks = |more: String| {
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_ends_when_it_is_terminated_and_rests_while_the_server_is_stopped() {
+    fn session_survives_a_pause_and_ends_when_terminated() {
         let Some(server) = there(Postgres::default().start()) else { return };
         let count = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'locks' AND state = 'active'";
         let mut session = ask_by(&server, &url(&server), "SELECT pg_sleep(600)");
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn its_clock_is_moved() {
+    fn follows_the_test_clock() {
         let Some(clock) = there(clock::library()).map(Some) else { return };
         let Some(server) = there(Postgres { clock, ..Postgres::default() }.start()) else { return };
         let now = || -> i64 {

@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_starts_dies_and_goes_on_in_its_folder() {
+    fn keeps_its_data_when_killed() {
         let redis = Redis::default().line("appendonly yes").line("appendfsync always");
         let Some(mut server) = there(redis.start()) else { return };
         assert_eq!(ask(&server, &["SET", "a", "b"]).unwrap(), "+OK\r\n");
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn its_clock_is_moved() {
+    fn follows_the_test_clock() {
         let Some(clock) = there(clock::library()) else { return };
         let redis = Redis { clock: Some(clock), ..Redis::default() };
         let Some(server) = there(redis.start()) else { return };
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_it_does_not_know_is_told() {
+    fn invalid_config_line_is_reported() {
         match Redis::default().line("no-such-thing 1").start() {
             Err(missing @ NoServer::Missing(_)) => eprintln!("skipped: {missing}"),
             Err(NoServer::Broken { why, .. }) => assert!(!why.is_empty()),

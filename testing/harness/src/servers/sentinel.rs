@@ -399,7 +399,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_fail_over_by_themselves_and_when_told_to() {
+    fn fails_over_manually_and_automatically() {
         let Some(watched) = there(Watched::start(&Shape::default())) else { return };
         assert_eq!((watched.master().unwrap(), watched.replicas().unwrap()), (0, vec![1, 2]));
         watched.say(0, &["SET", "a", "b"]).unwrap();

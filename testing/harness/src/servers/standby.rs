@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn postgres_follows_falls_behind_and_takes_over_with_what_it_has() {
+    fn postgres_standby_replicates_lags_and_is_promoted() {
         let Some(primary) = there(Postgres::default().start()) else { return };
         ask(&primary, "CREATE TABLE a (b int); INSERT INTO a VALUES (1)").unwrap();
         let standby = Standby::of(&primary).unwrap();
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn postgres_on_another_host_hears_nothing_while_the_way_is_cut() {
+    fn postgres_standby_stops_replicating_during_a_partition() {
         let Some(net) = there(Net::start(2)) else { return };
         let on = |host: usize| Postgres { host: Some(net.hosts[host].clone()), ..Postgres::default() };
         let Some(primary) = there(on(0).start()) else { return };

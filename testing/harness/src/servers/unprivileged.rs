@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_it_runs_is_never_root_and_writes_what_it_was_given() {
+    fn runs_as_non_root_and_can_write_its_directory() {
         let folder = tempfile::tempdir().unwrap();
         give(folder.path()).unwrap();
         let mut command = command_on(None, Path::new("sh"));

@@ -276,7 +276,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_starts_dies_and_goes_on() {
+    fn restarts_after_a_kill() {
         let Some(mut server) = there(ZooKeeper::default().start()) else { return };
         assert!(ask(&server, "srvr").unwrap().contains("Mode: standalone"));
         server.kill();

@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn smaller_tokens_and_second_effects_are_refused_and_the_books_tell() {
+    fn stale_tokens_and_repeated_effects_are_rejected_and_recorded() {
         let folder = tempfile::tempdir().unwrap();
         let mut resource = Resource::open(&folder.path().join("resource.db")).unwrap();
         let token = |token| Token::new(token).unwrap();

@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_grows_is_seen_and_what_goes_up_and_down_is_not() {
+    fn detects_growth_but_not_fluctuation() {
         let sample = |at: u64, grows: [u64; 4]| Sample {
             memory: 20_000 + at % 7 * 100 + at * grows[0],
             descriptors: 20 + at % 2 + at * grows[1],

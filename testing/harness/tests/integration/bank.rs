@@ -25,20 +25,20 @@ async fn open(store: String, data: String) {
 }
 
 #[tokio::test]
-async fn late_tellers_lose_no_money_in_sqlite() {
+async fn fencing_preserves_balances_on_sqlite() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str| format!("sqlite:{}", folder.path().join(name).display());
     open(file("locks.db"), file("money.db")).await;
 }
 
 #[tokio::test]
-async fn late_tellers_lose_no_money_in_postgres_where_their_lock_is_as_well() {
+async fn fencing_preserves_balances_on_postgres() {
     let Some(server) = there(postgres::Postgres::default().start()) else { return };
     open(postgres::url(&server), postgres::url(&server)).await;
 }
 
 #[tokio::test]
-async fn late_tellers_lose_no_money_in_mariadb() {
+async fn fencing_preserves_balances_on_mariadb() {
     let Some(server) = there(mysql::Mysqld::mariadb().start()) else { return };
     open(mysql::url(&server), mysql::url(&server)).await;
 }

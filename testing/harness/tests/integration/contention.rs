@@ -16,32 +16,32 @@ const LASTING: u32 = 6;
 const ENDED: Duration = Duration::from_secs(14);
 
 #[tokio::test]
-async fn two_hundred_processes_on_sqlite_never_overlap_and_leave_nothing_behind() {
+async fn two_hundred_processes_on_sqlite_never_overlap_or_leak() {
     on_sqlite(200, Duration::from_secs(1)).await;
 }
 
 #[tokio::test]
-async fn processes_that_die_and_freeze_on_etcd_never_overlap_and_leave_nothing_behind() {
+async fn killed_and_frozen_clients_on_etcd_never_overlap_or_leak() {
     on(Maker::Etcd).await;
 }
 
 #[tokio::test]
-async fn processes_that_die_and_freeze_on_zookeeper_never_overlap_and_leave_nothing_behind() {
+async fn killed_and_frozen_clients_on_zookeeper_never_overlap_or_leak() {
     on(Maker::ZooKeeper).await;
 }
 
 #[tokio::test]
-async fn processes_that_die_and_freeze_on_postgres_never_overlap_and_leave_nothing_behind() {
+async fn killed_and_frozen_clients_on_postgres_never_overlap_or_leak() {
     in_a(Database::Postgres).await;
 }
 
 #[tokio::test]
-async fn processes_that_die_and_freeze_on_mariadb_never_overlap_and_leave_nothing_behind() {
+async fn killed_and_frozen_clients_on_mariadb_never_overlap_or_leak() {
     in_a(Database::MariaDb).await;
 }
 
 #[tokio::test]
-async fn processes_that_die_and_freeze_on_mysql_never_overlap_and_leave_nothing_behind() {
+async fn killed_and_frozen_clients_on_mysql_never_overlap_or_leak() {
     in_a(Database::MySql).await;
 }
 

@@ -71,7 +71,7 @@ async fn waits(client: &Leasehold, name: &str) {
     until("it stands in line", async || client.inspect(name).await.unwrap().waiters.len() == 1).await;
 }
 
-async fn several_names_are_taken_all_or_none(place: Place) {
+async fn lock_set_is_all_or_nothing(place: Place) {
     let (one, two) = place.two().await;
     let set = one.lock_all(["a", "b", "c"]).ttl(TTL).acquire().await.unwrap();
     assert_eq!(set.tokens().count(), 3);
@@ -87,7 +87,7 @@ async fn several_names_are_taken_all_or_none(place: Place) {
     other.await.unwrap().unwrap().release().await.unwrap();
 }
 
-async fn one_leads_after_the_other_and_whoever_watches_knows(place: Place) {
+async fn leaders_succeed_each_other_and_watchers_see_it(place: Place) {
     let (one, two) = place.two().await;
     let term = one.election("leader").ttl(TTL).campaign().await.unwrap();
     let mut watch = place.client().await.election("leader").watch();
@@ -108,7 +108,7 @@ async fn one_leads_after_the_other_and_whoever_watches_knows(place: Place) {
     term.resign().await.unwrap();
 }
 
-async fn a_lease_goes_to_another_owner_and_is_never_free(place: Place) {
+async fn transfer_never_frees_the_lock(place: Place) {
     let (giver, taker) = place.two().await;
     let lease = giver.lock("moving").ttl(TTL).note("to the other").acquire().await.unwrap();
     let old = lease.token();
@@ -125,7 +125,7 @@ async fn a_lease_goes_to_another_owner_and_is_never_free(place: Place) {
     giver.lock("moving").try_acquire().await.unwrap().expect("it is free").release().await.unwrap();
 }
 
-async fn a_reader_becomes_the_writer_when_the_others_are_gone(place: Place) {
+async fn upgrade_waits_for_readers(place: Place) {
     let (one, two) = place.two().await;
     let reader = two.rwlock("book").read().ttl(TTL).acquire().await.unwrap();
     let mut writer = one.rwlock("book").upgradeable().ttl(TTL).acquire().await.unwrap();
@@ -151,7 +151,7 @@ async fn a_reader_becomes_the_writer_when_the_others_are_gone(place: Place) {
     writer.release().await.unwrap();
 }
 
-async fn a_downgrade_is_refused_and_changes_nothing(place: Place) {
+async fn unsupported_downgrade_changes_nothing(place: Place) {
     let (one, two) = place.two().await;
     let mut writer = one.rwlock("book").write().ttl(TTL).acquire().await.unwrap();
     assert!(matches!(writer.downgrade().await, Err(Error::Unsupported(_))), "{}", place.url);
@@ -159,7 +159,7 @@ async fn a_downgrade_is_refused_and_changes_nothing(place: Place) {
     writer.release().await.unwrap();
 }
 
-async fn a_name_stays_shut_for_at_least_as_long_as_it_was_to(place: Place) {
+async fn cooldown_lasts_at_least_its_duration(place: Place) {
     let (one, two) = place.two().await;
     let least = BEYOND_TTL;
     let start = one.clock().now();
@@ -170,7 +170,7 @@ async fn a_name_stays_shut_for_at_least_as_long_as_it_was_to(place: Place) {
     assert!(one.clock().now().since(start) >= least, "not before its time: {}", place.url);
 }
 
-async fn what_is_done_once_is_told_to_whoever_comes_later(place: Place) {
+async fn finished_job_is_reported_to_later_callers(place: Place) {
     let (one, two) = place.two().await;
     let ran = one.once("report").run(async |_| Ok::<_, ()>(17)).await.unwrap();
     assert!(matches!(ran, OnceOutcome::Ran(Ok(17))));
@@ -180,7 +180,7 @@ async fn what_is_done_once_is_told_to_whoever_comes_later(place: Place) {
 }
 
 #[tokio::test]
-async fn a_lock_of_sqlite_and_redis_excludes_those_who_know_one_of_them() {
+async fn sqlite_and_redis_lock_pair_excludes_clients_of_either() {
     let (old, Some(new)) = (sqlite_file(), redis()) else { return };
     let ((old_one, old_two), (new_one, new_two)) = (old.two().await, new.two().await);
     let both = old_one.lock("x").ttl(TTL).and(new_one.lock("x").ttl(TTL));
@@ -203,9 +203,9 @@ macro_rules! checks {
             use super::*;
 
             checks!(@tests $start;
-                several_names_are_taken_all_or_none,
-                one_leads_after_the_other_and_whoever_watches_knows,
-                a_name_stays_shut_for_at_least_as_long_as_it_was_to
+                lock_set_is_all_or_nothing,
+                leaders_succeed_each_other_and_watchers_see_it,
+                cooldown_lasts_at_least_its_duration
                 $(, $check)*
             );
         }
@@ -221,25 +221,25 @@ macro_rules! checks {
 
 checks!(
     sqlite = Some(sqlite_file()),
-    what_is_done_once_is_told_to_whoever_comes_later,
-    a_lease_goes_to_another_owner_and_is_never_free,
-    a_reader_becomes_the_writer_when_the_others_are_gone
+    finished_job_is_reported_to_later_callers,
+    transfer_never_frees_the_lock,
+    upgrade_waits_for_readers
 );
 checks!(
     redis = redis(),
-    what_is_done_once_is_told_to_whoever_comes_later,
-    a_lease_goes_to_another_owner_and_is_never_free,
-    a_reader_becomes_the_writer_when_the_others_are_gone
+    finished_job_is_reported_to_later_callers,
+    transfer_never_frees_the_lock,
+    upgrade_waits_for_readers
 );
 checks!(
     redis_cluster = cluster(),
-    what_is_done_once_is_told_to_whoever_comes_later,
-    a_lease_goes_to_another_owner_and_is_never_free,
-    a_reader_becomes_the_writer_when_the_others_are_gone
+    finished_job_is_reported_to_later_callers,
+    transfer_never_frees_the_lock,
+    upgrade_waits_for_readers
 );
 checks!(
     etcd = etcd(),
-    what_is_done_once_is_told_to_whoever_comes_later,
-    a_downgrade_is_refused_and_changes_nothing
+    finished_job_is_reported_to_later_callers,
+    unsupported_downgrade_changes_nothing
 );
 checks!(redlock = quorum());

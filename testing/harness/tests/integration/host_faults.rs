@@ -39,7 +39,7 @@ async fn endured(kind: Kind) -> Option<Vec<Record>> {
 }
 
 #[tokio::test]
-async fn on_sqlite_whose_tokens_go_by_the_clocks_of_its_clients() {
+async fn on_sqlite_with_tokens_from_client_clocks() {
     let Some(history) = endured(Kind::Sqlite).await else { return };
     let now = Clock::system().wall_micros();
     let is_ahead =

@@ -74,47 +74,47 @@ mod redis {
     use super::*;
 
     #[tokio::test]
-    async fn redis_py_and_we_exclude_each_other() {
+    async fn redis_py_shares_the_lock() {
         shares_on("redis-py", Ground::Redis).await;
     }
 
     #[tokio::test]
-    async fn redis_py_under_asyncio_and_we_exclude_each_other() {
+    async fn redis_py_asyncio_shares_the_lock() {
         shares_on("redis-py-asyncio", Ground::Redis).await;
     }
 
     #[tokio::test]
-    async fn python_redis_lock_and_we_exclude_each_other() {
+    async fn python_redis_lock_shares_the_lock() {
         shares_on("python-redis-lock", Ground::Redis).await;
     }
 
     #[tokio::test]
-    async fn redlock4_with_ioredis_and_we_exclude_each_other() {
+    async fn redlock4_shares_the_lock() {
         shares_on("redlock-4", Ground::Redis).await;
     }
 
     #[tokio::test]
-    async fn redlock5_with_ioredis_and_we_exclude_each_other() {
+    async fn redlock5_shares_the_lock() {
         shares_on("redlock-5", Ground::Redis).await;
     }
 
     #[tokio::test]
-    async fn rslock_and_we_exclude_each_other() {
+    async fn rslock_shares_the_lock() {
         shares_on("rslock", Ground::Redis).await;
     }
 
     #[tokio::test]
-    async fn the_five_lines_of_the_tutorials_and_we_exclude_each_other() {
+    async fn set_nx_recipe_shares_the_lock() {
         shares_on("five-lines", Ground::Redis).await;
     }
 
     #[tokio::test]
-    async fn lines_whose_lock_runs_out_in_the_middle_of_the_work_are_caught() {
+    async fn client_whose_lock_expires_is_detected() {
         is_noticed(&EXPIRES).await;
     }
 
     #[tokio::test]
-    async fn lines_that_delete_what_is_not_theirs_are_caught() {
+    async fn client_that_deletes_another_holders_key_is_detected() {
         is_noticed(&DELETES).await;
     }
 }
@@ -123,17 +123,17 @@ mod redlock {
     use super::*;
 
     #[tokio::test]
-    async fn redlock4_with_ioredis_and_we_exclude_each_other() {
+    async fn redlock4_shares_the_lock() {
         shares_on("redlock-4", Ground::Quorum).await;
     }
 
     #[tokio::test]
-    async fn redlock5_with_ioredis_and_we_exclude_each_other() {
+    async fn redlock5_shares_the_lock() {
         shares_on("redlock-5", Ground::Quorum).await;
     }
 
     #[tokio::test]
-    async fn rslock_and_we_exclude_each_other() {
+    async fn rslock_shares_the_lock() {
         shares_on("rslock", Ground::Quorum).await;
     }
 }
@@ -142,17 +142,17 @@ mod zookeeper {
     use super::*;
 
     #[tokio::test]
-    async fn kazoo_and_we_exclude_each_other() {
+    async fn kazoo_shares_the_lock() {
         shares_on("kazoo", Ground::ZooKeeper).await;
     }
 
     #[tokio::test]
-    async fn curator_and_we_exclude_each_other() {
+    async fn curator_shares_the_lock() {
         shares_on("curator", Ground::ZooKeeper).await;
     }
 
     #[tokio::test]
-    async fn the_recipe_of_zookeeper_client_and_we_exclude_each_other() {
+    async fn zookeeper_client_shares_the_lock() {
         shares_on("zookeeper-client", Ground::ZooKeeper).await;
     }
 }
@@ -161,7 +161,7 @@ mod etcd {
     use super::*;
 
     #[tokio::test]
-    async fn etcdctl_lock_and_we_exclude_each_other() {
+    async fn etcdctl_shares_the_lock() {
         shares_on("etcdctl-lock", Ground::Etcd).await;
     }
 }

@@ -33,7 +33,7 @@ fn counts(host: &Host, to: SocketAddr) -> bool {
 }
 
 #[test]
-fn what_is_cut_is_cut_and_heals() {
+fn partition_blocks_traffic_until_healed() {
     let Some(net) = net(3) else { return };
     let Some(server) = there(Redis::default().on(&net.hosts[0]).start()) else { return };
     let to = server.address();
@@ -53,7 +53,7 @@ fn what_is_cut_is_cut_and_heals() {
 }
 
 #[test]
-fn a_way_that_is_cut_in_one_direction_loses_replies_and_no_requests() {
+fn one_way_partition_drops_only_replies() {
     let Some(net) = net(2) else { return };
     let Some(server) = there(Redis::default().on(&net.hosts[0]).start()) else { return };
     let mut stream = {

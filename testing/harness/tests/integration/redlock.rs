@@ -47,7 +47,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 #[tokio::test]
-async fn two_of_five_may_die_or_stand_still() {
+async fn tolerates_two_dead_or_paused_nodes() {
     let Some(mut nodes) = nodes(5) else { return };
     let client = client(&nodes).await;
     let mut last = token(&client, "x").await;
@@ -70,7 +70,7 @@ async fn two_of_five_may_die_or_stand_still() {
 }
 
 #[tokio::test]
-async fn one_that_stands_still_holds_nobody_up() {
+async fn paused_node_adds_no_delay() {
     let Some(nodes) = nodes(5) else { return };
     // A timeout so long that waiting for the node would show, even on a busy machine.
     let client = connect(&nodes.url("?restart_delay=0s&node_timeout=10s")).await;
@@ -85,7 +85,7 @@ async fn one_that_stands_still_holds_nobody_up() {
 }
 
 #[tokio::test]
-async fn three_dead_ones_are_named_within_the_deadline() {
+async fn three_dead_nodes_are_reported_within_the_deadline() {
     let Some(mut nodes) = nodes(5) else { return };
     let client = client(&nodes).await;
     token(&client, "x").await;
@@ -105,7 +105,7 @@ async fn three_dead_ones_are_named_within_the_deadline() {
 }
 
 #[tokio::test]
-async fn a_node_that_may_have_forgotten_has_no_say() {
+async fn recently_started_node_has_no_vote() {
     let Some(mut nodes) = nodes(3) else { return };
     let url = nodes.url("?longest_ttl=3s");
     let one = Leasehold::builder().timeout(Duration::from_millis(200)).connect(&url).await.unwrap();
@@ -177,7 +177,7 @@ async fn a_server_under_two_names_has_one_vote() {
 }
 
 #[tokio::test]
-async fn a_replica_has_no_say() {
+async fn replica_has_no_vote() {
     let Some(mut nodes) = nodes(3) else { return };
     let port = nodes.servers[0].address().port().to_string();
     assert!(ask(&nodes.servers[1], &["REPLICAOF", "127.0.0.1", &port]).unwrap().starts_with("+OK"));
@@ -190,7 +190,7 @@ async fn a_replica_has_no_say() {
 }
 
 #[tokio::test]
-async fn a_command_is_dead_in_time_when_three_vanish() {
+async fn command_dies_in_time_when_three_nodes_fail() {
     let Some(mut nodes) = nodes(5) else { return };
     let folder = tempfile::tempdir().unwrap();
     let beat = folder.path().join("beat");
@@ -223,7 +223,7 @@ async fn members(url: &str) -> Check {
 }
 
 #[tokio::test]
-async fn a_client_with_a_list_that_was_replaced_is_refused() {
+async fn client_with_a_replaced_node_list_is_refused() {
     let Some(nodes) = nodes(5) else { return };
     let addresses: Vec<String> = nodes.servers.iter().map(|server| server.address().to_string()).collect();
     let of = |count: usize, more: &str| url(addresses[..count].iter().cloned(), more);
@@ -273,7 +273,7 @@ async fn a_client_with_a_list_that_was_replaced_is_refused() {
 }
 
 #[tokio::test]
-async fn clients_that_name_other_nodes_are_warned_of_and_not_stopped() {
+async fn different_node_lists_only_cause_a_warning() {
     let Some(nodes) = nodes(5) else { return };
     let addresses: Vec<String> = nodes.servers.iter().map(|server| server.address().to_string()).collect();
     let of = |some: &[usize]| url(some.iter().map(|at| addresses[*at].clone()), "?restart_delay=0s");
@@ -291,7 +291,7 @@ async fn clients_that_name_other_nodes_are_warned_of_and_not_stopped() {
 }
 
 #[tokio::test]
-async fn answers_that_come_when_most_of_the_ttl_is_over_are_no_lease() {
+async fn late_responses_grant_no_lease() {
     let Some(nodes) = nodes(5) else { return };
     let client = client(&nodes).await;
     token(&client, "x").await;
@@ -306,7 +306,7 @@ async fn answers_that_come_when_most_of_the_ttl_is_over_are_no_lease() {
 }
 
 #[tokio::test]
-async fn who_waited_for_long_has_the_whole_ttl() {
+async fn long_wait_does_not_shorten_the_ttl() {
     let Some(nodes) = nodes(3) else { return };
     let (one, two) = (client(&nodes).await, client(&nodes).await);
     let held = one.lock("x").ttl(TTL).acquire().await.unwrap();
@@ -321,7 +321,7 @@ async fn who_waited_for_long_has_the_whole_ttl() {
 }
 
 #[tokio::test]
-async fn nodes_that_forget_one_after_the_other_lose_nothing() {
+async fn rolling_data_loss_keeps_the_lease() {
     let Some(mut nodes) = nodes(3) else { return };
     let (one, two) = (client(&nodes).await, client(&nodes).await);
     let lease = one.lock("x").ttl(TTL).acquire().await.unwrap();
@@ -348,7 +348,7 @@ async fn nodes_that_forget_one_after_the_other_lose_nothing() {
 }
 
 #[tokio::test]
-async fn what_is_no_lock_in_its_place_is_told_and_left_alone() {
+async fn key_of_another_type_is_reported_and_left_unchanged() {
     let Some(nodes) = nodes(5) else { return };
     let client = client(&nodes).await;
     for count in [3, 5] {

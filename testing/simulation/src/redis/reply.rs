@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_taken_once_all_of_it_has_come() {
+    fn request_is_parsed_once_complete() {
         let whole = b"*2\r\n$3\r\nGET\r\n$2\r\n\r\n\r\n*1\r\n$4\r\nPING\r\n";
         let mut read = Vec::new();
         let mut taken = Vec::new();

@@ -115,7 +115,7 @@ fn plain(verb: &str, reply: Reply) -> Reply {
 }
 
 #[test]
-fn random_commands_have_the_replies_of_a_real_server() {
+fn random_commands_match_a_real_server() {
     let Some(real) = leasehold_harness::servers::there(Redis::default().start()) else { return };
     let client = redis::Client::open(servers::url(&real)).unwrap();
     let mut connection = client.get_connection().unwrap();

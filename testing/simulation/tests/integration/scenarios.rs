@@ -11,7 +11,7 @@ fn tell(words: &[&str]) -> (Output, String) {
 
 /// Runs a few of the scenarios of `cargo xtask test`.
 #[test]
-fn whatever_befalls_them_what_is_promised_holds() {
+fn guarantees_hold_under_random_faults() {
     let (output, said) = tell(&["--stories", "30"]);
     assert!(output.status.success(), "{said}");
     println!("{said}");
@@ -20,13 +20,13 @@ fn whatever_befalls_them_what_is_promised_holds() {
 /// After losing a lease, the store grants the lock to another host while the old host keeps handing it off
 /// locally with its lower, reserved tokens.
 #[test]
-fn a_lease_that_is_handed_on_after_it_was_forgotten_is_no_new_one() {
+fn local_handoff_after_data_loss_is_not_a_new_grant() {
     let (output, said) = tell(&["--story", "20875"]);
     assert!(output.status.success(), "{said}");
 }
 
 #[test]
-fn one_seed_tells_one_story() {
+fn same_seed_gives_the_same_result() {
     let (first, second) = (tell(&["--json", "--story", "7"]), tell(&["--json", "--story", "7"]));
     assert!(first.0.status.success(), "{}", first.1);
     assert_eq!(first.1, second.1);

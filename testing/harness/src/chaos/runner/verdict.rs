@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn what_went_well_is_good_under_every_fault() {
+    fn valid_history_passes_under_every_fault() {
         for fault in Fault::all().filter(|fault| fault.blow != Blow::Fill) {
             judge(fault.name, &good()).unwrap();
         }
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn an_overlap_counts_where_exclusion_is_promised() {
+    fn overlap_fails_where_exclusion_is_guaranteed() {
         let mut told = good();
         told.asks(3100, 7, 1);
         told.gets(3110, 7, 1, 50, 4000);
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failover_explains_an_overlap_while_it_lasts_and_until_the_old_holder_is_told() {
+    fn failover_excuses_overlap_until_the_notification_deadline() {
         let overlap = |old_until: u64| {
             let mut told = Told(Vec::new());
             told.asks(900, 7, 1);
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_wakes_explains_an_overlap_and_one_that_sleeps_does_not() {
+    fn only_a_resumed_leader_excuses_overlap() {
         let overlap = |old: u64, at: u64| {
             let mut told = Told(Vec::new());
             told.asks(old - 10, 7, 1);
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_falling_token_counts_everywhere() {
+    fn decreasing_token_always_fails() {
         let mut told = good();
         told.asks(3100, 7, 1);
         told.gets(3110, 7, 1, 3, 4000);
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_write_counts_where_tokens_are_checked_and_an_open_one_where_exclusion_is_promised() {
+    fn lost_writes_fail_if_fenced_or_exclusion_is_guaranteed() {
         let lost = Books { lost: 1, ..Books::default() };
         assert!(judged("flushed", &good(), lost, Some(TTL)).is_err());
         let open = Books { lost_open: 1, ..Books::default() };
@@ -419,12 +419,12 @@ mod tests {
     }
 
     #[test]
-    fn whoever_gets_nothing_afterwards_is_missed() {
+    fn client_that_never_recovers_fails() {
         assert!(judged("cut", &good(), Books::default(), None).is_err());
     }
 
     #[test]
-    fn believing_in_what_is_gone_or_over_counts() {
+    fn late_loss_notification_fails() {
         // Granted before the data loss, and wrongly renewed after it.
         let mut told = good_from(10_000);
         told.asks(900, 7, 1);

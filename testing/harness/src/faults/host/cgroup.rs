@@ -97,7 +97,7 @@ mod tests {
     use crate::servers::there;
 
     #[test]
-    fn who_is_held_back_gets_next_to_no_processor() {
+    fn frozen_or_throttled_process_gets_almost_no_cpu() {
         for levers in [FREEZE, STARVE] {
             let Some(group) = there(Cgroup::with(levers)) else { continue };
             let mut busy = group.command("sh");

@@ -38,7 +38,7 @@ fn ask(client: &mut std::net::TcpStream, text: &str) -> io::Result<String> {
 }
 
 #[test]
-fn what_is_not_touched_passes_in_parts_too() {
+fn forwards_whole_and_trickled_messages() {
     let proxy = Proxy::start(echo(), 1).unwrap();
     let mut one = client(&proxy);
     assert_eq!(ask(&mut one, "hello").unwrap(), "hello");
@@ -48,7 +48,7 @@ fn what_is_not_touched_passes_in_parts_too() {
 }
 
 #[test]
-fn a_reply_is_eaten_after_its_request_arrived() {
+fn drops_replies_and_requests() {
     let proxy = Proxy::start(echo(), 1).unwrap();
     let mut one = client(&proxy);
     proxy.eat_next_replies(1);
@@ -61,7 +61,7 @@ fn a_reply_is_eaten_after_its_request_arrived() {
 }
 
 #[test]
-fn a_frozen_connection_stays_open_and_says_all_of_it_later() {
+fn frozen_connection_delivers_after_thaw() {
     let proxy = Proxy::start(echo(), 1).unwrap();
     let mut one = client(&proxy);
     ask(&mut one, "x").unwrap();
@@ -88,7 +88,7 @@ fn old_connections_freeze_while_new_ones_pass() {
 }
 
 #[test]
-fn a_cut_closes_what_is_there_and_a_refusal_what_comes() {
+fn cut_closes_open_connections_and_refuse_closes_new_ones() {
     let proxy = Proxy::start(echo(), 1).unwrap();
     let mut one = client(&proxy);
     ask(&mut one, "x").unwrap();
@@ -100,7 +100,7 @@ fn a_cut_closes_what_is_there_and_a_refusal_what_comes() {
 }
 
 #[test]
-fn who_comes_after_it_was_turned_reaches_the_other_server() {
+fn redirect_switches_the_target() {
     let proxy = Proxy::start(echo(), 1).unwrap();
     let mut one = client(&proxy);
     ask(&mut one, "x").unwrap();
@@ -112,7 +112,7 @@ fn who_comes_after_it_was_turned_reaches_the_other_server() {
 }
 
 #[test]
-fn a_request_that_arrives_twice_is_answered_once() {
+fn duplicated_request_gets_one_reply() {
     let (heard, hears) = std::sync::mpsc::channel();
     let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = listener.local_addr().unwrap();
@@ -139,7 +139,7 @@ fn a_request_that_arrives_twice_is_answered_once() {
 }
 
 #[test]
-fn the_same_seed_has_the_same_misfortunes() {
+fn same_seed_injects_the_same_faults() {
     let run = |seed| {
         let proxy = Proxy::start(echo(), seed).unwrap();
         proxy.odds(Odds { eat_reply: 30, ..Odds::default() });

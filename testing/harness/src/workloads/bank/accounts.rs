@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_late_teller_is_refused_by_the_fence_and_makes_money_without() {
+    async fn stale_write_is_rejected_only_with_fencing() {
         let right = Books { sum: 6000, expected: 6000, off: 0, moves: 1, late: 0, refused: 1 };
         assert_eq!(day(true).await, right);
         let wrong = day(false).await;

@@ -109,25 +109,25 @@ macro_rules! of {
             use super::*;
 
             #[test]
-            fn a_command_beside_a_lonely_leader_is_dead_before_the_next() {
+            fn command_isolated_with_the_leader_dies_before_the_next_starts() {
                 let Some(world) = there(World::start(Maker::$maker)) else { return };
                 world.parts(world.members.leader().unwrap());
             }
 
             #[test]
-            fn a_command_beside_a_lonely_follower_is_dead_before_the_next() {
+            fn command_isolated_with_a_follower_dies_before_the_next_starts() {
                 let Some(world) = there(World::start(Maker::$maker)) else { return };
                 world.parts(world.follower());
             }
 
             #[test]
-            fn while_the_leader_stands_still_and_when_it_wakes_one_command_lives() {
+            fn commands_do_not_overlap_when_the_leader_is_paused() {
                 let Some(world) = there(World::start(Maker::$maker)) else { return };
                 world.stops(world.members.leader().unwrap(), $may_revoke);
             }
 
             #[test]
-            fn while_a_follower_stands_still_and_when_it_wakes_one_command_lives() {
+            fn commands_do_not_overlap_when_a_follower_is_paused() {
                 let Some(world) = there(World::start(Maker::$maker)) else { return };
                 world.stops(world.follower(), false);
             }

@@ -51,7 +51,7 @@ impl World {
 }
 
 #[test]
-fn with_a_replica_that_must_have_it_a_command_beside_a_lonely_master_is_dead_before_the_next() {
+fn min_replicas_stops_the_isolated_command_before_the_next_starts() {
     let Some(world) = there(World::start()) else { return };
     let mut first = world.run(ONE, "first", "?min_replicas=1");
     let (_, low) = first.runs();
@@ -72,7 +72,7 @@ fn with_a_replica_that_must_have_it_a_command_beside_a_lonely_master_is_dead_bef
 }
 
 #[test]
-fn without_it_a_lonely_master_goes_on_for_the_node_timeout_and_the_token_tells_them_apart() {
+fn without_min_replicas_tokens_still_increase() {
     let Some(world) = there(World::start()) else { return };
     let mut first = world.run(ONE, "first", "");
     let (_, low) = first.runs();

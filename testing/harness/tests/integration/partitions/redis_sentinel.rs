@@ -40,7 +40,7 @@ impl World {
 }
 
 #[test]
-fn with_replicas_that_must_have_it_a_command_beside_the_old_master_is_dead_before_the_next() {
+fn min_replicas_stops_the_isolated_command_before_the_next_starts() {
     let Some(world) = there(World::start()) else { return };
     let mut first = world.run(ONE, "first", "?min_replicas=1");
     let (_, low) = first.runs();
@@ -59,7 +59,7 @@ fn with_replicas_that_must_have_it_a_command_beside_the_old_master_is_dead_befor
 }
 
 #[test]
-fn without_them_both_may_live_for_a_while_and_the_token_tells_them_apart() {
+fn without_min_replicas_commands_overlap_but_tokens_increase() {
     let Some(world) = there(World::start()) else { return };
     let mut first = world.run(ONE, "first", "");
     let (_, low) = first.runs();

@@ -56,7 +56,7 @@ impl World {
 }
 
 #[test]
-fn a_command_in_the_minority_is_dead_before_the_majority_grants_and_the_majority_goes_on() {
+fn minority_command_dies_before_the_majority_grants() {
     let Some(world) = there(World::start()) else { return };
     let (_first, mut second) = world.hands_over(|net| net.cut(&[0, 1, ONE], &[2, 3, 4, OTHER]).unwrap());
     let (_, high) = second.runs();
@@ -78,7 +78,7 @@ fn a_command_in_the_minority_is_dead_before_the_majority_grants_and_the_majority
 }
 
 #[test]
-fn a_holder_in_the_minority_is_warned_and_then_loses_by_its_own_clock() {
+fn minority_holder_is_endangered_and_then_lost() {
     let Some(world) = there(World::start()) else { return };
     let holder = world.holder(ONE, "x");
     let (_, low) = holder.has();
@@ -93,13 +93,13 @@ fn a_holder_in_the_minority_is_warned_and_then_loses_by_its_own_clock() {
 }
 
 #[test]
-fn a_command_whose_requests_arrive_and_whose_replies_do_not_is_dead_before_the_next() {
+fn command_without_replies_dies_before_the_next_starts() {
     let Some(world) = there(World::start()) else { return };
     world.hands_over(|net| net.cut_from(&[2, 3, 4], &[ONE]).unwrap());
 }
 
 #[test]
-fn a_command_that_is_cut_from_all_nodes_is_dead_before_the_next() {
+fn isolated_command_dies_before_the_next_starts() {
     let Some(world) = there(World::start()) else { return };
     let (first, mut second) = world.hands_over(|net| net.cut(&[ONE], &net.but(&[ONE])).unwrap());
     drop(first);

@@ -6,7 +6,7 @@ use leasehold_harness::workloads::cancelled::{cancelled, server};
 const MAX_ROUNDS: u64 = 10;
 
 #[test]
-fn a_thousand_acquires_that_are_dropped_after_each_poll_leave_no_key_and_no_place() {
+fn cancelled_acquires_leak_nothing() {
     let Some(server) = there(server()) else { return };
     // How many acquires complete before they are dropped depends on the machine's load.
     let (mut dropped, mut done, mut looks) = (0, 0, 0);

@@ -11,7 +11,7 @@ fn cluster() -> Option<Cluster> {
 }
 
 #[test]
-fn it_comes_up_and_a_slot_moves_step_by_step() {
+fn starts_and_migrates_a_slot_step_by_step() {
     let Some(cluster) = cluster() else { return };
     assert_eq!(cluster.servers.len(), 6);
     let slot = cluster.slot_of("{x}:1").unwrap();
@@ -40,7 +40,7 @@ fn it_comes_up_and_a_slot_moves_step_by_step() {
 }
 
 #[test]
-fn a_replica_takes_over_when_told_and_when_its_master_is_killed() {
+fn fails_over_manually_and_when_the_master_is_killed() {
     let Some(mut cluster) = cluster() else { return };
     let slot = cluster.slot_of("x").unwrap();
     let first = cluster.master_of(slot).unwrap();

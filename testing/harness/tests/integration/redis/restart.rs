@@ -55,7 +55,7 @@ async fn held(redis: Redis) -> Option<(Server, Arc<Log>, Lease)> {
 }
 
 #[tokio::test]
-async fn a_server_that_comes_back_without_data_is_a_loss_that_is_told_at_once() {
+async fn restart_without_data_loses_the_lease_at_once() {
     let Some((mut server, log, lease)) = held(Redis::default()).await else { return };
     server.kill();
     server.go_on().unwrap();
@@ -65,7 +65,7 @@ async fn a_server_that_comes_back_without_data_is_a_loss_that_is_told_at_once() 
 }
 
 #[tokio::test]
-async fn a_server_that_comes_back_with_its_data_endangers_what_is_held_until_it_has_said_so() {
+async fn restart_with_data_endangers_the_lease_until_renewed() {
     let durable = Redis::default().line("appendonly yes").line("appendfsync always");
     let Some((mut server, log, lease)) = held(durable).await else { return };
     server.kill();
@@ -76,7 +76,7 @@ async fn a_server_that_comes_back_with_its_data_endangers_what_is_held_until_it_
 }
 
 #[tokio::test]
-async fn a_broken_connection_to_the_same_server_is_renewed_over_a_new_one_and_endangers_nothing() {
+async fn reconnect_renews_without_endangering_the_lease() {
     let Some((server, log, lease)) = held(Redis::default()).await else { return };
     ask(&server, &["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
     assert_eq!(log.until("renewed").await, ["renewed"]);
@@ -84,7 +84,7 @@ async fn a_broken_connection_to_the_same_server_is_renewed_over_a_new_one_and_en
 }
 
 #[tokio::test]
-async fn a_master_that_is_demoted_endangers_what_is_held_until_it_is_one_again() {
+async fn demotion_endangers_the_lease_until_promotion() {
     let Some((server, log, lease)) = held(Redis::default()).await else { return };
     // As Sentinel does it.
     assert_eq!(ask(&server, &["REPLICAOF", "127.0.0.1", "1"]).unwrap(), "+OK\r\n");

@@ -93,7 +93,7 @@ async fn token(client: &Leasehold, name: &str) -> Token {
 }
 
 #[tokio::test]
-async fn a_lease_that_the_new_master_has_is_kept_and_excludes_others_there() {
+async fn replicated_lease_survives_a_failover() {
     let Some(watched) = watched() else { return };
     let ((other, _), (holder, seen)) = (Seen::client(&watched, "").await, Seen::client(&watched, "").await);
     let lease = acquire(&holder, "x").await;
@@ -112,7 +112,7 @@ async fn a_lease_that_the_new_master_has_is_kept_and_excludes_others_there() {
 }
 
 #[tokio::test]
-async fn a_failover_that_somebody_ordered_costs_no_lease_and_whoever_waits_goes_on_waiting() {
+async fn manual_failover_keeps_leases_and_waiters() {
     let Some(watched) = watched() else { return };
     let (waiter, (holder, seen)) = (connect(&watched, "").await, Seen::client(&watched, "").await);
     let lease = acquire(&holder, "x").await;
@@ -131,7 +131,7 @@ async fn a_failover_that_somebody_ordered_costs_no_lease_and_whoever_waits_goes_
 }
 
 #[tokio::test]
-async fn a_lease_that_the_new_master_does_not_have_is_lost_at_once_and_tokens_rise() {
+async fn unreplicated_lease_is_lost_at_once_and_tokens_increase() {
     let Some(watched) = watched() else { return };
     let (other, holder) = (connect(&watched, "").await, connect(&watched, "").await);
     let before = token(&other, "x").await;
@@ -156,7 +156,7 @@ async fn a_lease_that_the_new_master_does_not_have_is_lost_at_once_and_tokens_ri
 }
 
 #[tokio::test]
-async fn a_new_master_is_believed_in_once_it_was_promoted_though_nobody_follows_it() {
+async fn promoted_master_is_used_before_replicas_follow() {
     // The failover leader announces the switch only once the other replica follows, or after three times
     // `down_after`.
     let shape = Shape { sentinels: 1, down_after: Duration::from_secs(5), ..Shape::default() };
@@ -178,7 +178,7 @@ async fn a_new_master_is_believed_in_once_it_was_promoted_though_nobody_follows_
 }
 
 #[tokio::test]
-async fn what_both_replicas_must_have_is_never_granted_to_be_lost() {
+async fn min_replicas_prevents_grants_that_a_failover_would_lose() {
     let Some(watched) = watched() else { return };
     // The store's wait for replicas times out well before the engine's timeout.
     let careful = connect(&watched, "?min_replicas=2&timeout=400ms").await;
@@ -199,7 +199,7 @@ async fn what_both_replicas_must_have_is_never_granted_to_be_lost() {
 }
 
 #[tokio::test]
-async fn an_old_master_that_wakes_is_never_used_again_by_whoever_still_had_a_connection_to_it() {
+async fn resumed_old_master_is_never_used_again() {
     let Some(watched) = watched() else { return };
     let idle = RedisStore::open(&watched.url("").parse().unwrap()).unwrap();
     idle.inspect(&LockName::parse("x").unwrap()).await.unwrap();
@@ -223,7 +223,7 @@ async fn an_old_master_that_wakes_is_never_used_again_by_whoever_still_had_a_con
 }
 
 #[tokio::test]
-async fn what_an_old_master_has_not_answered_is_waited_for_no_longer() {
+async fn failover_ends_requests_to_the_old_master() {
     let Some(watched) = watched() else { return };
     // A timeout so long that waiting for it would fail the test.
     let store = RedisStore::open(&watched.url("?timeout=60s").parse().unwrap()).unwrap();
@@ -244,7 +244,7 @@ async fn what_an_old_master_has_not_answered_is_waited_for_no_longer() {
 }
 
 #[tokio::test]
-async fn a_server_that_the_sentinels_name_and_that_is_a_replica_is_not_asked() {
+async fn master_that_became_a_replica_is_not_queried() {
     let Some(watched) = watched() else { return };
     let stranger = Redis::default().line("repl-diskless-sync-delay 0").start().unwrap();
     let holder = connect(&watched, "").await;
@@ -272,7 +272,7 @@ async fn a_server_that_the_sentinels_name_and_that_is_a_replica_is_not_asked() {
 }
 
 #[tokio::test]
-async fn the_sentinels_that_are_up_suffice_and_one_that_slept_is_not_believed() {
+async fn live_sentinels_suffice_and_stale_ones_are_ignored() {
     let Some(mut watched) = watched() else { return };
     let client = connect(&watched, "").await;
     let mut last = token(&client, "x").await;
@@ -306,7 +306,7 @@ async fn the_sentinels_that_are_up_suffice_and_one_that_slept_is_not_believed() 
 }
 
 #[tokio::test]
-async fn what_is_no_sentinel_or_knows_no_such_master_says_so() {
+async fn unknown_master_and_non_sentinel_are_reported() {
     let Some(watched) = watched() else { return };
     let wrong = watched.url("").replace("/main", "/mian");
     let client = Leasehold::connect(&wrong).await.unwrap();
@@ -350,7 +350,7 @@ impl Run {
 }
 
 #[tokio::test]
-async fn a_command_survives_a_clean_failover_and_is_dead_soon_after_one_that_lost_its_lease() {
+async fn command_survives_a_failover_unless_its_lease_is_lost() {
     let Some(watched) = watched() else { return };
     let mut run = Run::start(&watched).await;
     until("both replicas have it", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
@@ -378,7 +378,7 @@ async fn a_command_survives_a_clean_failover_and_is_dead_soon_after_one_that_los
 }
 
 #[tokio::test]
-async fn the_doctor_says_whether_another_could_take_over_and_whether_an_old_master_stops() {
+async fn doctor_checks_sentinels_and_the_old_master() {
     let Some(mut watched) = watched() else { return };
     let store = RedisStore::open(&watched.url("").parse().unwrap()).unwrap();
     let doctor = store.doctor().unwrap();
@@ -405,7 +405,7 @@ async fn the_doctor_says_whether_another_could_take_over_and_whether_an_old_mast
 }
 
 #[tokio::test]
-async fn sentinels_that_want_a_login_of_their_own_get_it_and_the_least_rights_suffice() {
+async fn sentinel_login_works_with_minimal_permissions() {
     let Some(watched) = watched() else { return };
     let page = include_str!("../../../../../docs/stores/redis-sentinel.md");
     let (_, rights) = page.split_once("A user of the sentinels needs").unwrap();
@@ -430,7 +430,7 @@ async fn sentinels_that_want_a_login_of_their_own_get_it_and_the_least_rights_su
 }
 
 #[tokio::test]
-async fn over_tls_servers_are_found_and_trusted_by_their_names_before_and_after_a_failover() {
+async fn tls_works_before_and_after_a_failover() {
     let redis = Redis { tls: true, ..Redis::default() };
     let Some(watched) = start(&Shape { redis, ..Shape::default() }) else { return };
     let ((other, _), (holder, seen)) = (Seen::client(&watched, "").await, Seen::client(&watched, "").await);

@@ -8,7 +8,7 @@ use leasehold_harness::servers::there;
 use leasehold_harness::workloads::waiting::{Manner, Plan, measure};
 
 #[tokio::test]
-async fn a_hand_off_between_clients_takes_two_commands_and_one_push() {
+async fn handoff_takes_two_commands_and_one_push() {
     let Some(server) = there(Redis::default().start()) else { return };
     for waiters in [1, 16] {
         let (hold, lasting) = (Duration::from_millis(1), Duration::from_secs(30));

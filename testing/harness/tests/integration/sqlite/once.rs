@@ -7,7 +7,7 @@ use leasehold_harness::workloads::once::{Plan, once};
 const SECONDS: u64 = 6;
 
 #[tokio::test]
-async fn fifty_processes_that_are_killed_at_random_have_each_effect_once() {
+async fn each_effect_happens_once_despite_random_kills() {
     let folder = tempfile::tempdir().unwrap();
     let plan =
         Plan { processes: 50, lasting: Duration::from_secs(SECONDS), ttl: Duration::from_secs(1), seed: 1 };

@@ -45,7 +45,7 @@ fn acquire(extra: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_release_wakes_the_next_process_and_its_token_is_higher() {
+async fn release_wakes_the_next_process_with_a_higher_token() {
     let stage = Stage::new();
     let (mut one, mut two) = (stage.puppet().await, stage.puppet().await);
     let first = one.ask(&acquire(""), "granted").await.unwrap();
@@ -58,7 +58,7 @@ async fn a_release_wakes_the_next_process_and_its_token_is_higher() {
 }
 
 #[tokio::test]
-async fn a_killed_holder_frees_its_lock_at_once_whatever_its_ttl() {
+async fn killed_holder_frees_its_lock_at_once() {
     let stage = Stage::new();
     let (mut one, mut two) = (stage.puppet().await, stage.puppet().await);
     one.ask(&acquire(""), "granted").await.unwrap();
@@ -70,7 +70,7 @@ async fn a_killed_holder_frees_its_lock_at_once_whatever_its_ttl() {
 }
 
 #[tokio::test]
-async fn a_killed_or_frozen_head_of_the_line_costs_those_behind_at_most_two_seconds() {
+async fn killed_or_frozen_first_waiter_delays_the_queue_by_at_most_two_seconds() {
     for frozen in [false, true] {
         let stage = Stage::new();
         let (mut one, mut head, mut next) =
@@ -102,7 +102,7 @@ async fn a_killed_or_frozen_head_of_the_line_costs_those_behind_at_most_two_seco
 }
 
 #[tokio::test]
-async fn twenty_waiters_are_served_in_the_order_in_which_they_came() {
+async fn twenty_waiters_are_served_in_arrival_order() {
     let stage = Stage::new();
     let mut holder = stage.puppet().await;
     holder.ask(&acquire(""), "granted").await.unwrap();
@@ -124,7 +124,7 @@ async fn twenty_waiters_are_served_in_the_order_in_which_they_came() {
 }
 
 #[tokio::test]
-async fn a_program_that_blocks_its_only_thread_for_five_ttl_keeps_its_lease() {
+async fn lease_is_renewed_while_the_only_thread_blocks() {
     let stage = Stage::new();
     let (mut one, mut two) = (stage.puppet().await, stage.puppet().await);
     let granted = one.ask("acquire x 1000", "granted").await.unwrap();
@@ -140,7 +140,7 @@ async fn a_program_that_blocks_its_only_thread_for_five_ttl_keeps_its_lease() {
 }
 
 #[tokio::test]
-async fn a_frozen_holder_is_lost_when_it_wakes_and_its_token_is_the_lower_one() {
+async fn frozen_holder_loses_its_lease_and_has_the_lower_token() {
     let stage = Stage::new();
     let (mut one, mut two) = (stage.puppet().await, stage.puppet().await);
     let first = one.ask("acquire x 1000", "granted").await.unwrap();
@@ -173,7 +173,7 @@ async fn a_fork_does_not_inherit_the_lease() {
 }
 
 #[tokio::test]
-async fn an_anchored_lease_outlasts_its_ttl_as_long_as_a_child_of_its_killed_holder_lives() {
+async fn anchored_lease_lasts_while_a_child_of_the_killed_holder_lives() {
     let stage = Stage::new();
     let (mut one, mut two) = (stage.puppet().await, stage.puppet().await);
     one.ask("anchor x 1000", "granted").await.unwrap();
@@ -195,7 +195,7 @@ async fn an_anchored_lease_outlasts_its_ttl_as_long_as_a_child_of_its_killed_hol
 }
 
 #[tokio::test]
-async fn a_killed_holder_leaves_a_name_shut_that_was_to_be_held_at_least_so_long() {
+async fn cooldown_survives_a_killed_holder() {
     let stage = Stage::new();
     let (mut one, mut two) = (stage.puppet().await, stage.puppet().await);
     let granted = one.ask("acquire x 60000 at-least=3000", "granted").await.unwrap();
