@@ -39,10 +39,10 @@ async fn main() -> Result<()> {
     clock.advance(Duration::from_secs(60));
 
     let new = second.lock("account:17").acquire().await?;
-    assert!(ledger.add(100, new.check()?), "the present holder may write");
-    assert!(!ledger.add(-100, write_on_its_way), "the write that was on its way is refused");
-    assert!(old.check().is_err(), "and the old holder knows");
-    println!("balance {} under token {}", ledger.balance, new.token());
+    assert!(ledger.add(100, new.check()?), "the current holder may write");
+    assert!(!ledger.add(-100, write_on_its_way), "the stale write is rejected");
+    assert!(old.check().is_err(), "the old holder sees that its lease is lost");
+    println!("balance {} with token {}", ledger.balance, new.token());
     new.release().await?;
     first.close().await?;
     second.close().await

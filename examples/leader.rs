@@ -15,10 +15,10 @@ async fn main() -> Result<()> {
         let client = Leasehold::builder().store(store.clone());
         let election = client.election("indexer").ttl(Duration::from_secs(15)).note(who);
         let lead = election.lead(async |term| {
-            println!("{who} leads under token {}", term.token()); // send it with every write
+            println!("{who} leads with token {}", term.token()); // send it with every write
             tokio::select! {
-                () = term.cancelled().cancelled_owned() => println!("{who} winds down"),
-                () = tokio::time::sleep(Duration::from_millis(50)) => println!("{who} has led long enough"),
+                () = term.cancelled().cancelled_owned() => println!("{who} stops: its term has ended"),
+                () = tokio::time::sleep(Duration::from_millis(50)) => println!("{who} resigns"),
             }
             // Returning `()` instead would campaign forever.
             ControlFlow::Break(())
@@ -35,7 +35,7 @@ async fn main() -> Result<()> {
                     seen += 1;
                     println!("leader: {}", holder.note.text().unwrap_or("?"));
                 }
-                None => println!("leader: nobody"),
+                None => println!("leader: none"),
             }
         }
         Ok(())

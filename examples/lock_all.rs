@@ -13,7 +13,7 @@ async fn main() -> Result<()> {
             held.check()?;
             // Each account is protected by its own token.
             for (name, token) in held.tokens() {
-                println!("{from} to {to}: {name} under token {token}");
+                println!("{from} to {to}: {name} with token {token}");
             }
             Ok::<_, leasehold::Error>(())
         })

@@ -13,7 +13,7 @@ async fn main() -> Result<()> {
         // No step takes longer than a second, so require that much time on the lease.
         lease.ensure(Duration::from_secs(1)).await?;
         tokio::select! {
-            () = index(chunk) => println!("chunk {chunk} under token {}", lease.check()?),
+            () = index(chunk) => println!("chunk {chunk} with token {}", lease.check()?),
             lost = lease.lost() => return Err(lost.into()),
         }
     }

@@ -13,7 +13,7 @@ async fn main() -> Result<()> {
             .lock("order:10017")
             .ttl(Duration::from_secs(30))
             .run_within(Duration::from_secs(5), async |lease| {
-                println!("{worker} ships under token {}", lease.token());
+                println!("{worker} ships with token {}", lease.token());
             })
             .await
     };

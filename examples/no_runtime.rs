@@ -9,7 +9,7 @@ fn main() -> Result<()> {
     let client = Leasehold::memory();
     let lease = block_on(client.lock("x").ttl(Duration::from_secs(1)).acquire())?;
     std::thread::sleep(Duration::from_secs(2));
-    println!("still held under token {} after twice its ttl", lease.check()?);
+    println!("still held with token {} after twice its TTL", lease.check()?);
     block_on(lease.release())?;
     block_on(client.close())
 }

@@ -36,7 +36,7 @@ fn pay(db: &mut Connection, lease: &Lease) -> Result<bool, Box<dyn Error>> {
     let token = lease.check()?;
     let transaction = db.transaction()?;
     if transaction.execute(sqlite::SHOW_TOKEN, (lease.name().as_str(), token.as_i64()))? != 1 {
-        return Err("a newer holder has been here already".into());
+        return Err("the fencing token is stale".into());
     }
     let paid =
         transaction.execute("UPDATE payment SET state = 'paid' WHERE id = 1 AND state = 'pending'", [])?;

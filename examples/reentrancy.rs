@@ -17,6 +17,6 @@ async fn main() -> Result<()> {
 /// Shares the caller's lease and token instead of deadlocking.
 async fn charge(me: &Scope) -> Result<()> {
     let customer = me.lock("customer:7").acquire().await?;
-    println!("charging under token {}", customer.token());
+    println!("charging with token {}", customer.token());
     customer.release().await
 }

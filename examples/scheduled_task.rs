@@ -16,11 +16,11 @@ async fn main() -> Result<()> {
         .at_least(Duration::from_secs(30));
     for host in 1..=5 {
         match task
-            .try_run(async |lease| println!("host {host} cleans up under token {}", lease.token()))
+            .try_run(async |lease| println!("host {host} cleans up with token {}", lease.token()))
             .await?
         {
             Outcome::Ran(()) => {}
-            Outcome::Skipped(busy) => println!("host {host} has nothing to do: {busy}"),
+            Outcome::Skipped(busy) => println!("host {host} skips the task: {busy}"),
         }
     }
     client.close().await

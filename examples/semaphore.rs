@@ -15,7 +15,7 @@ async fn main() -> Result<()> {
         most.fetch_max(now.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
         tokio::time::sleep(Duration::from_millis(20)).await;
         now.fetch_sub(1, Ordering::SeqCst);
-        println!("mail {mail} was sent");
+        println!("sent mail {mail}");
         slot.release().await
     };
     tokio::try_join!(send(1), send(2), send(3), send(4), send(5))?;

@@ -9,7 +9,7 @@ fn main() -> Result<()> {
         let client = Leasehold::memory();
         let lease = client.lock("x").ttl(Duration::from_secs(1)).acquire().await?;
         smol::Timer::after(Duration::from_secs(2)).await;
-        println!("still held under token {} after twice its ttl", lease.check()?);
+        println!("still held with token {} after twice its TTL", lease.check()?);
         lease.release().await?;
         client.close().await
     })

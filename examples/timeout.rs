@@ -15,7 +15,7 @@ async fn main() -> Result<()> {
     }
     // `try_acquire` does not wait, and returns `None` instead of an error.
     if client.lock("import").try_acquire().await?.is_none() {
-        println!("not now");
+        println!("still busy");
     }
     nightly.release().await?;
     client.close().await

@@ -70,7 +70,7 @@ pub fn measure(effort: Effort, only: &[String]) -> Result<Vec<Table>, Trouble> {
     let unknown = only.iter().find(|name| PARTS.iter().all(|part| part.name != **name));
     if let Some(unknown) = unknown {
         let names: Vec<_> = PARTS.iter().map(|part| part.name).collect();
-        return Err(format!("there is no part {unknown}: {}", names.join(", ")).into());
+        return Err(format!("unknown benchmark {unknown}; expected one of {}", names.join(", ")).into());
     }
     let mut tables = Vec::new();
     for part in PARTS.iter().filter(|part| only.is_empty() || only.iter().any(|name| name == part.name)) {

@@ -1,5 +1,5 @@
 //! Counts heap allocations on demand. On a busy machine, counts are more reliable than timings.
-#![expect(unsafe_code, reason = "an allocator can be watched only by standing in its place")]
+#![expect(unsafe_code, reason = "counting allocations needs a global allocator")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

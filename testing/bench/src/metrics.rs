@@ -166,7 +166,7 @@ mod tests {
             ["0.46", "12.3", "346", "12.3 k", "1235 k"]
         );
         let aim = |wanted| Aim { what: "x", is: 1.0, wanted }.is_reached().unwrap();
-        assert_eq!(Aim::least(1.0, "over nobody", f64::INFINITY).is_reached(), None);
+        assert_eq!(Aim::least(1.0, "no baseline", f64::INFINITY).is_reached(), None);
         assert!(aim(Bound::Least(1.0)) && aim(Bound::Most(1.0)));
         assert!(!aim(Bound::Least(1.1)) && !aim(Bound::Most(0.9)));
     }

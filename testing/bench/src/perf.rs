@@ -93,7 +93,7 @@ fn place<'a>(line: &'a str, clients: &[u32]) -> Option<[&'a str; 3]> {
     };
     let file = match file.rsplit('/').next()? {
         "[kernel.kallsyms]" => KERNEL,
-        file if file.starts_with("perf-") => "compiled as it runs",
+        file if file.starts_with("perf-") => "JIT-compiled",
         file => file,
     };
     Some([who, file, function])

@@ -36,7 +36,7 @@ impl Player {
     fn hear(&mut self) -> Result<String, Trouble> {
         let mut line = String::new();
         if self.stdout.read_line(&mut line)? == 0 {
-            return Err(format!("{} ended without a word", self.name).into());
+            return Err(format!("{} exited without a response", self.name).into());
         }
         Ok(line.trim_end().to_owned())
     }

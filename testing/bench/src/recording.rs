@@ -108,7 +108,7 @@ pub async fn listen(url: &str) -> Result<Spoken, Trouble> {
         .map_err(|said: Vec<_>| format!("one lock took {} commands instead of two", said.len()))?;
     // Take the id from the release command: other acquire arguments look like ids too.
     let id = give.iter().find(|word| word.len() == 32 && word.iter().all(u8::is_ascii_hexdigit));
-    let id = id.ok_or("no claim has an id any more")?.clone();
+    let id = id.ok_or("the recorded commands contain no claim id")?.clone();
     let now = Clock::system().wall_micros();
     let take: Vec<_> = take.into_iter().map(|word| lasting(word, now)).collect();
     Ok(Spoken { take: Template::new(&take, &id), give: Template::new(&give, &id) })

@@ -42,7 +42,7 @@ impl<'a> Field<'a> {
         let mut all = Vec::new();
         for subject in subjects {
             let Some(mut command) = subject.command(url)? else {
-                println!("{}: not on this machine", subject.name);
+                println!("{}: not installed", subject.name);
                 continue;
             };
             let start = |_| Player::start(subject.name, &mut command);
@@ -73,7 +73,7 @@ impl<'a> Field<'a> {
     /// Returns an error if the subject fails.
     pub fn once(&mut self, subject: Subject, order: &Order) -> Result<(Figures, u64), Trouble> {
         let players = self.subjects.iter_mut().find(|(other, _)| *other == subject);
-        let (_, players) = players.ok_or("it does not take part")?;
+        let (_, players) = players.ok_or("the subject is not part of this benchmark")?;
         let figures = lap(players, self.redis, order)?;
         Ok((figures, players.iter().map(Player::memory).sum::<std::io::Result<u64>>()?))
     }

@@ -59,15 +59,15 @@ const fn one_thread(name: &'static str, what: &'static str) -> Subject {
 }
 
 /// A raw socket that sends `SET NX PX` and a compare-and-delete script.
-pub const RAW: Subject = us("bare socket, `SET NX` and compare-and-delete", "raw");
+pub const RAW: Subject = us("raw socket, `SET NX` and compare-and-delete", "raw");
 /// Like `RAW`, with a token from a counter.
-pub const RAW_COUNTING: Subject = us("bare socket, the same with a token by `INCR`", "raw-counting");
+pub const RAW_COUNTING: Subject = us("raw socket, the same with a token from `INCR`", "raw-counting");
 /// A raw socket that runs the commands of Redisson's scripts.
-pub const RAW_REENTRANT: Subject = us("bare socket, the commands of Redisson", "raw-reentrant");
+pub const RAW_REENTRANT: Subject = us("raw socket, the commands of Redisson", "raw-reentrant");
 /// A raw socket that runs only the commands of Leasehold's scripts, without their logic.
-pub const RAW_LEAST: Subject = us("bare socket, only the commands of our scripts", "raw-least");
+pub const RAW_LEAST: Subject = us("raw socket, only the commands of our scripts", "raw-least");
 /// A raw socket that replays Leasehold's commands.
-pub const RAW_SPEAKING: Subject = us("bare socket, our scripts", "raw-speaking");
+pub const RAW_SPEAKING: Subject = us("raw socket, our scripts", "raw-speaking");
 /// Leasehold.
 pub const OURS: Subject = us("**Leasehold**", "ours");
 /// Leasehold with strict FIFO order.
@@ -77,31 +77,31 @@ pub const OURS_TRYING: Subject = us("**Leasehold**, `attempt()`", "ours-trying")
 /// Leasehold on a single-threaded runtime.
 pub const OURS_ONE: Subject = one_thread("**Leasehold**, one thread", "ours");
 /// A loop on the `redis` crate that replays Leasehold's commands.
-pub const BY_HAND: Subject = us("`redis` by hand, our scripts", "by-hand");
+pub const BY_HAND: Subject = us("hand-written `redis` code, our scripts", "by-hand");
 /// Like `BY_HAND`, on a single-threaded runtime.
-pub const BY_HAND_ONE: Subject = one_thread("`redis` by hand, our scripts, one thread", "by-hand");
+pub const BY_HAND_ONE: Subject = one_thread("hand-written `redis` code, our scripts, one thread", "by-hand");
 /// The store's cheapest lock, without tokens or a queue.
 pub const BARE: Subject = one_thread("the store's cheapest lock", "bare");
 /// Two etcd writes, without locking.
 pub const ETCD_PUT: Subject = one_thread("put and delete", "etcd-put");
 /// etcd's built-in lock.
-pub const ETCD_LOCK: Subject = one_thread("etcd's own lock", "etcd-lock");
+pub const ETCD_LOCK: Subject = one_thread("etcd's built-in lock", "etcd-lock");
 /// Two ZooKeeper writes. Multi-threaded, so that the session stays alive between rounds.
 pub const ZOOKEEPER_NODE: Subject = us("create and delete", "zookeeper-node");
 /// The lock of the crate `zookeeper-client`.
 pub const ZOOKEEPER_RECIPE: Subject = us("the lock of zookeeper-client", "zookeeper-recipe");
 /// A row that is polled every 10 ms in PostgreSQL, and every 50 ms in MariaDB.
-pub const POLLING: Subject = one_thread("a row that is polled", "polling");
+pub const POLLING: Subject = one_thread("a polled row", "polling");
 /// A replay of Leasehold's MySQL or MariaDB statements for one lock.
-pub const REPEATING: Subject = one_thread("the same statements, lock by lock", "repeating");
+pub const REPEATING: Subject = one_thread("the same statements, unbatched", "repeating");
 /// Leasehold, holding many locks.
 pub const HOLDER: Subject = one_thread("**Leasehold**", "holder");
 /// A raw socket that extends the same number of keys, without checking their owner.
-pub const PROLONGER: Subject = one_thread("bare socket, `PEXPIRE`", "prolonger");
+pub const PROLONGER: Subject = one_thread("raw socket, `PEXPIRE`", "prolonger");
 /// The crate `rslock`.
 pub const RSLOCK: Subject = us("rslock", "rslock");
 /// A pub/sub lock in which every release makes all waiters retry.
-pub const BY_WAKE: Subject = us("wake and try again, as Redisson does", "by-wake");
+pub const BY_WAKE: Subject = us("pub/sub with retry, as in Redisson", "by-wake");
 /// The lock of redis-py, with asyncio.
 pub const REDIS_PY: Subject =
     Subject { name: "redis-py, asyncio", by: By::Script(Tongue::Python, "redis_py.py") };
@@ -181,7 +181,7 @@ pub fn play(what: &str, url: &str, one_thread: bool) -> Result<(), Trouble> {
         "repeating" => run(&runtime, runtime.block_on(replay::Repeating::open(url))?),
         "by-wake" => run(&runtime, runtime.block_on(pubsub::ByWake::open(url))?),
         "rslock" => run(&runtime, third_party::Rslock::open(url)),
-        other => Err(format!("there is no {other} here").into()),
+        other => Err(format!("unknown subject {other}").into()),
     }
 }
 

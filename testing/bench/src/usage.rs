@@ -28,7 +28,7 @@ impl Used {
             used.wake_ups += turns;
         }
         let Some(redis) = redis else { return Ok(used) };
-        let pid = redis.pid().ok_or_else(|| io::Error::other("the server does not run"))?;
+        let pid = redis.pid().ok_or_else(|| io::Error::other("the server is not running"))?;
         (used.server, _) = scheduled(pid.as_raw_nonzero().get().cast_unsigned())?;
         let told = ask(redis, &["INFO", "commandstats"])? + &ask(redis, &["INFO", "stats"])?;
         let count = |name: &str| {

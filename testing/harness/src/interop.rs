@@ -118,7 +118,7 @@ impl Contended {
     pub fn head() -> String {
         format!(
             "{:<20} {:<16} {:>8} {:>8} {:>8} {:>9}",
-            "client", "version", "theirs", "run", "library", "overlaps"
+            "client", "version", "its own", "run", "library", "overlaps"
         )
     }
 }
@@ -193,7 +193,7 @@ impl Arena {
         result.await.map_err(|trouble: Trouble| {
             // A client whose lock was stolen fails early, so add the journal's overlap count.
             let so_far = Verdict::of(&std::fs::read_to_string(&journal).unwrap_or_default());
-            broken(format!("{trouble}; {} overlaps until then", so_far.overlaps.len()).into())
+            broken(format!("{trouble}; {} overlaps so far", so_far.overlaps.len()).into())
         })
     }
 
@@ -211,14 +211,14 @@ impl Arena {
             self.is_kept_out(&client).await?;
             let after = self.servers.held()?;
             if !before.goes_on_as(&after) {
-                return Err(format!("there was {before:?}, and is {after:?}").into());
+                return Err(format!("the key changed from {before:?} to {after:?}").into());
             }
             // The client fails here if it no longer owns the lock.
             let acquired = running.go(Duration::ZERO).await?;
             if acquired != 1 {
-                return Err(format!("it held the key {acquired} times").into());
+                return Err(format!("the client held the key {acquired} times").into());
             }
-            client.lock(NAME).try_acquire().await?.ok_or("it was given back")?.release().await?;
+            client.lock(NAME).try_acquire().await?.ok_or("the lock is still held after the release")?.release().await?;
             Ok(client.close().await?)
         };
         result.await.map_err(|trouble| NoClient::Broken(foreign.name, trouble))
@@ -229,11 +229,11 @@ impl Arena {
         let shares =
             self.servers.has_shared_locks() && client.rwlock(NAME).read().try_acquire().await?.is_some();
         if shares || lock.try_acquire().await?.is_some() {
-            return Err("we got what somebody else holds".into());
+            return Err("acquired a lock that a third-party client holds".into());
         }
         match lock.acquire_within(Duration::from_millis(50)).await {
             Err(leasehold::Error::TimedOut { .. }) => {}
-            other => return Err(format!("a wait for it ended with {other:?}").into()),
+            other => return Err(format!("the wait ended with {other:?}").into()),
         }
         let holders = client.inspect(NAME).await?.holders;
         let [holder] = &holders[..] else { return Err(format!("held by {holders:?}").into()) };
@@ -252,7 +252,7 @@ impl Arena {
         }
         let break_it = command.say(&["break", NAME, "--token", "1", "--yes"]).await?;
         if break_it.status.success() {
-            return Err("break: it ended what is not ours".into());
+            return Err("break: it ended a third-party client's lock".into());
         }
         Ok(())
     }

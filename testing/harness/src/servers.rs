@@ -70,7 +70,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(40);
 #[derive(Debug, thiserror::Error)]
 pub enum NoServer {
     /// It is not installed. Tests that need it report themselves as skipped.
-    #[error("there is no {} here: {}", .0, locate::remedy(.0))]
+    #[error("missing {}: {}", .0, locate::remedy(.0))]
     Missing(&'static str),
     /// It does not start.
     #[error("{tool} does not start: {why}")]
@@ -304,7 +304,7 @@ fn until(what: &str, mut holds: impl FnMut() -> io::Result<bool>) -> io::Result<
     let end = clock.now().after(SETTLED);
     while !holds()? {
         if clock.now() >= end {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, format!("in vain: {what}")));
+            return Err(io::Error::new(io::ErrorKind::TimedOut, format!("timed out waiting until {what}")));
         }
         std::thread::sleep(PAUSE);
     }

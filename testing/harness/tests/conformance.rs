@@ -1,6 +1,6 @@
 //! Runs the conformance suite on five-node Redlock with two clients: in real time, where nodes see requests
 //! at different times, and with random operations on a simulated clock that all nodes follow.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,9 +31,9 @@ fn main() -> ExitCode {
     let missing = || require("redis-server").err().map(|missing| missing.to_string());
     let ended = Suite::all([
         Suite::new("five Redis", || async { in_real_time() }).called("redlock").unless(missing()).as_one(),
-        Suite::new("five Redis that go by the suite's clock", || async { by_the_suites_clock() })
+        Suite::new("five Redis nodes on the suite's clock", || async { by_the_suites_clock() })
             .called("redlock::by_a_clock")
-            .only(RANDOM, "since the others are held to the contract in real time")
+            .only(RANDOM, "since the other cases run in real time")
             .a_tenth()
             .as_one()
             .unless(missing()),

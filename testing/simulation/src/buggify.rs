@@ -147,7 +147,7 @@ impl Buggified {
 
     fn unknown(&self, op: Op) -> Error {
         let error = StoreError::new(StoreErrorKind::Unavailable, op, self.to_string());
-        error.saying("its answer was not looked at").unknown().into()
+        error.saying("the response was discarded").unknown().into()
     }
 }
 

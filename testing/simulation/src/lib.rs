@@ -7,7 +7,7 @@
 #![forbid(unsafe_code)]
 #![expect(
     clippy::disallowed_methods,
-    reason = "here the time is tokio's, which passes only when nobody has anything to do"
+    reason = "the simulation uses tokio's virtual time, which advances only when all tasks are idle"
 )]
 
 pub mod buggify;

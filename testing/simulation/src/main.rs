@@ -75,7 +75,7 @@ fn tell(seed: u64, json: bool) -> ExitCode {
     let story = Story::of(seed);
     let plan = format!("{story:#?}");
     let Some(told) = story.tell() else {
-        eprintln!("the story of seed {seed} was not told to its end");
+        eprintln!("the scenario with seed {seed} did not finish");
         return ExitCode::FAILURE;
     };
     let (wrong, report) = told.judge();
@@ -183,23 +183,23 @@ fn report(told: &[Result<Summary, (u64, String)>]) -> ExitCode {
                 summary.misfortunes.iter().for_each(|kind| *kinds.entry(kind).or_default() += 1);
                 (summary.seed, summary.wrong.clone())
             }
-            Err((seed, error)) => (*seed, vec![format!("it was not told to its end: {error}")]),
+            Err((seed, error)) => (*seed, vec![format!("the scenario did not finish: {error}")]),
         };
         if !wrong.is_empty() {
             bad += 1;
             println!("seed {seed}:\n  {}", wrong.join("\n  "));
-            println!("  again: cargo run --profile quick -p leasehold-simulation -- --story {seed}");
+            println!("  replay: cargo run --profile quick -p leasehold-simulation -- --story {seed}");
         }
     }
     let kinds: Vec<_> = kinds.iter().map(|(kind, times)| format!("{kind} {times}")).collect();
-    println!("what befell them: {}", kinds.join(", "));
+    println!("injected faults: {}", kinds.join(", "));
     let times = |point| told.iter().flatten().filter_map(|story| story.fired.get(&point)).sum::<u64>();
     let fired = Point::ALL.map(|point| format!("{point:?} {}", times(point)));
     println!("buggify points: {}", fired.join(", "));
     let points = Point::ALL.into_iter().filter(|point| times(*point) > 0).count();
     println!(
-        "in all: {} stories, {:.1} simulated hours, {} kinds of misfortune, {points} buggify points: {grants} grants, \
-         {contended} contended, {renewals} renewals, {refused} late writes refused; {bad} went wrong",
+        "in all: {} scenarios, {:.1} simulated hours, {} kinds of faults, {points} buggify points: {grants} grants, \
+         {contended} contended, {renewals} renewals, {refused} stale writes rejected; {bad} failed",
         told.len(),
         seconds / 3600.0,
         kinds.len(),

@@ -1,7 +1,7 @@
 //! Makes OS randomness deterministic, including random ids and hash map order.
 //!
 //! It defines `getrandom`, which the linker prefers over the C library's.
-#![expect(unsafe_code, reason = "a function that libraries of others call by its name, with a pointer")]
+#![expect(unsafe_code, reason = "other libraries call this C function by name, with a raw pointer")]
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

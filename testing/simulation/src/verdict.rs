@@ -71,25 +71,25 @@ impl Told {
         }
         let lost = self.history.iter().filter(|record| record.what == Happened::Lost);
         for record in lost.filter(|record| !self.befell(record.at, Misfortune::may_cost_leases)) {
-            wrong.push(format!("process {} lost a lease, and nothing had happened to it", record.process));
+            wrong.push(format!("process {} lost a lease without a fault", record.process));
         }
         let robbed = self.strokes.iter().filter(|stroke| stroke.robbed);
         if robbed.into_iter().any(|stroke| !self.befell(stroke.to, |what| !what.keeps_exclusion())) {
-            wrong.push("a lock was taken away from a program that knows nothing of leases".to_owned());
+            wrong.push("a third-party client lost its lock".to_owned());
         }
         if self.books.lost > 0 {
-            wrong.push(format!("{} writes are lost that were accepted with a token", self.books.lost));
+            wrong.push(format!("{} fenced writes were lost", self.books.lost));
         }
         let breaks = self.strokes.iter().any(|stroke| stroke.breaks);
         if self.books.lost_open > 0 && !breaks {
-            wrong.push(format!("{} writes under the lock alone are lost", self.books.lost_open));
+            wrong.push(format!("{} unfenced writes were lost", self.books.lost_open));
         }
         let late = self.recovered.iter().filter(|wait| wait.is_none()).count();
         if late > 0 {
-            wrong.push(format!("{late} hosts got nothing after all was over"));
+            wrong.push(format!("{late} hosts acquired no lock after the last fault"));
         }
         if !self.left.is_empty() {
-            wrong.push(format!("nobody is there, and these are: {}", self.left.join(", ")));
+            wrong.push(format!("keys leaked after all clients exited: {}", self.left.join(", ")));
         }
         (wrong, report)
     }

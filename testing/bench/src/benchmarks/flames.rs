@@ -28,25 +28,25 @@ const LOADS: &[(Kind, &[(&str, Load)])] = &[
         Kind::Redis,
         &[
             ("Redis, one task", Load::Apart(1)),
-            ("Redis, 16 processes want one", Load::Between(16)),
-            ("Redis, 16 tasks want one", Load::Inside(16)),
+            ("Redis, 16 processes contend", Load::Between(16)),
+            ("Redis, 16 tasks contend", Load::Inside(16)),
             ("Redis, 256 tasks", Load::Apart(256)),
         ],
     ),
-    (Kind::Redis, &[("Redis, 300,000 are held", Load::Held(300_000))]),
-    (Kind::Etcd, &[("etcd, 16 tasks", Load::Apart(16)), ("etcd, 16 processes want one", Load::Between(16))]),
+    (Kind::Redis, &[("Redis, 300,000 held leases", Load::Held(300_000))]),
+    (Kind::Etcd, &[("etcd, 16 tasks", Load::Apart(16)), ("etcd, 16 processes contend", Load::Between(16))]),
     (
         Kind::Zookeeper,
-        &[("ZooKeeper, 16 tasks", Load::Apart(16)), ("ZooKeeper, 16 processes want one", Load::Between(16))],
+        &[("ZooKeeper, 16 tasks", Load::Apart(16)), ("ZooKeeper, 16 processes contend", Load::Between(16))],
     ),
     (
         Kind::Postgres,
         &[
             ("PostgreSQL, 64 tasks", Load::Apart(64)),
-            ("PostgreSQL, 16 processes want one", Load::Between(16)),
+            ("PostgreSQL, 16 processes contend", Load::Between(16)),
         ],
     ),
-    (Kind::Mariadb, &[("MariaDB, 16 processes want one", Load::Between(16))]),
+    (Kind::Mariadb, &[("MariaDB, 16 processes contend", Load::Between(16))]),
 ];
 
 pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
@@ -56,7 +56,7 @@ pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
         let site = Site::open(*kind, 32)?;
         for (name, load) in *loads {
             let Some((samples, rate)) = sample(&site.url(), *load, effort)? else {
-                println!("there is no perf here that may look at all processes: no flame graphs are drawn");
+                println!("skipping flame graphs: perf is missing or may not profile all processes");
                 return Ok(Vec::new());
             };
             let of =
@@ -69,11 +69,9 @@ pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
     }
     Ok(vec![Table {
         file: "flames",
-        title: "Where the time of the machine goes",
-        text: "Microseconds of processor for one lock of Leasehold, or one renewal, by samples of the whole machine. Where \
-               little is idle, only less work makes it faster. In the picture each width is a part of all time: who had the \
-               processor, below that in which program or library, and below that in which function.",
-        columns: vec!["clients", "their kernel", "server", "its kernel", "idle, %"],
+        title: "System-wide CPU profile",
+        text: "CPU microseconds per Leasehold lock or renewal, from samples of the whole machine. Where idle time is low, the benchmark is CPU-bound. In the flame graphs, width is the share of total time; the rows show the process group, the program or library, and the function.",
+        columns: vec!["clients", "client kernel", "server", "server kernel", "idle, %"],
         rows,
         picture: Picture::Flames("flame graphs of the whole machine", flames),
         aims: Vec::new(),

@@ -30,16 +30,14 @@ fn between(all: &All, limit: Figures) -> Table {
     let for_a_change = |count: f64| (count * ours.rate / ours.changes * 10.0).round() / 10.0;
     Table {
         file: "between",
-        title: "One lock that 16 processes want, in Redis",
-        text: "One task in each of 16 processes waits for the same lock, gives it back at once, and waits again. \
-               What counts is how often it goes to somebody else; in brackets over the locks that a bare socket takes and \
-               gives back one after the other. Without `fair()` whoever has given it back may take it again.",
+        title: "Redis: 16 processes contend for one lock",
+        text: "One task in each of 16 processes waits for the same lock, releases it at once, and waits again. A handoff is a change of holder. Brackets show the ratio to the sequential throughput of a raw socket. Without `fair()`, the last holder may reacquire the lock.",
         columns: vec![
-            "changes/s",
+            "handoffs/s",
             "locks/s",
             "wait p50, ms",
             "p99, ms",
-            "most over least",
+            "unfairness",
             "clients, µs",
             "server, µs",
             "wake-ups",
@@ -50,20 +48,20 @@ fn between(all: &All, limit: Figures) -> Table {
             [beside(changes, limit.rate)].into_iter().chain(others).collect()
         }),
         picture: Picture::Bars(
-            "changes of the owner a second, 16 processes",
+            "handoffs per second, 16 processes",
             bars(all, |figures| figures.changes),
         ),
         aims: vec![
             Aim::least(
                 1.0,
-                "between processes, `fair()`: changes over the locks of a bare socket",
+                "between processes, `fair()`: handoffs relative to the throughput of a raw socket",
                 ours.changes / limit.rate,
             ),
-            Aim::least(4.0, ".. over those of wake and try again", ours.changes / of(all, BY_WAKE).changes),
-            Aim::most(2.0, ".. commands for a change", for_a_change(ours.scripts)),
-            Aim::most(1.0, ".. pushes for a change", for_a_change(ours.pushes)),
-            Aim::most(1.1, ".. who had it most over who had it least", ours.spread),
-            Aim::most(3.0, ".. p99 of the wait over p50", ours.p99 / ours.p50),
+            Aim::least(4.0, ".. relative to pub/sub with retry", ours.changes / of(all, BY_WAKE).changes),
+            Aim::most(2.0, ".. commands per handoff", for_a_change(ours.scripts)),
+            Aim::most(1.0, ".. pushes per handoff", for_a_change(ours.pushes)),
+            Aim::most(1.1, ".. unfairness", ours.spread),
+            Aim::most(3.0, ".. wait p99 relative to p50", ours.p99 / ours.p50),
         ],
     }
 }
@@ -72,32 +70,31 @@ fn inside(all: &All, halves: &All, between: Figures) -> Table {
     let ours = of(all, OURS);
     Table {
         file: "inside",
-        title: "One lock that 16 tasks of one process want",
-        text: "The same inside one process, where a lease goes on from task to task without a word to the server; on the \
-               right in two processes of 8 tasks.",
+        title: "Redis: 16 tasks of one process contend for one lock",
+        text: "Within one process, a lease passes from task to task without a request to the server. The last two columns use two processes with 8 tasks each.",
         columns: vec![
-            "tenures/s",
+            "acquisitions/s",
             "wait p99, ms",
-            "most over least",
-            "two processes: tenures/s",
-            "most over least",
+            "unfairness",
+            "two processes: acquisitions/s",
+            "unfairness",
         ],
         rows: rows(all, |subject, one| {
             let two = of(halves, subject);
             [one.rate, one.p99 / 1000.0, one.spread, two.rate, two.spread].map(short).to_vec()
         }),
-        picture: Picture::Bars("tenures a second, 16 tasks", bars(all, |figures| figures.rate)),
+        picture: Picture::Bars("acquisitions per second, 16 tasks", bars(all, |figures| figures.rate)),
         aims: vec![
             Aim::least(
                 60.0,
-                "inside a process: tenures over changes between processes",
+                "within a process: local handoffs relative to handoffs between processes",
                 ours.rate / between.changes,
             ),
-            Aim::least(500_000.0, ".. tenures a second", ours.rate),
-            Aim::most(0.05, ".. commands for a tenure", ours.scripts),
+            Aim::least(500_000.0, ".. acquisitions per second", ours.rate),
+            Aim::most(0.05, ".. commands per acquisition", ours.scripts),
             Aim::most(
                 1.2,
-                ".. in two processes, who had it most over who had it least",
+                ".. unfairness across two processes",
                 of(halves, OURS).spread,
             ),
         ],

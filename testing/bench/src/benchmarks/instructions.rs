@@ -20,7 +20,7 @@ use crate::subjects::{
 /// Function categories. A function belongs to the first one with a pattern that occurs in its name.
 const OWNERS: [(&str, &[&str]); 6] = [
     ("heap and copies", &["malloc", "free", "realloc", "memcpy", "memmove", "unlink_chunk", "__rust_"]),
-    ("texts", &["core::fmt", "core::str"]),
+    ("formatting", &["core::fmt", "core::str"]),
     ("our store", &["leasehold_redis"]),
     ("our engine", &["leasehold::", "leasehold_core"]),
     ("crate `redis`", &["redis::", "combine::"]),
@@ -30,7 +30,7 @@ const TASKS: usize = 256;
 
 pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
     if find("valgrind").is_none() {
-        println!("there is no valgrind here: no instructions are counted");
+        println!("skipping instruction counts: valgrind is missing");
         return Ok(Vec::new());
     }
     let order = Order { millis: 3 * effort.millis, ..Order::apart(TASKS) };
@@ -53,14 +53,11 @@ fn of_the_server(order: &Order) -> Result<Table, Trouble> {
     let plain = bars[0].1;
     Ok(Table {
         file: "server",
-        title: "Instructions of a Redis for a lock",
-        text: "What each promise costs. A token by `INCR` falls when the server forgets; ours go by its clock as well. We \
-               also look whether somebody stands in line, and keep a tombstone, so that a claim that arrives twice or late \
-               is not granted again. Our scripts tell besides whose the lock is, and carry all that a claim needs to \
-               wait. In the last row the locks of many tasks share a script.",
-        columns: vec!["instructions", "over the first"],
+        title: "Redis: server instructions per lock",
+        text: "The cost of each guarantee. A token from `INCR` goes backwards if the server loses data, so Leasehold's tokens also use the server's clock. Leasehold checks the queue, and keeps a tombstone so that a duplicate or late claim is not granted again. Its scripts also report the holder and carry what a claim needs to wait. In the last row, the locks of many tasks are batched into one script call.",
+        columns: vec!["instructions", "relative to the first row"],
         rows: bars.iter().map(|(name, count)| (*name, vec![short(*count), short(count / plain)])).collect(),
-        picture: Picture::Bars("instructions of the server for a lock", bars),
+        picture: Picture::Bars("server instructions per lock", bars),
         aims: Vec::new(),
     })
 }
@@ -87,11 +84,11 @@ fn of_the_client(order: &Order) -> Result<Table, Trouble> {
     }
     Ok(Table {
         file: "client",
-        title: "Instructions of a client for a lock",
-        text: "By the function in which they are spent, without those of the kernel.",
+        title: "Redis: client instructions per lock",
+        text: "Grouped by the function that executes them, excluding the kernel.",
         columns: OWNERS.iter().map(|(owner, _)| *owner).chain(["other", "all"]).collect(),
         rows,
-        picture: Picture::Bars("instructions of the client for a lock", bars),
+        picture: Picture::Bars("client instructions per lock", bars),
         aims: Vec::new(),
     })
 }
@@ -105,7 +102,7 @@ fn valgrind(file: &Path) -> Vec<String> {
 }
 
 fn command(subject: Subject, url: &str) -> Result<Command, Trouble> {
-    Ok(subject.command(url)?.ok_or("it is not on this machine")?)
+    Ok(subject.command(url)?.ok_or("the subject is not installed")?)
 }
 
 /// Runs one round and returns the number of operations.

@@ -36,29 +36,27 @@ pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
         figures.push((cores(held.client), cores(held.server), bytes, held.p99 / 1000.0));
     }
     let [(_, floor, ..), (client, server, bytes, late)] = figures[..] else {
-        return Err("two were measured".into());
+        return Err("expected results for two subjects".into());
     };
     Ok(vec![Table {
         file: "held",
-        title: "A million locks held at once, in Redis",
-        text: "One process holds them, each with a ttl of 30 s, and renews them every 10 s. One lap of 40 s. \
-               Beside it a bare socket that prolongs as many keys as often, without asking whose \
-               they are.",
-        columns: vec!["client, cores", "server, cores", "bytes a lease", "renewed too late by, p99 ms"],
+        title: "Redis: a million held locks",
+        text: "One process holds all leases with a 30 s TTL and renews them every 10 s, for one round of 40 s. The baseline is a raw socket that extends as many keys as often, without checking their owner.",
+        columns: vec!["client, cores", "server, cores", "bytes per lease", "renewal delay p99, ms"],
         picture: Picture::Bars(
-            "cores of the server",
+            "server cores",
             rows.iter().map(|(name, _)| *name).zip([floor, server]).collect(),
         ),
         rows,
         aims: vec![
             Aim::most(
                 1.9,
-                "a million leases: processor time of the server over that of `PEXPIRE` alone",
+                "a million leases: server CPU time relative to `PEXPIRE` alone",
                 server / floor,
             ),
-            Aim::most(0.03, ".. cores of the client", client),
-            Aim::most(250.0, ".. bytes of the client for each", bytes),
-            Aim::most(20.0, ".. how late renewals are, p99 in ms", late),
+            Aim::most(0.03, ".. client cores", client),
+            Aim::most(250.0, ".. client memory per lease, in bytes", bytes),
+            Aim::most(20.0, ".. renewal delay, p99 in ms", late),
         ],
     }])
 }

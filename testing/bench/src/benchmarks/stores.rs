@@ -29,14 +29,13 @@ pub(super) fn sqlite(effort: Effort) -> Result<Vec<Table>, Trouble> {
         kind: Kind::Sqlite,
         file: "sqlite",
         title: "SQLite",
-        text: "16 tasks with a lock each, beside a loop of one statement to take and one to give back; then 4 processes \
-               that want one lock.",
+        text: "First 16 tasks with a lock each, then 4 processes that contend for one lock. The baseline uses one statement to acquire and one to release.",
         apart: (&[OURS, BARE], 16),
         together: (&[OURS_FAIR], 4),
         aims: |all| vec![
-            Aim::least(0.9, "SQLite, 16 tasks: rate over two statements by hand", rate_over(all, BARE)),
-            Aim::most(1.2, ".. of 4 processes, who had it most over who had it least", of(all, OURS_FAIR).spread),
-            Aim::most(2.0, ".. from one process to the next, p50 in ms", of(all, OURS_FAIR).hand_off / 1000.0),
+            Aim::least(0.9, "SQLite, 16 tasks: throughput relative to two hand-written statements", rate_over(all, BARE)),
+            Aim::most(1.2, ".. unfairness among 4 processes", of(all, OURS_FAIR).spread),
+            Aim::most(2.0, ".. handoff latency, p50 in ms", of(all, OURS_FAIR).hand_off / 1000.0),
         ],
     }.measure(effort)
 }
@@ -46,13 +45,12 @@ pub(super) fn etcd(effort: Effort) -> Result<Vec<Table>, Trouble> {
         kind: Kind::Etcd,
         file: "etcd",
         title: "etcd",
-        text: "16 tasks with a lock each, of which the cheapest is a lease, a key and their end; then 16 processes that \
-               want one lock.",
+        text: "First 16 tasks with a lock each, then 16 processes that contend for one lock. The cheapest lock grants a lease, puts a key and removes both.",
         apart: (&[OURS, BARE, ETCD_PUT], 16),
         together: (&[OURS_FAIR, ETCD_LOCK], 16),
         aims: |all| vec![
-            Aim::least(0.65, "etcd: rate over put and delete", rate_over(all, ETCD_PUT)),
-            Aim::least(6.0, ".. changes over those of its own lock", changes_over(all, ETCD_LOCK)),
+            Aim::least(0.65, "etcd: throughput relative to put and delete", rate_over(all, ETCD_PUT)),
+            Aim::least(6.0, ".. handoffs relative to the built-in lock", changes_over(all, ETCD_LOCK)),
         ],
     }.measure(effort)
 }
@@ -62,13 +60,12 @@ pub(super) fn zookeeper(effort: Effort) -> Result<Vec<Table>, Trouble> {
         kind: Kind::Zookeeper,
         file: "zookeeper",
         title: "ZooKeeper",
-        text: "16 tasks with a lock each, of which the cheapest is a node, a look at its line and its end; then 16 \
-               processes that want one lock.",
+        text: "First 16 tasks with a lock each, then 16 processes that contend for one lock. The cheapest lock creates a node, lists the queue and deletes the node.",
         apart: (&[OURS, BARE, ZOOKEEPER_NODE], 16),
         together: (&[OURS_FAIR, ZOOKEEPER_RECIPE], 16),
         aims: |all| vec![
-            Aim::least(0.63, "ZooKeeper: rate over create and delete", rate_over(all, ZOOKEEPER_NODE)),
-            Aim::least(1.1, ".. changes over those of zookeeper-client", changes_over(all, ZOOKEEPER_RECIPE)),
+            Aim::least(0.63, "ZooKeeper: throughput relative to create and delete", rate_over(all, ZOOKEEPER_NODE)),
+            Aim::least(1.1, ".. handoffs relative to zookeeper-client", changes_over(all, ZOOKEEPER_RECIPE)),
         ],
     }.measure(effort)
 }
@@ -78,14 +75,13 @@ pub(super) fn postgres(effort: Effort) -> Result<Vec<Table>, Trouble> {
         kind: Kind::Postgres,
         file: "postgres",
         title: "PostgreSQL",
-        text: "64 tasks with a lock each, of which the cheapest is an advisory one; then 16 processes that want one lock, \
-               beside those who try every 10 ms.",
+        text: "First 64 tasks with a lock each, then 16 processes that contend for one lock. The cheapest lock is an advisory lock, and the polled row is tried every 10 ms.",
         apart: (&[OURS, BARE], 64),
         together: (&[OURS_FAIR, POLLING], 16),
         aims: |all| vec![
-            Aim::least(0.4, "PostgreSQL: rate over its advisory locks", rate_over(all, BARE)),
-            Aim::least(10.0, ".. changes over those of a poll every 10 ms", changes_over(all, POLLING)),
-            Aim::most(1.1, ".. who had it most over who had it least", of(all, OURS_FAIR).spread),
+            Aim::least(0.4, "PostgreSQL: throughput relative to advisory locks", rate_over(all, BARE)),
+            Aim::least(10.0, ".. handoffs relative to polling every 10 ms", changes_over(all, POLLING)),
+            Aim::most(1.1, ".. unfairness", of(all, OURS_FAIR).spread),
         ],
     }.measure(effort)
 }
@@ -95,12 +91,12 @@ pub(super) fn mariadb(effort: Effort) -> Result<Vec<Table>, Trouble> {
         kind: Kind::Mariadb,
         file: "mariadb",
         title: "MariaDB",
-        text: "16 tasks with a lock each; then 16 processes that want one lock, beside those who try every 50 ms.",
+        text: "First 16 tasks with a lock each, then 16 processes that contend for one lock. The polled row is tried every 50 ms.",
         apart: (&[OURS, REPEATING], 16),
         together: (&[OURS_FAIR, POLLING], 16),
         aims: |all| vec![
-            Aim::least(0.9, "MariaDB: rate over the same statements, lock by lock", rate_over(all, REPEATING)),
-            Aim::least(10.0, ".. changes over those of a poll every 50 ms", changes_over(all, POLLING)),
+            Aim::least(0.9, "MariaDB: throughput relative to the same statements, unbatched", rate_over(all, REPEATING)),
+            Aim::least(10.0, ".. handoffs relative to polling every 50 ms", changes_over(all, POLLING)),
         ],
     }.measure(effort)
 }
@@ -120,7 +116,7 @@ impl Trial {
         let (site, baton) = (Site::open(kind, 32)?, tempfile::NamedTempFile::new()?);
         let mut all = Field::open(takers, 1, &site.url())?.measure(&Order::apart(tasks), effort)?;
         let picture =
-            Picture::Bars("locks a second that nobody else wants", bars(&all, |figures| figures.rate));
+            Picture::Bars("uncontended locks per second", bars(&all, |figures| figures.rate));
         // A normal round has only about ten acquisitions per process, so a difference of one would look
         // unfair.
         let effort = Effort { millis: 3 * effort.millis, ..effort };
@@ -128,7 +124,7 @@ impl Trial {
             Field::open(waiters, processes, &site.url())?.measure(&Order::passing(baton.path()), effort)?,
         );
         let columns =
-            vec!["locks/s", "p99, ms", "client, µs", "changes/s", "hand-off p50, ms", "most over least"];
+            vec!["locks/s", "p99, ms", "client, µs", "handoffs/s", "handoff p50, ms", "unfairness"];
         let rows = rows(&all, |subject, its| {
             let waited = if waiters.contains(&subject) {
                 [its.changes, its.hand_off / 1000.0, its.spread]

@@ -49,10 +49,8 @@ fn rates(one: &All, many: &All) -> Table {
     let alone = of(one, OURS);
     Table {
         file: "pairs",
-        title: "Locks that nobody else wants, in Redis",
-        text: "Each task takes a lock of its own and gives it back, again and again, all over one client. In \
-               brackets: over the bare socket of the first row, which has as many commands under way as others have \
-               tasks. Only Leasehold and what says the same gives fencing tokens.",
+        title: "Redis: uncontended locks",
+        text: "Each task repeatedly acquires and releases its own lock. All tasks share one client. Brackets show the ratio to the raw socket in the first row, which pipelines one command per task. Only Leasehold and the rows with our scripts issue fencing tokens.",
         columns: vec!["1 task: p50, µs", "wake-ups", "256 tasks: locks/s", "p99, ms"],
         rows: rows(many, |subject, figures| {
             vec![
@@ -62,31 +60,31 @@ fn rates(one: &All, many: &All) -> Table {
                 short(figures.p99 / 1000.0),
             ]
         }),
-        picture: Picture::Bars("locks a second, 256 tasks on one client", bars(many, |figures| figures.rate)),
+        picture: Picture::Bars("locks per second, 256 tasks on one client", bars(many, |figures| figures.rate)),
         aims: vec![
             Aim::most(
                 1.2,
-                "one task: p50 over that of a bare socket that says the same",
+                "one task: p50 relative to a raw socket with the same commands",
                 alone.p50 / of(one, RAW_SPEAKING).p50,
             ),
             Aim::least(
                 0.97,
-                "one task: rate in the line of its process over that of tries, which stand in none",
+                "one task: throughput of `acquire()` relative to `attempt()`, which skips the local queue",
                 alone.rate / of(one, OURS_TRYING).rate,
             ),
-            Aim::least(1.3, "256 tasks: rate over that of `redis` by hand with our scripts", times(BY_HAND)),
+            Aim::least(1.3, "256 tasks: throughput relative to hand-written `redis` code with our scripts", times(BY_HAND)),
             Aim::least(
                 0.75,
-                "256 tasks: rate over that of a bare socket with our scripts",
+                "256 tasks: throughput relative to a raw socket with our scripts",
                 times(RAW_SPEAKING),
             ),
-            Aim::least(1.5, "256 tasks: rate over that of rslock, which has no tokens", times(RSLOCK)),
-            Aim::least(3.0, "256 tasks: rate over that of distributed-lock-redis", times(DISTRIBUTED_LOCK)),
-            Aim::least(4.0, "256 tasks: rate over that of node redlock", times(REDLOCK)),
-            Aim::least(30.0, "256 tasks: rate over that of redis-py", times(REDIS_PY)),
+            Aim::least(1.5, "256 tasks: throughput relative to rslock, which has no tokens", times(RSLOCK)),
+            Aim::least(3.0, "256 tasks: throughput relative to distributed-lock-redis", times(DISTRIBUTED_LOCK)),
+            Aim::least(4.0, "256 tasks: throughput relative to node redlock", times(REDLOCK)),
+            Aim::least(30.0, "256 tasks: throughput relative to redis-py", times(REDIS_PY)),
             Aim::least(
                 1.2,
-                "256 tasks: rate over that of redsync and of Redisson, which take no part yet",
+                "256 tasks: throughput relative to redsync and Redisson, which are not run yet",
                 f64::NAN,
             ),
         ],
@@ -98,11 +96,10 @@ fn costs(many: &All, counted: &All) -> Table {
     let alone = of(many, RAW_SPEAKING).server / of(many, RAW).server;
     Table {
         file: "costs",
-        title: "What such a lock costs",
-        text: "For each lock of those 256 tasks. Allocations are counted where the client is a part of the program that \
-               measures.",
+        title: "Redis: cost per uncontended lock",
+        text: "Per acquire and release, with 256 tasks. Allocations are counted only for clients that are linked into the benchmark binary.",
         columns: vec![
-            "client, µs of processor",
+            "client CPU, µs",
             "server, µs",
             "scripts",
             "bytes sent",
@@ -114,23 +111,23 @@ fn costs(many: &All, counted: &All) -> Table {
             let Figures { client, server, scripts, bytes, wake_ups, .. } = *figures;
             [client, server, scripts, bytes, wake_ups, allocations.unwrap_or(f64::NAN)].map(short).to_vec()
         }),
-        picture: Picture::Bars("microseconds of the server for a lock", bars(many, |figures| figures.server)),
+        picture: Picture::Bars("server CPU per lock, µs", bars(many, |figures| figures.server)),
         aims: vec![
             Aim::most(
                 0.6,
-                "processor time of the client over that of rslock",
+                "client CPU time relative to rslock",
                 of(many, OURS).client / of(many, RSLOCK).client,
             ),
-            Aim::most(12.0, "allocations for a lock, taken and given back", of(counted, OURS).allocations),
+            Aim::most(12.0, "allocations per acquire and release", of(counted, OURS).allocations),
             Aim::most(
                 1.75,
-                "processor time of the server over that of `SET NX` and compare-and-delete",
+                "server CPU time relative to `SET NX` and compare-and-delete",
                 server(RAW),
             ),
-            Aim::most(1.75, ".. for a lock that shares its scripts with no other", alone),
+            Aim::most(1.75, ".. without batching", alone),
             Aim::most(
                 0.75,
-                "processor time of the server over that of Redisson's commands",
+                "server CPU time relative to Redisson's commands",
                 server(RAW_REENTRANT),
             ),
         ],
@@ -144,20 +141,19 @@ fn repeated(first: &All, second: &All) -> Table {
     });
     Table {
         file: "again",
-        title: "The same a second time",
-        text: "With another server and other processes, each lap right after that of the first time, over which it stands in \
-               brackets. Minutes apart, a shared machine may be a third faster or slower for everybody.",
-        columns: vec!["client, µs of processor", "server, µs"],
+        title: "Redis: repeatability",
+        text: "The same benchmark with a second server and new processes. Each round directly follows its counterpart, and brackets show the ratio to it. Over minutes, the speed of a shared machine can vary by a third.",
+        columns: vec!["client CPU, µs", "server, µs"],
         rows: rows(second, |subject, now| {
             vec![beside(now.client, of(first, subject).client), beside(now.server, of(first, subject).server)]
         }),
         picture: Picture::Bars(
-            "microseconds of the client for a lock",
+            "client CPU per lock, µs",
             bars(second, |figures| figures.client),
         ),
         aims: vec![Aim::most(
             15.0,
-            "a second time: the greatest difference in processor time, %",
+            "repeatability: largest difference in CPU time, %",
             differences.fold(0.0, f64::max),
         )],
     }

@@ -40,7 +40,7 @@ impl Bare {
         match self {
             Self::Store(client) => {
                 let bare = runtime.block_on(client.bare("bench-bare-", order.tasks, lasting))?;
-                took = bare.ok_or("this store has no cheaper way")?.took;
+                took = bare.ok_or("this store has no baseline")?.took;
             }
             Self::File(connection) => {
                 let [mut take, mut give] = [connection.prepare(TAKE)?, connection.prepare(GIVE)?];

@@ -25,7 +25,7 @@ pub(super) struct Raw {
 impl Raw {
     pub(super) fn open(url: &str, spoken: Spoken) -> Result<Self, Trouble> {
         let ConnectionAddr::Tcp(host, port) = url.into_connection_info()?.addr().clone() else {
-            return Err("a bare socket speaks no TLS".into());
+            return Err("the raw socket does not support TLS".into());
         };
         let stream = TcpStream::connect((host, port))?;
         stream.set_nodelay(true)?;
@@ -109,7 +109,7 @@ impl Raw {
         while wanted > 0 {
             let count = self.stream.read(&mut self.buffer[filled..])?;
             if count == 0 {
-                return Err("the server has hung up".into());
+                return Err("the server closed the connection".into());
             }
             filled += count;
             while let Some(end) = resp::end_of(&self.buffer[..filled], at) {

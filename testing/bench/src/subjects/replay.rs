@@ -37,7 +37,7 @@ impl Repeating {
     pub(super) async fn open(url: &str) -> Result<Self, Trouble> {
         let name = recording::name(0);
         let texts = listen(url, &name).await?;
-        let id = texts.last().and_then(|text| id_in(text)).ok_or("no claim has an id any more")?;
+        let id = texts.last().and_then(|text| id_in(text)).ok_or("the recorded commands contain no claim id")?;
         let claims = u64::from(std::process::id()) << 32;
         let options = url.parse::<MySqlConnectOptions>()?.disable_statement_logging();
         let (idle, claims) = (Mutex::default(), AtomicU64::new(claims));
@@ -113,7 +113,7 @@ async fn listen(url: &str, name: &str) -> Result<Vec<String>, Trouble> {
             return Ok(texts);
         }
     }
-    Err("one lock takes more or fewer texts than it did".into())
+    Err("an acquire and release took an unexpected number of queries".into())
 }
 
 async fn tap(listener: TcpListener, server: String, said: Said) -> std::io::Result<()> {

@@ -62,7 +62,7 @@ const STARVED: Duration = TTL.checked_div(8).unwrap();
 #[derive(Debug, thiserror::Error)]
 pub enum Unfought {
     /// The server is not installed.
-    #[error("there is no {0} here")]
+    #[error("missing {0}")]
     Missing(&'static str),
     /// The test ran and failed.
     #[error("{0}")]

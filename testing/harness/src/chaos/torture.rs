@@ -109,7 +109,7 @@ pub fn torture(ordeals: &[Ordeal], lasting: Duration, at_once: u32, seed: u64) -
         }
     });
     let Table { page, missing, .. } = table.into_inner().unwrap_or_else(PoisonError::into_inner);
-    ensure!(missing.is_none(), "there is no {} here", missing.unwrap_or_default());
+    ensure!(missing.is_none(), "missing {}", missing.unwrap_or_default());
     Ok(page)
 }
 
@@ -150,20 +150,20 @@ impl fmt::Display for Page {
         writeln!(
             f,
             "{:<26} {:>6} {:>8} {:>9} {:>8} {:>6} {:>17} {:>8} {:>10}",
-            "what befell it",
+            "fault",
             "times",
             "leases",
             "contended",
             "renewed",
             "lost",
-            "held by two",
+            "overlaps",
             "refused",
-            "well after"
+            "recovery"
         )?;
         let mut all = Tally::default();
         for (name, (excludes, tally)) in rows {
             let Tally { struck, grants, contended, renewals, lost, overlaps, refused, recovered } = tally;
-            let overlaps = if *excludes { "never".to_owned() } else { format!("{overlaps}, may be") };
+            let overlaps = if *excludes { "never".to_owned() } else { format!("{overlaps} (allowed)") };
             writeln!(
                 f,
                 "{name:<26} {struck:>6} {grants:>8} {contended:>9} {renewals:>8} {lost:>6} {overlaps:>17} {refused:>8} \
@@ -179,8 +179,7 @@ impl fmt::Display for Page {
         };
         write!(
             f,
-            "in all: {struck} faults of {}, {grants} leases, {contended} of them contended; held by two {overlaps} \
-             times, none of them where that is promised; {refused} late writes refused, none lost; {} promises broken",
+            "in all: {struck} faults of {}, {grants} leases, {contended} of them contended; {overlaps} overlaps, none where exclusion is guaranteed; {refused} stale writes rejected, none lost; {} guarantees violated",
             kinds,
             broken.len(),
         )
@@ -241,7 +240,7 @@ mod tests {
         let mut table = Table { ordeals: &all, dice, left, drawn: 0, page, missing: None };
         let mut names = || -> Vec<&str> { (0..5).map(|_| table.draw().unwrap().0.name()).collect() };
         let (mut first, mut second) = (names(), names());
-        assert_ne!(first, second, "in another order");
+        assert_ne!(first, second, "each cycle must be shuffled");
         first.sort_unstable();
         second.sort_unstable();
         assert_eq!(first, second);
@@ -252,13 +251,13 @@ mod tests {
         let ordeal = Ordeal::Clients(Kind::Sqlite);
         let (dice, left) = (fastrand::Rng::new(), Vec::new());
         let mut table = Table { ordeals: &[], dice, left, drawn: 0, page: Page::default(), missing: None };
-        assert!(!table.page.is_good(), "nothing was endured");
+        assert!(!table.page.is_good(), "no fault has run");
         table.note(ordeal, Ok(Tally { struck: 3, ..Tally::default() }));
         assert!(table.page.is_good());
-        table.note(ordeal, Err(Unfought::Broken(Failure::new("two had it"))));
+        table.note(ordeal, Err(Unfought::Broken(Failure::new("two holders"))));
         assert!(!table.page.is_good());
         let text = table.page.to_string();
-        assert!(text.contains("BROKEN clients_killed_or_frozen: two had it"), "{text}");
+        assert!(text.contains("BROKEN clients_killed_or_frozen: two holders"), "{text}");
         assert!(text.contains("in all: 3 faults of 1 kind,"), "{text}");
     }
 }

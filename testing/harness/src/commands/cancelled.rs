@@ -18,8 +18,7 @@ pub(crate) fn run(arguments: Arguments) -> Check {
     let Arguments { tries, seed } = arguments;
     let Dropped { dropped, done, looks } = cancelled(&server()?, tries, seed)?;
     println!(
-        "{tries} acquires: {dropped} were dropped before they were done, {done} done by then; looked {looks} times, \
-         and in the end at all keys: nothing was left; seed {seed}"
+        "{tries} acquires: {dropped} were cancelled, {done} completed first; {looks} inspections and a final key scan found no leak; seed {seed}"
     );
     Ok(())
 }

@@ -69,8 +69,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
     println!("{:.0} grants a second", report.grants as f64 / plan.lasting.as_secs_f64());
     let times = handovers(&fought.history);
     println!(
-        "killed {}, frozen {}; {} changes of process: p50 {:.2?}, p99 {:.2?}; a killed holder was followed after {:.2?} at \
-         the most; left in the store: {}; the watcher missed its time by {:.0?} at the most",
+        "killed {}, frozen {}; {} handoffs: p50 {:.2?}, p99 {:.2?}; longest takeover from a killed holder {:.2?}; leaked entries: {}; worst wake-up delay {:.0?}",
         fought.kills,
         fought.freezes,
         times.len(),

@@ -77,24 +77,24 @@ pub(crate) fn run(arguments: Arguments) -> Check {
         None => on.faults().iter().collect(),
         Some(name) => {
             let names: Vec<_> = Fault::all().map(|fault| fault.name).collect();
-            let unknown = || Failure::new(format!("there is no fault {name}, but {}", names.join(", ")));
+            let unknown = || Failure::new(format!("unknown fault {name}; expected one of {}", names.join(", ")));
             let fault = Fault::named(name).ok_or_else(unknown)?;
             vec![if demanding { fault.demanding() } else { fault }]
         }
     };
     let ttl = chosen.first().map_or(TTL, |fault| fault.ttl);
-    println!("ttl {ttl:?}, {seconds} s of each fault; well again within {RECOVERY} ttl");
+    println!("ttl {ttl:?}, {seconds} s of each fault; recovery deadline {RECOVERY} TTLs");
     let mut bad = 0;
     for (number, fault) in chosen.into_iter().enumerate() {
         // The printed seed reruns a single fault.
         match campaign(fault, Duration::from_secs(seconds), seed.wrapping_add(number as u64)) {
-            Ok(rounds) => rounds.iter().for_each(|round| println!("good {round}")),
-            Err(Unfought::Missing(tool)) => return Err(Failure::new(format!("there is no {tool} here"))),
+            Ok(rounds) => rounds.iter().for_each(|round| println!("ok   {round}")),
+            Err(Unfought::Missing(tool)) => return Err(Failure::new(format!("missing {tool}"))),
             Err(Unfought::Broken(failure)) => {
                 bad += 1;
                 println!("BAD  {failure}");
             }
         }
     }
-    if bad == 0 { Ok(()) } else { Err(Failure::new(format!("{bad} faults broke a promise"))) }
+    if bad == 0 { Ok(()) } else { Err(Failure::new(format!("{bad} faults violated a guarantee"))) }
 }

@@ -45,12 +45,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
     let times = handovers(&fought.history);
     let at = |share| quantile(&times, share);
     println!(
-        "{} hand-overs between {processes} processes: p50 {:.2?}  p90 {:.2?}  p99 {:.2?}  max {:.2?}",
+        "{} handoffs between {processes} processes: p50 {:.2?}  p90 {:.2?}  p99 {:.2?}  max {:.2?}",
         times.len(),
         at(0.5),
         at(0.9),
         at(0.99),
         at(1.0)
     );
-    if times.is_empty() { Err("nothing was handed over".into()) } else { Ok(()) }
+    if times.is_empty() { Err("no handoff happened".into()) } else { Ok(()) }
 }

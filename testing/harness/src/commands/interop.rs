@@ -26,7 +26,7 @@ pub(crate) struct Arguments {
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
     let Arguments { seconds, client, on } = arguments;
     let arena = Arena::open(on)?;
-    println!("{}, ours {}", arena.version()?, env!("CARGO_PKG_VERSION"));
+    println!("{}, leasehold {}", arena.version()?, env!("CARGO_PKG_VERSION"));
     println!("{}", Contended::head());
     let contest = Contest::lasting(Duration::from_secs(seconds));
     let mut troubles = Vec::new();
@@ -53,7 +53,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
     }
     // Print to stdout, so that it is saved with the results.
     troubles.iter().for_each(|trouble| println!("trouble: {trouble}"));
-    if troubles.is_empty() { Ok(()) } else { Err("it did not go as promised".into()) }
+    if troubles.is_empty() { Ok(()) } else { Err("the interoperability test failed".into()) }
 }
 
 fn ground(word: &str) -> Result<Ground, String> {

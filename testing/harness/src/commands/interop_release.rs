@@ -28,7 +28,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
     let parts = u32::try_from(waiters.len() * Manner::ALL.len())?;
     let lasting = Duration::from_secs(seconds) / parts.max(1);
     println!(
-        "waiters  manner                rounds  noticed after: p50      p99      max   requests/s while waiting"
+        "waiters  mode                   rounds  noticed after: p50      p99      max   requests/s while waiting"
     );
     let mut late = None;
     for count in waiters {
@@ -57,7 +57,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
     }
     match late {
         Some(late) => {
-            Err(format!("noticed after {late:?}, later than the {BOUND:?} that are promised").into())
+            Err(format!("noticed after {late:?}, later than the guaranteed {BOUND:?}").into())
         }
         None => Ok(()),
     }

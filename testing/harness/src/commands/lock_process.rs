@@ -68,7 +68,7 @@ async fn obey(client: &Leasehold, words: &[&str], lease: &mut Option<Lease>) -> 
             check(lease.as_ref().ok_or("nothing is held")?);
         }
         ["leave-child", seconds] => {
-            let life = client.life().await?.ok_or("this store has no life to share")?;
+            let life = client.life().await?.ok_or("this store has no liveness descriptor")?;
             rustix::io::fcntl_setfd(&life, rustix::io::FdFlags::empty())?;
             let child = std::process::Command::new("sleep").arg(seconds).stdout(Stdio::null()).spawn()?;
             say("started", &[("pid", child.id().to_string())]);
@@ -78,7 +78,7 @@ async fn obey(client: &Leasehold, words: &[&str], lease: &mut Option<Lease>) -> 
             client.clone().close().await?;
             say("closed", &[]);
         }
-        _ => return Err(format!("unknown order {words:?}").into()),
+        _ => return Err(format!("unknown command {words:?}").into()),
     }
     Ok(())
 }

@@ -49,7 +49,7 @@ const SCENES: [(&str, usize, Death); 6] = [
     ("five live", 0, Death::Never),
     ("one stopped", 1, Death::Stopped),
     ("one killed", 1, Death::Killed),
-    ("one never there", 1, Death::Never),
+    ("one absent", 1, Death::Never),
     ("two stopped", 2, Death::Stopped),
     ("two killed", 2, Death::Killed),
 ];
@@ -103,7 +103,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
     let at = |scene: &Scene, share| quantile(&scene.took, share).as_secs_f64() * 1000.0;
     for scene in &scenes {
         println!(
-            "{:<16} {:>7} pairs  p50 {:>6.3} ms ({:.2} of the live)  p99 {:>6.3} ms ({:.2})  longest {:>8.3} ms",
+            "{:<16} {:>7} pairs  p50 {:>6.3} ms ({:.2} of five live)  p99 {:>6.3} ms ({:.2})  longest {:>8.3} ms",
             scene.what,
             scene.took.len(),
             at(scene, 0.5),
@@ -122,11 +122,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
                 None => lock.attempt().await,
                 Some(within) => lock.acquire_within(within).await,
             };
-            let Err(error) = told else { return Err("three nodes are dead, and it is held".into()) };
+            let Err(error) = told else { return Err("the lock was granted with three dead nodes".into()) };
             let took = clock.now().since(start);
-            println!("three {death:?}: {how} is told after {took:.1?} that too few answered");
+            println!("three {death:?}: {how} fails after {took:.1?} without a quorum");
             if error.code() != Code::QUORUM || took > DEADLINE + GRACE {
-                return Err(format!("with three dead it is told after {took:?}: {error}").into());
+                return Err(format!("with three dead nodes, the acquire failed after {took:?}: {error}").into());
             }
         }
     }

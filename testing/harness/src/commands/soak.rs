@@ -26,6 +26,6 @@ pub(crate) fn run(arguments: Arguments) -> Check {
     judged.iter().for_each(|one| println!("{one}"));
     judged.iter().try_for_each(Judged::check)?;
     let tenures: u64 = judged.iter().map(|one| one.tenures).sum();
-    println!("in all: {tenures} leases on {} kinds of stores, at once; nothing grew", judged.len());
+    println!("in all: {tenures} leases on {} stores in parallel; no resource grew", judged.len());
     Ok(())
 }

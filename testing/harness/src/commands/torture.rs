@@ -70,6 +70,6 @@ pub(crate) fn run(arguments: Arguments) -> Check {
     let Arguments { store, seconds, at_once, seed } = arguments;
     let page = torture(&store.ordeals(), Duration::from_secs(seconds), at_once, seed)?;
     println!("{page}");
-    ensure!(page.is_good(), "a promise was broken");
+    ensure!(page.is_good(), "a guarantee was violated");
     Ok(())
 }

@@ -41,7 +41,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
         let plan = Plan { waiters, hold, hand_offs, lasting };
         let told = measure(&server, Manner::Told, plan).await?;
         let polled = measure(&server, polls, plan).await?;
-        println!("{waiters:>3} wait: told               {told}");
+        println!("{waiters:>3} wait: notified           {told}");
         println!("          polls every {poll_ms:>3} ms  {polled}");
         let times = |of: &[Duration], others: &[Duration], share| {
             quantile(others, share).as_secs_f64() / quantile(of, share).as_secs_f64()
@@ -56,7 +56,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
             polled.sent / told.sent,
         );
         if told.gaps.is_empty() || polled.gaps.is_empty() {
-            return Err("nothing was handed over".into());
+            return Err("no handoff happened".into());
         }
     }
     Ok(())

@@ -76,7 +76,7 @@ fn manager(url: &str) -> LockManager {
 
 /// Reports readiness and waits for the start signal.
 fn ready() -> Result<(), Trouble> {
-    println!("{{\"client\": \"{NAME}\", \"version\": \"{}\"}}", version().ok_or("it is not in Cargo.lock")?);
+    println!("{{\"client\": \"{NAME}\", \"version\": \"{}\"}}", version().ok_or("the crate is not in Cargo.lock")?);
     std::io::stdin().lock().read_line(&mut String::new())?;
     Ok(())
 }

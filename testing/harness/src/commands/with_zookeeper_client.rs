@@ -81,7 +81,7 @@ async fn give_back(lock: LockClient<'_>) -> Result<(), Trouble> {
 
 /// Reports readiness and waits for the start signal.
 fn ready() -> Result<(), Trouble> {
-    println!("{{\"client\": \"{NAME}\", \"version\": \"{}\"}}", version().ok_or("it is not in Cargo.lock")?);
+    println!("{{\"client\": \"{NAME}\", \"version\": \"{}\"}}", version().ok_or("the crate is not in Cargo.lock")?);
     std::io::stdin().lock().read_line(&mut String::new())?;
     Ok(())
 }

@@ -90,7 +90,7 @@ pub const DELETES: Foreign =
 #[derive(Debug, thiserror::Error)]
 pub enum NoClient {
     /// It is not installed. Tests that need it report themselves as skipped.
-    #[error("there is no {0} here: `cargo xtask test` downloads it, and reports what it needs for that")]
+    #[error("missing {0}: `cargo xtask test` downloads it and reports its requirements")]
     Missing(&'static str),
     /// It is installed but failed.
     #[error("{0}: {1}")]
@@ -155,7 +155,7 @@ impl Foreign {
         let mut stdout = BufReader::new(child.stdout.take().ok_or("no standard output")?).lines();
         let Ready { client, version } = hear(&mut stdout, PATIENCE).await?;
         if client != self.name {
-            return Err(format!("it says it is {client}").into());
+            return Err(format!("the client identifies itself as {client}").into());
         }
         Ok(Running { name: self.name, version, child, stdin, stdout })
     }
@@ -205,8 +205,8 @@ async fn hear<T: DeserializeOwned>(
     most: Duration,
 ) -> Result<T, Trouble> {
     let line =
-        tokio::time::timeout(most, lines.next_line()).await.map_err(|_| "it said nothing in time")??;
-    let line = line.ok_or("it ended without a word: see above")?;
+        tokio::time::timeout(most, lines.next_line()).await.map_err(|_| "the client did not respond in time")??;
+    let line = line.ok_or("the client exited without a response: see its output above")?;
     Ok(serde_json::from_str(&line).map_err(|error| format!("{error}: {line}"))?)
 }
 

@@ -130,7 +130,7 @@ impl Servers {
         };
         let version = said.lines().find_map(|line| line.trim_start().strip_prefix(before));
         let version = version.and_then(|version| version.split(['-', ',']).next());
-        let version = version.ok_or("it does not say which version it is")?.trim_matches('"');
+        let version = version.ok_or("the server reports no version")?.trim_matches('"');
         Ok(format!("{name} {version}"))
     }
 
@@ -144,7 +144,7 @@ impl Servers {
                 let digest = "return redis.sha1hex(redis.call('GET', KEYS[1]))";
                 let what = ask(server, &["EVAL", digest, "1", &key])?;
                 let left = ask(server, &["PTTL", &key])?;
-                let left = left.trim().strip_prefix(':').ok_or_else(|| format!("no time: {left}"))?;
+                let left = left.trim().strip_prefix(':').ok_or_else(|| format!("invalid PTTL reply: {left}"))?;
                 Ok(Held { what, left: Some(left.parse()?) })
             }
             Self::ZooKeeper(server) => {
@@ -173,6 +173,6 @@ mod tests {
         for later in [held("b", Some(4)), held("a", Some(6)), held("a", Some(0)), held("a", None)] {
             assert!(!held("a", Some(5)).goes_on_as(&later), "{later:?}");
         }
-        assert!(!held("", None).goes_on_as(&held("", None)), "nobody holds it");
+        assert!(!held("", None).goes_on_as(&held("", None)), "a free lock must not count as unchanged");
     }
 }

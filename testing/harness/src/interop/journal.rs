@@ -86,7 +86,7 @@ impl Verdict {
                     let Some(text) = token.first() else { continue };
                     let token = text.parse().ok().and_then(Token::new);
                     if token.is_none() || token <= last {
-                        verdict.oddities.push(format!("line {at}: the token {text} of {who} did not rise"));
+                        verdict.oddities.push(format!("line {at}: the token {text} of {who} did not increase"));
                     }
                     last = last.max(token);
                 }
@@ -94,7 +94,7 @@ impl Verdict {
                     Some(place) => _ = inside.remove(place),
                     None => verdict.oddities.push(format!("line {at}: {who} was not inside")),
                 },
-                _ => verdict.oddities.push(format!("line {at} means nothing: {line}")),
+                _ => verdict.oddities.push(format!("line {at} is malformed: {line}")),
             }
         }
         verdict.oddities.extend(inside.iter().map(|(who, _)| format!("{who} never left")));
@@ -117,7 +117,7 @@ impl Verdict {
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { visits: _, overlaps, oddities } = self;
-        write!(f, "{} overlaps, {} oddities", overlaps.len(), oddities.len())?;
+        write!(f, "{} overlaps, {} anomalies", overlaps.len(), oddities.len())?;
         overlaps
             .iter()
             .take(TOLD)
@@ -151,13 +151,13 @@ mod tests {
     #[test]
     fn anomalies_are_reported() {
         for (journal, told) in [
-            ("+ a 1 7\n- a 1\n+ a 1 7\n- a 1\n", "line 3: the token 7 of a did not rise"),
-            ("+ a 1 x\n- a 1\n", "line 1: the token x of a did not rise"),
+            ("+ a 1 7\n- a 1\n+ a 1 7\n- a 1\n", "line 3: the token 7 of a did not increase"),
+            ("+ a 1 x\n- a 1\n", "line 1: the token x of a did not increase"),
             ("+ a 1\n", "a never left"),
             ("- a 1\n", "line 1: a was not inside"),
             ("+ a 1\n- a 2\n- a 1\n", "line 2: a was not inside"),
-            ("hello\n", "line 1 means nothing: hello"),
-            ("+ a 1 2 3\n", "line 1 means nothing: + a 1 2 3"),
+            ("hello\n", "line 1 is malformed: hello"),
+            ("+ a 1 2 3\n", "line 1 is malformed: + a 1 2 3"),
         ] {
             let verdict = Verdict::of(journal);
             assert_eq!(verdict.oddities, [told], "{journal}");

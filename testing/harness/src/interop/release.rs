@@ -174,7 +174,7 @@ mod tests {
         for manner in Manner::ALL {
             match measure(manner, 3, Duration::ZERO).await {
                 Ok(measured) => assert_eq!(measured.delays.len(), 1, "{manner:?}"),
-                Err(error) if error.to_string().starts_with("there is no ") => eprintln!("skipped: {error}"),
+                Err(error) if error.to_string().starts_with("missing ") => eprintln!("skipped: {error}"),
                 Err(error) => panic!("{manner:?}: {error}"),
             }
         }

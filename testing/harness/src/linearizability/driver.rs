@@ -96,7 +96,7 @@ pub(super) async fn run(scene: &Scene, seed: u64) -> Check<Ran> {
         () = scene.pass_time(&mut ticks) => {}
         () = scene.clock.sleep_until(too_late) => {
             let story = story(&recorder.records());
-            return Err(Failure::new(format!("somebody waits for ever\n{story}")));
+            return Err(Failure::new(format!("a task never finished\n{story}")));
         }
     }
     if let Some(trouble) = troubles.take().into_iter().next() {
@@ -153,7 +153,7 @@ pub(super) fn lock(client: &Leasehold, scopes: &[Scope], kind: Kind, want: Want,
         (Kind::ReadWrite, Want::Write) => Ok(client.rwlock(name).write()),
         (Kind::Permits(all), Want::Permits(some)) => Ok(client.semaphore(name, all).permits(some)),
         (Kind::Reentrant, Want::Scope(scope)) => Ok(scopes[scope as usize % SCOPES].lock(name)),
-        _ => Err(Failure::new(format!("{kind:?} cannot be asked for {want:?}"))),
+        _ => Err(Failure::new(format!("{kind:?} does not support {want:?}"))),
     }
 }
 

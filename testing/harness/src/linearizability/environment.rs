@@ -281,7 +281,7 @@ impl Scene {
             closed = close => Ok(closed.into_iter().collect::<leasehold::Result<()>>()?),
             () = self.pass_time(&mut dice) => Ok(()),
             () = self.clock.sleep_until(self.clock.now().after(self.ttl * MOST)) => {
-                Err(Failure::new("a client that has nothing left to do does not close"))
+                Err(Failure::new("an idle client did not close"))
             }
         }
     }

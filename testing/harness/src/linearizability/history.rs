@@ -139,7 +139,7 @@ impl Story<'_> {
             };
         }
         let Told::Asked(want) = first.told else {
-            return self.broken(asked, "it was told something before it asked");
+            return self.broken(asked, "a result came before its request");
         };
         let Some((answered, answer)) = self.told.get(1).copied() else {
             // There was no response: the host died or the run ended.
@@ -175,7 +175,7 @@ impl Story<'_> {
                 self.lurks(asked, to, want);
                 self.may_have_lost_one(asked, (first.at, answer.at), want);
             }
-            _ => self.broken(answered, "this answers no acquire"),
+            _ => self.broken(answered, "this is not a result of an acquire"),
         }
     }
 
@@ -209,7 +209,7 @@ impl Story<'_> {
             match event.told {
                 Told::Holds(token, remaining) => {
                     if life.lost.is_some() {
-                        self.broken(at, "it holds again after it was lost");
+                        self.broken(at, "the lease is held again after it was lost");
                     }
                     life.promised = life.promised.max(now.after(remaining));
                     self.grew_unheard(at, token, want, &mut life);
@@ -253,7 +253,7 @@ impl Story<'_> {
                     return self.ended(from, to, want);
                 }
                 Told::Asked(_) | Told::Forgetting | Told::Granted(..) | Told::Busy | Told::GaveUp => {
-                    self.broken(at, "it was asked for again");
+                    self.broken(at, "the lease was requested again");
                 }
                 Told::Released
                 | Told::ReleasedTooLate
@@ -262,7 +262,7 @@ impl Story<'_> {
                 | Told::Forgot
                 | Told::NothingToForget
                 | Told::MayHaveForgotten => {
-                    self.broken(at, "this answers nothing");
+                    self.broken(at, "this result has no request");
                 }
             }
         }
@@ -283,7 +283,7 @@ impl Story<'_> {
 
     fn lose(&mut self, at: Stamp, now: BootTime, life: &mut Life) {
         if now < life.promised && life.lost.is_none() {
-            self.broken(at, "it was lost before its time, and nobody had given it back");
+            self.broken(at, "the lease was lost before its expiry without a release");
         }
         life.lost.get_or_insert(now);
     }
@@ -301,7 +301,7 @@ impl Story<'_> {
         match next.map(|(to, answer)| (to, answer.told)) {
             Some((to, Told::Released)) => {
                 if life.lost.is_some() {
-                    self.broken(to, "it was given back well after it was lost");
+                    self.broken(to, "the release succeeded after the lease was lost");
                 }
                 self.ended(at, to, want);
             }

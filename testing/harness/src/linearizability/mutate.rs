@@ -200,7 +200,7 @@ fn search_agrees_with_brute_force_on_mutated_histories() {
     }
     let sum = |of: fn(&(u32, u32)) -> u32| met.values().map(of).sum::<u32>();
     let (rejected, legal) = (sum(|met| met.0), sum(|met| met.1));
-    println!("{rejected} mutants rejected, {legal} true all the same: {met:?}");
+    println!("{rejected} mutants rejected, {legal} still valid: {met:?}");
     assert_eq!(met.len(), ALL.len(), "{met:?}");
     assert!(met.values().all(|(rejected, _)| *rejected >= 100), "each must be met often: {met:?}");
 }

@@ -70,8 +70,7 @@ impl fmt::Display for Traffic {
         write!(
             f,
             "{runs} runs, {histories} histories linearizable: {operations} operations, {grants} grants ({contended} \
-             contended), {busy} told busy, {gave_up} given up, {looks} looks, {changes} changes, {lost} lost, {left} \
-             left; {deaths} hosts died, {cuts} cut off, {mishaps} mishaps, {passed:.0?} passed over; \
+             contended), {busy} busy, {gave_up} given up, {looks} checks, {changes} conversions, {lost} lost, {left} abandoned; {deaths} hosts died, {cuts} cut off, {mishaps} message faults, {passed:.0?} simulated; \
              leases of each kind {of_each:?}; {} done once, {} already",
             done.0, done.1,
         )
@@ -139,7 +138,7 @@ pub fn check(records: &Records, histories: &[History]) -> Check {
                     places.iter().map(|at| format!("  {:?}\n", operations[*at])).collect()
                 };
                 format!(
-                    "no order explains it; the longest beginning is\n{}which none of these can follow\n{}",
+                    "no order explains it; the longest valid prefix is\n{}which none of these can follow\n{}",
                     list(&longest),
                     list(&stuck)
                 )
@@ -257,7 +256,7 @@ impl Traffic {
         // A small number of real-time runs may not lose any lease.
         let lost = runs < 200 || lost >= runs / 20;
         let faults = !faults || (lost && self.deaths >= runs / 4 && self.mishaps >= runs * 4);
-        leasehold_conformance::ensure!(enough && faults, "too little happened: {self}");
+        leasehold_conformance::ensure!(enough && faults, "inconclusive, too few events: {self}");
         Ok(())
     }
 }

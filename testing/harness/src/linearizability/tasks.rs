@@ -76,7 +76,7 @@ impl Task<'_> {
             }
             (None | Some(Err(Error::Store(_) | Error::Lost(_))), _) => Told::LetGo,
             (answer, stage) => {
-                return Err(Failure::new(format!("#{hold} was told {answer:?} while {stage:?}")));
+                return Err(Failure::new(format!("#{hold} got {answer:?} in stage {stage:?}")));
             }
         };
         self.tell(name, hold, told);
@@ -105,7 +105,7 @@ impl Task<'_> {
                 holds.iter().for_each(|(name, hold)| self.tell(*name, *hold, Told::GaveUp));
                 return Ok(());
             }
-            Some(Err(error)) => return Err(Failure::new(format!("several could not be acquired: {error}"))),
+            Some(Err(error)) => return Err(Failure::new(format!("the lock set could not be acquired: {error}"))),
         };
         let each = || holds.iter().zip(set.leases());
         for ((name, hold), lease) in each() {

@@ -130,7 +130,7 @@ impl Cluster {
     /// Fails if no node responds.
     pub fn slot_of(&self, key: &str) -> io::Result<usize> {
         let mut answers = self.servers.iter().map(|server| ask(server, &["CLUSTER", "KEYSLOT", key]));
-        let answer = answers.find_map(Result::ok).ok_or_else(|| io::Error::other("no node answers"))?;
+        let answer = answers.find_map(Result::ok).ok_or_else(|| io::Error::other("no node responds"))?;
         answer.trim_start_matches(':').trim().parse().map_err(|_| io::Error::other(answer))
     }
 
@@ -146,7 +146,7 @@ impl Cluster {
             (own.has("master") && has(&own)).then_some((own.epoch, node))
         });
         let master = claims.max().map(|(_, node)| node);
-        master.ok_or_else(|| io::Error::other(format!("no node says it is the master of slot {slot}")))
+        master.ok_or_else(|| io::Error::other(format!("no node reports being the master of slot {slot}")))
     }
 
     /// Returns the indices of a master's replicas, as seen by the first node that responds.
@@ -156,7 +156,7 @@ impl Cluster {
     /// Fails if no node responds.
     pub fn replicas_of(&self, master: usize) -> io::Result<Vec<usize>> {
         let entries = self.servers.iter().find_map(|server| view(server).ok());
-        let entries = entries.ok_or_else(|| io::Error::other("no node answers"))?;
+        let entries = entries.ok_or_else(|| io::Error::other("no node responds"))?;
         let replicas = entries.iter().filter(|entry| entry.master == self.ids[master]);
         Ok(replicas.filter_map(|entry| self.ids.iter().position(|id| *id == entry.id)).collect())
     }

@@ -103,7 +103,7 @@ impl Elected {
     /// Fails if none is elected in time.
     pub fn leader_after(&self, old: usize) -> io::Result<usize> {
         let mut new = old;
-        until("another leads", || {
+        until("another member leads", || {
             new = self.leader().unwrap_or(old);
             Ok(new != old)
         })?;

@@ -121,14 +121,14 @@ impl Database {
 }
 
 const POSTGRES_LEFT: &str = "
-    SELECT 'the claim in place ' || place || ' of ' || name FROM leasehold_claim
+    SELECT 'the claim at position ' || place || ' of ' || name FROM leasehold_claim
     UNION ALL SELECT 'an advisory lock' FROM pg_locks WHERE locktype = 'advisory'
     UNION ALL SELECT 'a connection, ' || state FROM pg_stat_activity
               WHERE usename = 'locks' AND (state <> 'idle' OR NOT {pooled})";
 
 /// Named locks end with their connection, so they need no check of their own.
 const MYSQLD_LEFT: &str = "
-    SELECT CONCAT('the claim in place ', place, ' of ', name) FROM leasehold_claim
+    SELECT CONCAT('the claim at position ', place, ' of ', name) FROM leasehold_claim
     UNION ALL SELECT CONCAT('a connection, ', command) FROM information_schema.processlist WHERE user = 'locks'";
 
 impl Follower {
@@ -196,7 +196,7 @@ mod tests {
         database.end_sessions(&primary).unwrap();
         database.shut_down(&mut primary).unwrap();
         let promoted = follower.take_over().unwrap();
-        assert_eq!(database.left(&promoted, false).unwrap(), ["the claim in place 1 of a"]);
+        assert_eq!(database.left(&promoted, false).unwrap(), ["the claim at position 1 of a"]);
     }
 
     #[test]

@@ -124,7 +124,7 @@ mod tests {
         three.settled().unwrap();
         let old = three.leader().unwrap();
         three.servers[old].kill();
-        until("another leads", || Ok(three.leader().is_ok_and(|leader| leader != old))).unwrap();
+        until("another member leads", || Ok(three.leader().is_ok_and(|leader| leader != old))).unwrap();
         three.servers[old].go_on().unwrap();
         three.settled().unwrap();
         assert_eq!(three.followers().unwrap().len(), 2);
@@ -148,7 +148,7 @@ mod tests {
         let old = three.leader().unwrap();
         let others = net.but(&[old]);
         net.cut(&[old], &others).unwrap();
-        until("another leads", || Ok(others.iter().any(|member| leads(&three, *member)))).unwrap();
+        until("another member leads", || Ok(others.iter().any(|member| leads(&three, *member)))).unwrap();
         net.heal().unwrap();
         three.settled().unwrap();
     }

@@ -344,7 +344,7 @@ mod tests {
         let Some(server) = there(Mysqld::new(flavor).start()) else { return };
         let mut session = as_user(&server, "", "SELECT sleep(600)").arg("--skip-reconnect").spawn().unwrap();
         let sleeps = "SELECT count(*) FROM information_schema.processlist WHERE state = 'User sleep'";
-        until("it sleeps", || Ok(ask(&server, sleeps)? == "1")).unwrap();
+        until("the session sleeps", || Ok(ask(&server, sleeps)? == "1")).unwrap();
         kill_connections(&server).unwrap();
         assert!(!session.wait().unwrap().success());
     }

@@ -286,7 +286,7 @@ mod tests {
         let count = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'locks' AND state = 'active'";
         let mut session = ask_by(&server, &url(&server), "SELECT pg_sleep(600)");
         let mut session = session.stderr(Stdio::null()).spawn().unwrap();
-        super::super::until("it sleeps", || Ok(ask(&server, count)? == "1")).unwrap();
+        super::super::until("the session sleeps", || Ok(ask(&server, count)? == "1")).unwrap();
         server.signal(Signal::STOP).unwrap();
         assert!(ask(&server, "SELECT 1").is_err());
         server.signal(Signal::CONT).unwrap();

@@ -59,7 +59,7 @@ impl Replica {
                 format!("SELECT gtid_subset('{}', @@gtid_executed)", ask(primary, "SELECT @@gtid_executed")?)
             }
         };
-        until("the replica has it all", || Ok(ask(&self.server, &has)? == "1"))
+        until("the replica has caught up", || Ok(ask(&self.server, &has)? == "1"))
     }
 
     /// Pauses replication until [`follow`](Self::follow).

@@ -246,7 +246,7 @@ impl Watched {
     ///
     /// Fails if that takes too long.
     pub fn settled(&self) -> io::Result<()> {
-        until("all are there and know of each other", || Ok(self.is_settled()))
+        until("all servers and sentinels are up and know each other", || Ok(self.is_settled()))
     }
 
     fn is_settled(&self) -> bool {
@@ -279,7 +279,7 @@ impl Watched {
         let clock = Clock::system();
         // Sentinel does not retry an aborted manual failover.
         let mut order_at = clock.now();
-        until("a failover", || {
+        until("the failover completes", || {
             if clock.now() >= order_at {
                 // Skip paused sentinels, which would run the command on resuming.
                 let tell = |sentinel| ask(sentinel, &["SENTINEL", "FAILOVER", NAME]);
@@ -360,7 +360,7 @@ impl Watched {
             let of = each.filter(|one| field(one, "port").is_some_and(|told| told == port));
             of.filter_map(|one| field(one, "slave-priority")).any(|priority| priority == "0")
         };
-        until("all know that it is never promoted", || Ok(self.sentinels.iter().all(knows)))
+        until("all sentinels know the replica's priority", || Ok(self.sentinels.iter().all(knows)))
     }
 
     /// Sends a command to a server and returns the raw reply.
@@ -403,10 +403,10 @@ mod tests {
         let Some(watched) = there(Watched::start(&Shape::default())) else { return };
         assert_eq!((watched.master().unwrap(), watched.replicas().unwrap()), (0, vec![1, 2]));
         watched.say(0, &["SET", "a", "b"]).unwrap();
-        until("both have it", || Ok(watched.has(1, "a") && watched.has(2, "a"))).unwrap();
+        until("both replicas have the key", || Ok(watched.has(1, "a") && watched.has(2, "a"))).unwrap();
         watched.cut_off(1).unwrap();
         watched.say(0, &["SET", "c", "d"]).unwrap();
-        until("the other has it", || Ok(watched.has(2, "c"))).unwrap();
+        until("the other replica has the key", || Ok(watched.has(2, "c"))).unwrap();
         assert!(!watched.has(1, "c"));
         watched.let_in(1).unwrap();
         watched.settled().unwrap();

@@ -43,7 +43,7 @@ impl Standby {
     pub fn caught_up(&self, primary: &Server) -> io::Result<()> {
         let there = ask(primary, "SELECT pg_current_wal_flush_lsn()")?;
         let has = format!("SELECT pg_last_wal_replay_lsn() >= '{there}'");
-        until("the stand-by has it all", || Ok(ask(&self.server, &has)? == "t"))
+        until("the standby has caught up", || Ok(ask(&self.server, &has)? == "t"))
     }
 
     /// Pauses replication until [`follow`](Self::follow).
@@ -53,7 +53,7 @@ impl Standby {
     /// Fails if the server does not respond or keeps replicating.
     pub fn fall_behind(&self) -> io::Result<()> {
         self.configure("ALTER SYSTEM SET primary_conninfo = ''")?;
-        until("the stand-by hears nothing", || Ok(ask(&self.server, HEARS)? == "0"))
+        until("the standby stops receiving", || Ok(ask(&self.server, HEARS)? == "0"))
     }
 
     /// Resumes replication.
@@ -72,7 +72,7 @@ impl Standby {
     /// Fails if the server does not respond or is not promoted.
     pub fn promote(&self) -> io::Result<()> {
         ask(&self.server, "SELECT pg_promote(false)")?;
-        until("the stand-by takes over", || Ok(ask(&self.server, "SELECT pg_is_in_recovery()")? == "f"))
+        until("the standby is promoted", || Ok(ask(&self.server, "SELECT pg_is_in_recovery()")? == "f"))
     }
 
     fn configure(&self, sql: &str) -> io::Result<()> {

@@ -96,7 +96,7 @@ impl Synced {
     fn sync(&self) {
         // Servers have microsecond resolution, unlike the model's nanoseconds.
         let micros = self.clock.wall_micros();
-        #[expect(clippy::unwrap_used, reason = "a test that cannot set its clock cannot go on")]
+        #[expect(clippy::unwrap_used, reason = "the test cannot continue without its clock")]
         self.told.iter().for_each(|told| told.set(micros).unwrap());
     }
 

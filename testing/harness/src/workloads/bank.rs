@@ -73,13 +73,13 @@ impl Day {
         let Self { fenced, freezes, wanted, books } = self;
         let late = if *fenced { books.refused } else { books.late };
         let wrong = match (books.is_right(), *fenced) {
-            (false, true) => "money was lost or made in spite of the fence".to_owned(),
+            (false, true) => "balances are wrong despite fencing".to_owned(),
             (_, true) if books.late > 0 => format!("{} wrote after a later holder", books.late),
-            _ if books.moves < MOVES => format!("{} moves are too few to lose any", books.moves),
+            _ if books.moves < MOVES => format!("inconclusive: only {} transfers", books.moves),
             _ if late < *wanted => {
-                format!("of {freezes} frozen tellers {late} came too late, {wanted} were to")
+                format!("inconclusive: {late} of {freezes} frozen tellers were stale, expected {wanted}")
             }
-            (true, false) => "nothing was lost without a fence: this test would see no loss".to_owned(),
+            (true, false) => "inconclusive: balances are correct even without fencing".to_owned(),
             _ => return Ok(()),
         };
         Err(wrong.into())

@@ -86,7 +86,7 @@ async fn all(server: &Server, tries: u64, seed: u64) -> Check<Dropped> {
         task.await??;
     }
     let left = ask(server, &["EVAL", LEFT, "0"])?;
-    ensure!(left.starts_with("$0"), "keys are left: {left}");
+    ensure!(left.starts_with("$0"), "keys leaked: {left}");
     let read = |count: &AtomicU64| count.load(Ordering::SeqCst);
     Ok(Dropped { dropped: read(&counts.dropped), done: read(&counts.done), looks: read(&counts.looks) })
 }
@@ -161,7 +161,7 @@ impl Name {
             }
             if clock.now() >= until {
                 return Err(Failure::new(format!(
-                    "left on {} after {tries} tries: {snapshot:?}",
+                    "leaked on {} after {tries} attempts: {snapshot:?}",
                     self.text()
                 )));
             }

@@ -23,7 +23,7 @@ const MAX_ROUNDS: u64 = 10;
 ///
 /// # Errors
 ///
-/// As [`fight_in`]; an overlap, a falling token, an entry left behind, a late successor; counts that are never reached.
+/// As [`fight_in`]; an overlap, a decreasing token, an entry left behind, a late successor; counts that are never reached.
 pub async fn fight_until_conclusive(
     quarters: &[Quarters],
     store: &str,

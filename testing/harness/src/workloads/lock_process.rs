@@ -71,9 +71,9 @@ impl Puppet {
         let mut command = Command::new(programs::harness()?);
         command.args(["puppet", store]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn()?;
-        let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or("it has no process id")?;
-        let stdin = child.stdin.take().ok_or("it has no stdin")?;
-        let stdout = child.stdout.take().ok_or("it has no stdout")?;
+        let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or("the child has no process id")?;
+        let stdin = child.stdin.take().ok_or("the child has no stdin")?;
+        let stdout = child.stdout.take().ok_or("the child has no stdout")?;
         let mut puppet = Self { child, pid, stdin, lines: BufReader::new(stdout).lines() };
         puppet.expect("ready").await?;
         Ok(puppet)
@@ -98,9 +98,9 @@ impl Puppet {
     pub async fn hear(&mut self, most: Duration) -> Result<Answer, Trouble> {
         let line = tokio::time::timeout(most, self.lines.next_line())
             .await
-            .map_err(|_| format!("no answer in {most:?}"))??
-            .ok_or("it ended")?;
-        Answer::parse(&line).ok_or_else(|| format!("it said {line:?}").into())
+            .map_err(|_| format!("no response within {most:?}"))??
+            .ok_or("the child exited")?;
+        Answer::parse(&line).ok_or_else(|| format!("invalid response {line:?}").into())
     }
 
     /// Reads the next response, which must have the keyword `word`.
@@ -113,7 +113,7 @@ impl Puppet {
         if answer.word == word {
             Ok(answer)
         } else {
-            Err(format!("{word} expected, {answer:?} heard").into())
+            Err(format!("expected {word}, got {answer:?}").into())
         }
     }
 

@@ -46,9 +46,8 @@ impl fmt::Display for Outcome {
             books;
         write!(
             f,
-            "{done} keys done, {starts} starts, {effects} effects; {again} effects were there already, {stale} smaller \
-             tokens were refused; killed {kills}, frozen {freezes}; started after done: {started_after_done}, done \
-             without effect: {done_without_effect}, without mark: {unmarked}"
+            "{done} keys done, {starts} starts, {effects} effects; {again} effects were already applied, {stale} stale tokens were rejected; killed {kills}, frozen {freezes}; started after done: {started_after_done}, done \
+             without effect: {done_without_effect}, without marker: {unmarked}"
         )
     }
 }
@@ -63,14 +62,14 @@ impl Outcome {
     pub fn judge(&self, seconds: u64) -> Result<(), Trouble> {
         let Self { books, kills, freezes: _, unmarked } = self;
         if (books.started_after_done, books.done_without_effect, *unmarked) != (0, 0, 0) {
-            return Err(format!("not once: {self}").into());
+            return Err(format!("a job did not run exactly once: {self}").into());
         }
         // The last key may have been started, and neither done nor marked, when the time was up.
         if books.effects > books.done + 1 || books.effects < books.done {
-            return Err(format!("effects that nobody heard of: {self}").into());
+            return Err(format!("effects do not match the finished jobs: {self}").into());
         }
         if books.done < seconds || u64::from(*kills) < seconds || books.starts <= books.done {
-            return Err(format!("too little happened: {self}").into());
+            return Err(format!("inconclusive, too few events: {self}").into());
         }
         Ok(())
     }

@@ -117,16 +117,16 @@ impl Judged {
     /// Names the resource that grew.
     pub fn check(&self) -> Check {
         let Self { early, late, .. } = self;
-        ensure!(early.memory > 0 && self.tenures > 0, "nothing was seen: {self}");
+        ensure!(early.memory > 0 && self.tenures > 0, "no samples or leases: {self}");
         ensure!(
             late.memory <= early.memory + early.memory / 20 + SPARE_KB,
-            "it takes more and more memory: {self}"
+            "memory grows: {self}"
         );
-        ensure!(late.descriptors <= early.descriptors + 2, "it opens more and more: {self}");
-        ensure!(late.threads <= early.threads, "it starts more and more threads: {self}");
+        ensure!(late.descriptors <= early.descriptors + 2, "the descriptor count grows: {self}");
+        ensure!(late.threads <= early.threads, "the thread count grows: {self}");
         ensure!(
             late.rows <= early.rows + early.rows / 20 + SPARE_ROWS,
-            "the store keeps more and more: {self}"
+            "the store grows: {self}"
         );
         Ok(())
     }

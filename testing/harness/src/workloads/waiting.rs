@@ -69,7 +69,7 @@ impl fmt::Display for Measured {
         let (most, least) = (turns.iter().max().unwrap_or(&0), turns.iter().min().unwrap_or(&0));
         write!(
             f,
-            "{:>5} hand-offs  p50 {:>8.2} ms  p99 {:>8.2} ms   wait p50 {:>8.1} ms  p99 {:>8.1} ms   {sent:>6.2} \
+            "{:>5} handoffs  p50 {:>8.2} ms  p99 {:>8.2} ms   wait p50 {:>8.1} ms  p99 {:>8.1} ms   {sent:>6.2} \
              commands, {pushed:.2} pushes each   turns {most} to {least}",
             gaps.len(),
             at(gaps, 0.5),
@@ -204,7 +204,7 @@ impl Meeting {
     async fn take_turn(&self, number: usize, asked: BootTime) -> Result<usize, Trouble> {
         let now = self.clock.now();
         if self.holders.replace(1) != 0 {
-            return Err("two hold it at once".into());
+            return Err("two clients hold the lock at once".into());
         }
         self.note(number, now, asked);
         self.turn.send_modify(|turn| *turn += 1);

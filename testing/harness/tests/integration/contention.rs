@@ -67,7 +67,7 @@ async fn on(maker: Maker) {
     // The minimum lease on these servers.
     let ttl = Duration::from_secs(2);
     fought_out(Some(server.url()), 32, Duration::from_millis(20), ttl, ttl * 3).await;
-    assert_eq!(server.claims().unwrap(), [""; 0], "somebody stands there for ever");
+    assert_eq!(server.claims().unwrap(), [""; 0], "a queue entry leaked");
     // A session expires one timeout after its client is gone.
     until_empty(|| server.left().unwrap()).await;
 }

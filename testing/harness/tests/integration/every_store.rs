@@ -62,13 +62,13 @@ async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     let clock = Clock::system();
     let deadline = clock.now().after(TTL * 20);
     while !is_so().await {
-        assert!(clock.now() < deadline, "not within 20 ttl: {what}");
+        assert!(clock.now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 
 async fn waits(client: &Leasehold, name: &str) {
-    until("it stands in line", async || client.inspect(name).await.unwrap().waiters.len() == 1).await;
+    until("it is queued", async || client.inspect(name).await.unwrap().waiters.len() == 1).await;
 }
 
 async fn lock_set_is_all_or_nothing(place: Place) {
@@ -76,7 +76,7 @@ async fn lock_set_is_all_or_nothing(place: Place) {
     let set = one.lock_all(["a", "b", "c"]).ttl(TTL).acquire().await.unwrap();
     assert_eq!(set.tokens().count(), 3);
     assert!(two.lock_all(["b", "d"]).try_acquire().await.unwrap().is_none(), "{}", place.url);
-    let free = two.lock("d").try_acquire().await.unwrap().expect("none of them was taken");
+    let free = two.lock("d").try_acquire().await.unwrap().expect("a failed lock set must hold nothing");
     free.release().await.unwrap();
     let other = two.clone();
     let other = tokio::spawn(async move { other.lock_all(["c", "d"]).acquire().await });
@@ -91,7 +91,7 @@ async fn leaders_succeed_each_other_and_watchers_see_it(place: Place) {
     let (one, two) = place.two().await;
     let term = one.election("leader").ttl(TTL).campaign().await.unwrap();
     let mut watch = place.client().await.election("leader").watch();
-    until("it is seen to lead", async || watch.latest().is_some_and(|leader| leader.token == term.token()))
+    until("the watcher sees the leader", async || watch.latest().is_some_and(|leader| leader.token == term.token()))
         .await;
     let second = two.election("leader").ttl(TTL);
     let campaign = tokio::spawn(async move { second.campaign().await });
@@ -120,7 +120,7 @@ async fn transfer_never_frees_the_lock(place: Place) {
     let lease = taker.take_over(ticket.clone()).await.unwrap();
     assert!(lease.check().unwrap() > old);
     given.taken().await.unwrap();
-    assert!(matches!(giver.take_over(ticket).await, Err(Error::Lost(_))), "a ticket is good for once");
+    assert!(matches!(giver.take_over(ticket).await, Err(Error::Lost(_))), "a ticket works only once");
     lease.release().await.unwrap();
     giver.lock("moving").try_acquire().await.unwrap().expect("it is free").release().await.unwrap();
 }
@@ -129,10 +129,10 @@ async fn upgrade_waits_for_readers(place: Place) {
     let (one, two) = place.two().await;
     let reader = two.rwlock("book").read().ttl(TTL).acquire().await.unwrap();
     let mut writer = one.rwlock("book").upgradeable().ttl(TTL).acquire().await.unwrap();
-    assert!(writer.try_upgrade().await.unwrap().is_none(), "somebody reads: {}", place.url);
+    assert!(writer.try_upgrade().await.unwrap().is_none(), "a reader holds the lock: {}", place.url);
     let old = writer.token();
     let upgrade = tokio::spawn(async move { (writer.upgrade().await, writer) });
-    until("no more readers are let in", async || {
+    until("new readers are blocked", async || {
         match two.rwlock("book").read().try_acquire().await.unwrap() {
             Some(reader) => {
                 reader.release().await.unwrap();
@@ -155,7 +155,7 @@ async fn unsupported_downgrade_changes_nothing(place: Place) {
     let (one, two) = place.two().await;
     let mut writer = one.rwlock("book").write().ttl(TTL).acquire().await.unwrap();
     assert!(matches!(writer.downgrade().await, Err(Error::Unsupported(_))), "{}", place.url);
-    assert!(two.rwlock("book").read().try_acquire().await.unwrap().is_none(), "it is the writer still");
+    assert!(two.rwlock("book").read().try_acquire().await.unwrap().is_none(), "the write lock must still be held");
     writer.release().await.unwrap();
 }
 
@@ -167,15 +167,15 @@ async fn cooldown_lasts_at_least_its_duration(place: Place) {
     assert!(two.lock("task").try_acquire().await.unwrap().is_none());
     assert!(two.inspect("task").await.unwrap().closed.is_some(), "{}", place.url);
     two.lock("task").acquire_within(TTL * 20).await.unwrap().release().await.unwrap();
-    assert!(one.clock().now().since(start) >= least, "not before its time: {}", place.url);
+    assert!(one.clock().now().since(start) >= least, "the cooldown ended early: {}", place.url);
 }
 
 async fn finished_job_is_reported_to_later_callers(place: Place) {
     let (one, two) = place.two().await;
     let ran = one.once("report").run(async |_| Ok::<_, ()>(17)).await.unwrap();
     assert!(matches!(ran, OnceOutcome::Ran(Ok(17))));
-    let again = two.once("report").run(async |_| -> Result<(), ()> { panic!("it is done") }).await.unwrap();
-    let OnceOutcome::AlreadyDone { by, .. } = again else { panic!("it is done: {}", place.url) };
+    let again = two.once("report").run(async |_| -> Result<(), ()> { panic!("the job ran twice") }).await.unwrap();
+    let OnceOutcome::AlreadyDone { by, .. } = again else { panic!("expected AlreadyDone: {}", place.url) };
     assert_eq!(by, one.owner().id());
 }
 
@@ -192,7 +192,7 @@ async fn sqlite_and_redis_lock_pair_excludes_clients_of_either() {
     pair.release().await.unwrap();
     let lease = new_two.lock("x").try_acquire().await.unwrap().expect("it is free");
     assert!(both.try_acquire().await.unwrap().is_none());
-    old_two.lock("x").try_acquire().await.unwrap().expect("none was taken").release().await.unwrap();
+    old_two.lock("x").try_acquire().await.unwrap().expect("a failed lock pair must hold nothing").release().await.unwrap();
     lease.release().await.unwrap();
 }
 

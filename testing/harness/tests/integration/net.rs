@@ -68,12 +68,12 @@ fn one_way_partition_drops_only_replies() {
     net.cut_from(&[0], &[1]).unwrap();
     stream.write_all(b"SET a b\r\n").unwrap();
     assert!(stream.read(&mut [0; 16]).is_err(), "the reply is lost");
-    assert_eq!(ask(&server, &["GET", "a"]).unwrap(), "$1\r\nb\r\n", "the request was heard");
+    assert_eq!(ask(&server, &["GET", "a"]).unwrap(), "$1\r\nb\r\n", "the request must arrive");
     net.heal().unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let mut reply = [0; 5];
     stream.read_exact(&mut reply).unwrap();
-    assert_eq!(&reply, b"+OK\r\n", "it was sent again");
+    assert_eq!(&reply, b"+OK\r\n", "the reply must be retransmitted");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn nothing_is_left_when_the_test_is_killed() {
     let end = clock.now().after(PATIENCE);
     // Check for open files, not existence: a zombie has none and may be reaped late.
     while std::fs::read_dir(process.join("fd")).is_ok_and(|mut files| files.next().is_some()) {
-        assert!(clock.now() < end, "the server lives on");
+        assert!(clock.now() < end, "the server is still running");
         std::thread::sleep(Duration::from_millis(10));
     }
 }

@@ -20,7 +20,7 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let clock = Clock::system();
     let end = clock.now().after(PATIENCE);
     while !holds() {
-        assert!(clock.now() < end, "in vain: {what}");
+        assert!(clock.now() < end, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -41,7 +41,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let clock = Clock::system();
     let end = clock.now().after(PATIENCE);
     while !holds() {
-        assert!(clock.now() < end, "in vain: {what}");
+        assert!(clock.now() < end, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -58,7 +58,7 @@ async fn tolerates_two_dead_or_paused_nodes() {
     };
     nodes.servers[4].signal(Signal::STOP).unwrap();
     for _ in 0..20 {
-        rises("one stands still").await;
+        rises("one is paused").await;
     }
     nodes.servers[0].kill();
     rises("and one is dead").await;
@@ -66,7 +66,7 @@ async fn tolerates_two_dead_or_paused_nodes() {
     rises("two are dead").await;
     nodes.servers[0].go_on().unwrap();
     nodes.servers[4].go_on().unwrap();
-    rises("they are there again").await;
+    rises("both have restarted").await;
 }
 
 #[tokio::test]
@@ -81,7 +81,7 @@ async fn paused_node_adds_no_delay() {
     let lease = client.lock("x").ttl(Duration::from_secs(300)).acquire_within(PATIENCE).await.unwrap();
     client.inspect("x").await.unwrap();
     lease.release().await.unwrap();
-    assert!(clock.now().since(start) < Duration::from_secs(10), "it was waited for");
+    assert!(clock.now().since(start) < Duration::from_secs(10), "the paused node delayed the client");
 }
 
 #[tokio::test]
@@ -101,7 +101,7 @@ async fn three_dead_nodes_are_reported_within_the_deadline() {
         assert!(told.contains(&server.address().to_string()), "{told}");
     }
     // The partial grants on the live nodes are released.
-    until("nothing is left", || nodes.having("lock:x") == 0).await;
+    until("no entry is left", || nodes.having("lock:x") == 0).await;
 }
 
 #[tokio::test]
@@ -130,7 +130,7 @@ async fn recently_started_node_has_no_vote() {
     loop {
         match two.lock("x").ttl(TTL).attempt().await {
             Ok(_) => {
-                assert_ne!(lease.state(), LeaseState::Held, "two hold it");
+                assert_ne!(lease.state(), LeaseState::Held, "two clients hold the lock");
                 break;
             }
             Err(Error::Busy(_)) => {}
@@ -152,7 +152,7 @@ impl OrWait for leasehold::Lock {
         loop {
             match self.clone().attempt().await {
                 Ok(lease) => return lease,
-                Err(error) => assert!(clock.now() < end, "in vain: {error}"),
+                Err(error) => assert!(clock.now() < end, "timed out: {error}"),
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -201,7 +201,7 @@ async fn command_dies_in_time_when_three_nodes_fail() {
     command.env("XDG_STATE_HOME", folder.path()).env("XDG_CONFIG_HOME", folder.path());
     command.stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
     let run = command.spawn().unwrap();
-    until("it holds", || beat.exists() && nodes.having("lock:x") == 5).await;
+    until("the command runs", || beat.exists() && nodes.having("lock:x") == 5).await;
     let clock = Clock::system();
     let start = clock.now();
     nodes.servers[..2].iter_mut().for_each(Server::kill);
@@ -260,7 +260,7 @@ async fn client_with_a_replaced_node_list_is_refused() {
     let clock = Clock::system();
     let end = clock.now().after(PATIENCE);
     while !refused(&old).await {
-        assert!(clock.now() < end, "it goes on with the old list");
+        assert!(clock.now() < end, "the client still uses the old node list");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     // Current clients work regardless of node order, or of one node that disagrees.
@@ -302,7 +302,7 @@ async fn late_responses_grant_no_lease() {
     assert!(error.to_string().contains("0 of 5 nodes answered"), "{error}");
     // Grants that executed late are released, so they do not block the next client for a TTL.
     client.lock("x").ttl(TTL).or_wait().await.release().await.unwrap();
-    until("nothing is left", || nodes.having("lock:x") == 0).await;
+    until("no entry is left", || nodes.having("lock:x") == 0).await;
 }
 
 #[tokio::test]
@@ -331,19 +331,19 @@ async fn rolling_data_loss_keeps_the_lease() {
         // The value starts with the claim ID. The rest differs between nodes.
         told.lines().nth(1).and_then(|value| value.get(..16)).map(str::to_owned)
     };
-    until("each has it", || nodes.having("lock:x") == 3).await;
+    until("every node has the lock", || nodes.having("lock:x") == 3).await;
     let value = on(&nodes, 0);
     let each_has_it = |nodes: &Nodes| (0..3).all(|node| on(nodes, node) == value);
     for node in [2, 1, 0, 2] {
-        until("each has it", || each_has_it(&nodes)).await;
+        until("every node has the lock", || each_has_it(&nodes)).await;
         nodes.servers[node].go_on().unwrap();
         match two.lock("x").ttl(TTL).try_acquire().await {
             Ok(None) | Err(Error::Store(_)) => {}
-            other => panic!("it is held: {other:?}"),
+            other => panic!("expected a held lock: {other:?}"),
         }
     }
-    until("each has it", || each_has_it(&nodes)).await;
-    lease.check().expect("it is held all the time");
+    until("every node has the lock", || each_has_it(&nodes)).await;
+    lease.check().expect("the lease must survive");
     lease.release().await.unwrap();
 }
 
@@ -354,7 +354,7 @@ async fn key_of_another_type_is_reported_and_left_unchanged() {
     for count in [3, 5] {
         for server in &nodes.servers[..count] {
             // Retry, since nodes that granted the lock release it in the background.
-            until("there is something else in its place", || {
+            until("the key is a hash", || {
                 drop(ask(server, &["HSET", "lock:data", "field", "user-data"]));
                 ask(server, &["HGET", "lock:data", "field"]).is_ok_and(|said| said.contains("user-data"))
             })

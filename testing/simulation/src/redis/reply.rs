@@ -76,7 +76,7 @@ fn number(rest: &mut &[u8], mark: u8) -> Result<Option<usize>, &'static str> {
     let digits = line.strip_prefix(&[mark]).and_then(|line| line.strip_suffix(b"\r\n"));
     let number =
         digits.and_then(|digits| std::str::from_utf8(digits).ok()).and_then(|text| text.parse().ok());
-    number.map(Some).ok_or("this is no request")
+    number.map(Some).ok_or("invalid request")
 }
 
 #[cfg(test)]

@@ -149,23 +149,23 @@ const fn loses(name: &'static str, about: &'static str, lasting: (u64, u64), blo
 /// Faults of Redlock nodes and of the connections to them.
 pub const QUORUM: &[Fault] = &[fault(
     "quorum",
-    "Of five servers one to three are killed, stopped or cut off at a time, and replies are eaten on the way",
+    "One to three of five nodes are killed, stopped or partitioned at a time, and replies are dropped",
     (10, 150),
     Blow::Nodes,
 )];
 
 /// One-way and two-way network partitions between servers and clients.
 pub const SPLIT: &[Fault] = &[
-    fault("quorum_split", "Five servers that are one quorum", (30, 250), Blow::Split(Kind::Quorum)),
+    fault("quorum_split", "Five Redlock nodes", (30, 250), Blow::Split(Kind::Quorum)),
     loses(
         "sentinel_split",
-        "A master and replicas, each beside a sentinel",
+        "A master and replicas, each with a sentinel",
         (30, 400),
         Blow::Split(Kind::Sentinel { all: false }),
     ),
     fault(
         "sentinel_split_all",
-        "The same, and with min_replicas=2, which is all of them, exclusion is promised",
+        "The same, and with min_replicas=2, which covers all replicas, exclusion is guaranteed",
         (30, 400),
         Blow::Split(Kind::Sentinel { all: true }),
     ),
@@ -177,7 +177,7 @@ pub const SPLIT: &[Fault] = &[
     ),
     fault(
         "cluster_split_all",
-        "The same, and with min_replicas=1, which is all of them, exclusion is promised",
+        "The same, and with min_replicas=1, which covers all replicas, exclusion is guaranteed",
         (30, 400),
         Blow::Split(Kind::Cluster { all: true }),
     ),
@@ -193,7 +193,7 @@ pub const CLUSTER: &[Fault] = &[
     ),
     fault(
         "handed_over",
-        "A master hands over to its replica, when told to",
+        "A manual failover from a master to its replica",
         (0, 0),
         Blow::Ring(Turn::HandedOver),
     ),
@@ -211,7 +211,7 @@ pub const CLUSTER: &[Fault] = &[
     ),
     loses(
         "replica_lags",
-        "A replica that has missed what was granted last takes over at once",
+        "A replica that lacks the latest grants takes over at once",
         (10, 60),
         Blow::Ring(Turn::Lagging),
     ),
@@ -221,7 +221,7 @@ pub const CLUSTER: &[Fault] = &[
 pub const SENTINEL: &[Fault] = &[
     fault(
         "failover",
-        "Another server takes over, by itself or ordered; and with min_replicas=2 exclusion is promised",
+        "Automatic and manual failovers; with min_replicas=2, exclusion is guaranteed",
         (0, 0),
         Blow::FailOver { behind: false },
     ),
@@ -229,7 +229,7 @@ pub const SENTINEL: &[Fault] = &[
         exclusion: false,
         ..fault(
             "failover_behind",
-            "One takes over that was cut off and lacks what was granted last: the old holders are told",
+            "A disconnected replica that lacks the latest grants takes over; the old holders are notified",
             (0, 0),
             Blow::FailOver { behind: true },
         )
@@ -256,7 +256,7 @@ pub const FAULTS: &[Fault] = &[
         settles: 250,
         ..forgets(
             "forgotten_delayed",
-            "The same, and with restart_delay= of one ttl exclusion is promised",
+            "The same, and with restart_delay= of one TTL, exclusion is guaranteed",
             (0, 40),
             Blow::Restart { durable: false },
         )
@@ -264,7 +264,7 @@ pub const FAULTS: &[Fault] = &[
     forgets("flushed", "FLUSHALL", (0, 0), Blow::Flush),
     forgets(
         "evicted",
-        "maxmemory-policy volatile-lru, and no memory left: locks go first",
+        "maxmemory-policy volatile-lru, and no memory left, so locks are evicted",
         (0, 0),
         Blow::Evict,
     ),
@@ -282,29 +282,29 @@ pub const FAULTS: &[Fault] = &[
         (30, 150),
         Blow::EatRequests,
     ),
-    fault("frozen", "The ways of some clients freeze, and all comes later at once", (50, 300), Blow::Freeze),
+    fault("frozen", "The connections of some clients stall, then deliver everything", (50, 300), Blow::Freeze),
     fault(
         "frozen_for_good",
-        "The open connections of some clients go silent for good",
+        "The open connections of some clients go silent permanently",
         (50, 200),
         Blow::FreezeOld,
     ),
-    fault("delayed", "All that some clients say and hear comes late", (50, 200), Blow::Delay),
+    fault("delayed", "The traffic of some clients is delayed", (50, 200), Blow::Delay),
     fault("cut", "The connections of some clients are cut", (0, 0), Blow::Cut),
     fault("refused", "Some clients are cut off, and refused", (30, 200), Blow::Refuse),
-    fault("trickled", "What some clients say and hear comes byte by byte", (50, 150), Blow::Trickle),
+    fault("trickled", "The traffic of some clients arrives byte by byte", (50, 150), Blow::Trickle),
     fault(
         "duplicated",
         "Every request of some clients arrives again, up to half a ttl later",
         (100, 250),
         Blow::Duplicate,
     ),
-    fault("mishaps", "Some of everything: one message in five eaten or late", (100, 250), Blow::Mishaps),
-    fault("denied", "The right to run scripts is taken away, and given back", (50, 200), Blow::Deny),
-    fault("full", "maxmemory is reached: renewals and releases go on", (100, 200), Blow::Fill),
+    fault("mishaps", "One message in five is dropped or delayed", (100, 250), Blow::Mishaps),
+    fault("denied", "The permission to run scripts is revoked, then restored", (50, 200), Blow::Deny),
+    fault("full", "maxmemory is reached: renewals and releases still work", (100, 200), Blow::Fill),
     fault("paused", "CLIENT PAUSE WRITE", (50, 150), Blow::Pause),
-    fault("busy", "A script of somebody that does not end, until SCRIPT KILL", (50, 150), Blow::Busy),
-    fault("demoted", "The server becomes a replica of nobody, and a master again", (50, 150), Blow::Demote),
+    fault("busy", "Another client's script runs until SCRIPT KILL", (50, 150), Blow::Busy),
+    fault("demoted", "The server becomes a replica of an unreachable master, then a master again", (50, 150), Blow::Demote),
     Fault {
         exclusion: false,
         ..fault("clock_forward", "The server's clock steps 2 to 20 s forward", (0, 0), Blow::StepForward)
@@ -312,7 +312,7 @@ pub const FAULTS: &[Fault] = &[
     fault("clock_back", "The server's clock steps 2 to 20 s back", (0, 0), Blow::StepBack),
     fault(
         "clock_trembles",
-        "The server's clock steps to and fro by 4 ms, less than the margin",
+        "The server's clock steps back and forth by 4 ms, less than the margin",
         (0, 0),
         Blow::Tremble,
     ),

@@ -131,8 +131,8 @@ impl Fought {
     pub fn judge(&self) -> Check {
         let violations = self.violations();
         ensure!(violations.is_empty(), "{} of {self}", told(&violations));
-        ensure!(self.books.lost == 0, "writes that were accepted are lost, or came out of order: {self}");
-        ensure!(self.believed.is_empty(), "not told in time: {:?} of {self}", self.believed);
+        ensure!(self.books.lost == 0, "accepted writes were lost or reordered: {self}");
+        ensure!(self.believed.is_empty(), "not notified in time: {:?} of {self}", self.believed);
         if self.fault.revokes() || self.fault.replaces() {
             let Self { unexplained, .. } = self;
             ensure!(unexplained.is_empty(), "no failover explains the overlaps of {unexplained:?}: {self}");
@@ -140,10 +140,10 @@ impl Fought {
         let late = self.recovered.iter().position(Option::is_none);
         ensure!(
             late.is_none(),
-            "client {late:?} got nothing within {} ttl after the last fault: {self}",
+            "client {late:?} acquired no lock within {} TTLs of the last fault: {self}",
             self.fault.recovery()
         );
-        ensure!(self.left.is_empty(), "nobody is there, and {:?} are held: {self}", self.left);
+        ensure!(self.left.is_empty(), "{:?} leaked after all clients exited: {self}", self.left);
         if self.fault.blow == Blow::Fill {
             let Meanwhile { renewals, releases, grants: _, lost } = self.meanwhile;
             ensure!(lost == 0, "a lease was lost while the server was full: {self}");
@@ -155,7 +155,7 @@ impl Fought {
         if self.fault.exclusion && !matches!(self.fault.blow, Blow::StepBack) {
             ensure!(
                 self.books.lost_open == 0,
-                "{} writes under the lock alone are lost: {self}",
+                "{} unfenced writes were lost: {self}",
                 self.books.lost_open
             );
         }
@@ -170,7 +170,7 @@ impl Fought {
         let sum = |count: fn(&Self) -> u64| rounds.iter().map(count).sum::<u64>();
         let strokes = sum(|round| round.strokes.len() as u64);
         let (grants, contended) = (sum(|round| round.report.grants), sum(|round| round.report.contended));
-        ensure!(strokes > 0 && grants >= 5 * strokes && contended >= strokes, "too little happened: {last}");
+        ensure!(strokes > 0 && grants >= 5 * strokes && contended >= strokes, "inconclusive, too few events: {last}");
         let is_felt = matches!(
             last.fault.blow,
             Blow::Split(_)
@@ -178,7 +178,7 @@ impl Fought {
                 | Blow::Database(_, Plight::Stopped | Plight::Freeze)
         );
         let was_felt = !is_felt || rounds.iter().any(|round| round.endangered + round.lost > 0);
-        ensure!(was_felt, "nobody noticed what befell them: {last}");
+        ensure!(was_felt, "inconclusive, no client noticed the fault: {last}");
         Ok(())
     }
 }
@@ -254,12 +254,12 @@ fn unexplained(
         let others = others.iter().filter_map(|other| held.get(other)).map(over).max()?;
         let [came, left] = [from, others].map(|at| at.since(last.to).as_secs_f64());
         Some(format!(
-            "{key:?} came {came:.3} s after the last stroke, the last of the others left after {left:.3} s"
+            "{key:?} was granted {came:.3} s after the last fault, and the other leases ended after {left:.3} s"
         ))
     };
     let bad = violations.iter().filter_map(|violation| match violation {
         Violation::Overlap { key, others } if !strokes.iter().any(|stroke| explains(stroke, key, others)) => {
-            Some(tell(key, others).unwrap_or_else(|| format!("{key:?} came before all strokes")))
+            Some(tell(key, others).unwrap_or_else(|| format!("{key:?} was granted before any fault")))
         }
         _ => None,
     });
@@ -432,10 +432,10 @@ mod tests {
         let until = BootTime::from_nanos(2200 * MS);
         told.tell(1240, 7, 1, Happened::Renewed { valid_until: until });
         let failure = judge("flushed", &told).unwrap_err().to_string();
-        assert!(failure.contains("not told in time"), "{failure}");
+        assert!(failure.contains("not notified in time"), "{failure}");
         judge("cut", &told).unwrap();
         // The loss is reported long after expiry.
         told.tell(2400, 7, 1, Happened::Lost);
-        assert!(judge("cut", &told).unwrap_err().to_string().contains("not told in time"));
+        assert!(judge("cut", &told).unwrap_err().to_string().contains("not notified in time"));
     }
 }

@@ -160,7 +160,7 @@ fn delayed_pieces_are_in_flight_together() {
     for sent in 1..=3 {
         one.write_all(b"x").unwrap();
         while proxy.counts().requests < sent {
-            assert!(clock.now().since(start) < Duration::from_secs(30), "piece {sent} waits for the first");
+            assert!(clock.now().since(start) < Duration::from_secs(30), "chunk {sent} waits for the first");
             std::thread::sleep(Duration::from_millis(1));
         }
     }

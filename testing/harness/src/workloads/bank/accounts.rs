@@ -65,7 +65,7 @@ impl fmt::Display for Books {
         let Self { sum, expected, off, moves, late, refused } = self;
         write!(
             f,
-            "{moves} moves, {late} of them too late; {refused} late writers refused; the accounts have {sum} of \
+            "{moves} transfers, {late} of them stale; {refused} stale writes rejected; the accounts have {sum} of \
              {expected}, and {off} of {ACCOUNTS} are wrong"
         )
     }

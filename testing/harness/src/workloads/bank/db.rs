@@ -43,7 +43,7 @@ pub(super) async fn open(url: &str) -> Result<Box<dyn Db>, Trouble> {
         Some(("mysql" | "mariadb", rest)) => {
             Ok(Box::new(sqlx::MySqlConnection::connect(&format!("mysql:{rest}")).await?))
         }
-        _ => Err("the money is in postgres://, mysql:// or sqlite:".into()),
+        _ => Err("the database URL must start with postgres://, mysql:// or sqlite:".into()),
     }
 }
 

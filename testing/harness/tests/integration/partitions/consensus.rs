@@ -42,7 +42,7 @@ impl World {
         let first = self.run(ONE, "first");
         first.runs();
         let second = self.run(OTHER, "second");
-        until("the second stands in line", || self.members.in_line("x").is_ok_and(|count| count == 2));
+        until("the second is queued", || self.members.in_line("x").is_ok_and(|count| count == 2));
         (first, second)
     }
 
@@ -58,7 +58,7 @@ impl World {
         self.net.cut(&alone, &self.net.but(&alone)).unwrap();
         first.is_lost();
         let (entered, high) = second.runs();
-        assert!(first.last() < entered, "both were in: until {:?}, from {entered:?}", first.last());
+        assert!(first.last() < entered, "commands overlapped: the first ran until {:?}, the second from {entered:?}", first.last());
         assert!(low < high, "{low:?}, {high:?}");
         self.net.heal().unwrap();
         self.members.settled().unwrap();
@@ -90,7 +90,7 @@ impl World {
         // overlap only after the resume.
         assert!(
             alone || may_revoke && entered >= woke,
-            "both were in: until {:?}, from {entered:?}",
+            "commands overlapped: the first ran until {:?}, the second from {entered:?}",
             first.last()
         );
         second.stops();
@@ -98,7 +98,7 @@ impl World {
     }
 
     fn is_empty(&self) {
-        until("nothing is left", || self.members.in_line("x").is_ok_and(|count| count == 0));
+        until("no entry is left", || self.members.in_line("x").is_ok_and(|count| count == 0));
     }
 }
 

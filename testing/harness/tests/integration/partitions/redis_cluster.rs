@@ -44,7 +44,7 @@ impl World {
 
     /// Waits until the second client is queued, then isolates the master with the first client.
     fn parts(&self) {
-        until("the second stands in line", || self.asks(&["EXISTS", "lh:{lock:x}:p"]).starts_with(":1"));
+        until("the second is queued", || self.asks(&["EXISTS", "lh:{lock:x}:p"]).starts_with(":1"));
         let alone = [self.master, ONE];
         self.net.cut(&alone, &self.net.but(&alone)).unwrap();
     }
@@ -60,7 +60,7 @@ fn min_replicas_stops_the_isolated_command_before_the_next_starts() {
     world.parts();
     first.is_lost();
     let (entered, high) = second.runs();
-    assert!(first.last() < entered, "both were in: until {:?}, from {entered:?}", first.last());
+    assert!(first.last() < entered, "commands overlapped: the first ran until {:?}, the second from {entered:?}", first.last());
     assert!(low < high, "{low:?}, {high:?}");
     world.net.heal().unwrap();
     world.cluster.settled().unwrap();
@@ -86,5 +86,5 @@ fn without_min_replicas_tokens_still_increase() {
     world.net.heal().unwrap();
     world.cluster.settled().unwrap();
     let healed = second.last();
-    until("the second one lives on", || second.last() > healed);
+    until("the second command keeps running", || second.last() > healed);
 }

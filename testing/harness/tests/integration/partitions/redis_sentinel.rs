@@ -33,7 +33,7 @@ impl World {
     /// Waits until the second client is queued, isolates the master with the first client, and waits for the
     /// failover.
     fn parts(&self) {
-        until("the second stands in line", || self.watched.has(0, "lh:{lock:x}:p"));
+        until("the second is queued", || self.watched.has(0, "lh:{lock:x}:p"));
         self.net.cut(&[0, ONE], &[1, 2, OTHER]).unwrap();
         self.watched.master_after(0).unwrap();
     }
@@ -48,7 +48,7 @@ fn min_replicas_stops_the_isolated_command_before_the_next_starts() {
     world.parts();
     first.is_lost();
     let (entered, high) = second.runs();
-    assert!(first.last() < entered, "both were in: until {:?}, from {entered:?}", first.last());
+    assert!(first.last() < entered, "commands overlapped: the first ran until {:?}, the second from {entered:?}", first.last());
     assert!(low < high, "{low:?}, {high:?}");
     world.net.heal().unwrap();
     second.stops();
@@ -68,10 +68,10 @@ fn without_min_replicas_commands_overlap_but_tokens_increase() {
     let (entered, high) = second.runs();
     assert!(low < high, "{low:?}, {high:?}");
     // This is why exclusion is not guaranteed: the old master keeps renewing the first lease.
-    until("the first one lives on", || first.last() > entered);
+    until("the first command keeps running", || first.last() > entered);
     world.net.heal().unwrap();
     // Once the old master is demoted, the first client learns of its loss.
     first.is_lost();
     let dead = first.last();
-    until("the second one lives on", || second.last() > dead);
+    until("the second command keeps running", || second.last() > dead);
 }

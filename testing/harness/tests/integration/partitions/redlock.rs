@@ -49,7 +49,7 @@ impl World {
         befalls(&self.net);
         first.is_lost();
         let (entered, high) = second.runs();
-        assert!(first.last() < entered, "both were in: until {:?}, from {entered:?}", first.last());
+        assert!(first.last() < entered, "commands overlapped: the first ran until {:?}, the second from {entered:?}", first.last());
         assert!(low < high, "{low:?}, {high:?}");
         (first, second)
     }
@@ -66,7 +66,7 @@ fn minority_command_dies_before_the_majority_grants() {
     assert!(told.contains("2 of 5 nodes answered, 3 are needed"), "{told}");
     // The majority side keeps working: the lease is renewed beyond its TTL, and other locks are granted.
     let (since, _) = second.runs();
-    until("it lives on the majority alone", || second.last().since(since) > Duration::from_secs(4));
+    until("the majority keeps the lease renewed", || second.last().since(since) > Duration::from_secs(4));
     gets(&world.net.hosts[OTHER], &world.url, "y").unwrap();
     world.net.heal().unwrap();
     second.stops();
@@ -74,7 +74,7 @@ fn minority_command_dies_before_the_majority_grants() {
     let (_, highest) = third.runs();
     assert!(high < highest, "{high:?}, {highest:?}");
     third.stops();
-    until("nothing is left", || world.nodes.having("lock:x") == 0);
+    until("no entry is left", || world.nodes.having("lock:x") == 0);
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn minority_holder_is_endangered_and_then_lost() {
     let (entered, high) = next.has();
     let (endangered, lost, until) = (told.endangered.unwrap(), told.lost.unwrap(), told.valid_until.unwrap());
     assert!(endangered < until && endangered < lost, "{told:?}");
-    assert!(until < entered, "it believed until {until:?}, and the next was in at {entered:?}");
+    assert!(until < entered, "the lease was valid until {until:?}, but the next was granted at {entered:?}");
     assert!(low < high, "{low:?}, {high:?}");
 }
 
@@ -105,5 +105,5 @@ fn isolated_command_dies_before_the_next_starts() {
     drop(first);
     world.net.heal().unwrap();
     second.stops();
-    until("nothing is left", || world.nodes.having("lock:x") == 0);
+    until("no entry is left", || world.nodes.having("lock:x") == 0);
 }

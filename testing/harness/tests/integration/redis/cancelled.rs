@@ -20,5 +20,5 @@ fn cancelled_acquires_leak_nothing() {
             return;
         }
     }
-    panic!("too little happened: {dropped} dropped, {done} completed, {looks} inspections");
+    panic!("inconclusive, too few events: {dropped} dropped, {done} completed, {looks} inspections");
 }

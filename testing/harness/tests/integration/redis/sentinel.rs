@@ -61,7 +61,7 @@ impl Seen {
     async fn ends_with(&self, last: &str) {
         let seen = || self.0.lock().unwrap().clone();
         let known = async {
-            until("endangered, and then it is known", || {
+            until("the lease is endangered and then resolved", || {
                 let seen = seen();
                 seen.contains(&"endangered") && seen.last() == Some(&last)
             })
@@ -76,7 +76,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let clock = Clock::system();
     let end = clock.now().after(PATIENCE);
     while !holds() {
-        assert!(clock.now() < end, "in vain: {what}");
+        assert!(clock.now() < end, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -97,7 +97,7 @@ async fn replicated_lease_survives_a_failover() {
     let Some(watched) = watched() else { return };
     let ((other, _), (holder, seen)) = (Seen::client(&watched, "").await, Seen::client(&watched, "").await);
     let lease = acquire(&holder, "x").await;
-    until("both replicas have it", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
+    until("both replicas have the lock", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
     watched.servers[0].signal(Signal::STOP).unwrap();
     let new = watched.master_after(0).unwrap();
     // The lease is renewed on the new master at once.
@@ -107,7 +107,7 @@ async fn replicated_lease_survives_a_failover() {
     watched.servers[0].signal(Signal::CONT).unwrap();
     let held = lease.token();
     lease.release().await.unwrap();
-    assert!(!watched.has(new, "lock:x"), "it is given back where it is");
+    assert!(!watched.has(new, "lock:x"), "the release must reach the new master");
     assert!(token(&other, "x").await > held);
 }
 
@@ -120,11 +120,11 @@ async fn manual_failover_keeps_leases_and_waiters() {
     let waiting = tokio::spawn(async move { token(&waiter, "x").await });
     let listens =
         |server| watched.say(server, &["PUBSUB", "CHANNELS", "lh:wake:*"]).unwrap().contains("lh:wake");
-    until("somebody waits", || listens(0)).await;
-    until("both replicas have it", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
+    until("the waiter subscribes", || listens(0)).await;
+    until("both replicas have the lock", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
     let new = watched.fail_over(0).unwrap();
     seen.ends_with("renewed").await;
-    until("he listens to the new master", || listens(new)).await;
+    until("the waiter subscribes on the new master", || listens(new)).await;
     assert_eq!(lease.state(), LeaseState::Held);
     lease.release().await.unwrap();
     assert!(waiting.await.unwrap() > held);
@@ -141,11 +141,11 @@ async fn unreplicated_lease_is_lost_at_once_and_tokens_increase() {
     assert!(lease.token() > before);
     watched.servers[0].signal(Signal::STOP).unwrap();
     let new = watched.master_after(0).unwrap();
-    let lost = tokio::time::timeout(TOLD, lease.lost()).await.expect("it is told long before its end");
+    let lost = tokio::time::timeout(TOLD, lease.lost()).await.expect("the loss must be reported long before expiry");
     assert_eq!(lost.reason, LostReason::StoreForgot);
-    assert!(!watched.has(new, "lock:x"), "nothing was taken again in silence");
+    assert!(!watched.has(new, "lock:x"), "the lease must not be silently reacquired");
     let next = acquire(&other, "x").await;
-    assert!(next.token() > lease.token(), "whoever checks tokens refuses the old holder");
+    assert!(next.token() > lease.token(), "the new token must fence the old holder");
     // The old master still has the old lease, but no longer has any effect.
     watched.servers[0].signal(Signal::CONT).unwrap();
     watched.let_in(1).unwrap();
@@ -165,7 +165,7 @@ async fn promoted_master_is_used_before_replicas_follow() {
     watched.cut_off(1).unwrap();
     watched.cut_off(2).unwrap();
     let lease = acquire(&holder, "x").await;
-    until("one of them is promoted", || {
+    until("a replica is promoted", || {
         // Repeat the command in case the failover is aborted.
         let _ = ask(&watched.sentinels[0], &["SENTINEL", "FAILOVER", NAME]);
         [1, 2].iter().any(|replica| watched.say(*replica, &["ROLE"]).unwrap().contains("master"))
@@ -193,9 +193,9 @@ async fn min_replicas_prevents_grants_that_a_failover_would_lose() {
     watched.servers[0].signal(Signal::STOP).unwrap();
     assert_eq!(watched.master_after(0).unwrap(), 2);
     let next = acquire(&other, "x").await;
-    assert_eq!(lease.state(), LeaseState::Lost, "two hold it");
+    assert_eq!(lease.state(), LeaseState::Lost, "two clients hold the lock");
     assert!(next.token() > lease.token());
-    assert!(token(&other, "y").await > next.token(), "what was not granted is not held");
+    assert!(token(&other, "y").await > next.token(), "a refused grant must not hold the lock");
 }
 
 #[tokio::test]
@@ -217,7 +217,7 @@ async fn resumed_old_master_is_never_used_again() {
     watched.servers[0].signal(Signal::CONT).unwrap();
     let idle = Leasehold::builder().store(Arc::new(idle));
     let lease = acquire(&idle, "x").await;
-    assert!(watched.say(0, &["ROLE"]).unwrap().contains("master"), "it believes that it is one");
+    assert!(watched.say(0, &["ROLE"]).unwrap().contains("master"), "the old master must still report that role");
     assert!(watched.has(new, "lock:x") && !watched.has(0, "lock:x"), "the old master was used again");
     lease.release().await.unwrap();
 }
@@ -249,21 +249,21 @@ async fn master_that_became_a_replica_is_not_queried() {
     let stranger = Redis::default().line("repl-diskless-sync-delay 0").start().unwrap();
     let holder = connect(&watched, "").await;
     let _lease = acquire(&holder, "x").await;
-    until("both replicas have it", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
+    until("both replicas have the lock", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
     // Make the master a replica of an unrelated server before the sentinels notice. Cut off its replicas
     // first, or they would copy that data too.
     watched.cut_off(1).unwrap();
     watched.cut_off(2).unwrap();
     let port = stranger.address().port().to_string();
     watched.say(0, &["REPLICAOF", "127.0.0.1", &port]).unwrap();
-    until("it has the other's data", || !watched.has(0, "lock:x")).await;
+    until("the master has copied the other server's data", || !watched.has(0, "lock:x")).await;
     let clock = Clock::system();
     let end = clock.now().after(PATIENCE);
     let looked = loop {
         match connect(&watched, "").await.inspect("x").await {
             Ok(looked) => break looked,
             Err(error) => {
-                assert!(clock.now() < end, "in vain: {error}");
+                assert!(clock.now() < end, "timed out: {error}");
                 assert!(error.to_string().contains("replica"), "{error}");
             }
         }
@@ -285,17 +285,17 @@ async fn live_sentinels_suffice_and_stale_ones_are_ignored() {
     watched.sentinels[0].signal(Signal::STOP).unwrap();
     watched.servers[0].signal(Signal::STOP).unwrap();
     watched.master_after(0).unwrap();
-    rises(&client, "one sentinel stands still").await;
+    rises(&client, "one sentinel is paused").await;
     watched.servers[0].signal(Signal::CONT).unwrap();
     watched.sentinels[0].signal(Signal::CONT).unwrap();
-    rises(&connect(&watched, "").await, "it tells of the past").await;
+    rises(&connect(&watched, "").await, "one sentinel is stale").await;
     watched.settled().unwrap();
     watched.sentinels[1..].iter_mut().for_each(Server::kill);
-    rises(&connect(&watched, "").await, "two are gone").await;
+    rises(&connect(&watched, "").await, "two sentinels are down").await;
     // No failover is possible any more, so the connection that the client has now stays valid.
-    rises(&client, "they are gone for this one, too").await;
+    rises(&client, "two sentinels are down, existing client").await;
     watched.sentinels[0].kill();
-    rises(&client, "all are gone, and the master is there").await;
+    rises(&client, "all sentinels are down, the master is up").await;
     let alone = connect(&watched, "").await;
     let error = alone.lock("x").ttl(TTL).acquire_within(Duration::from_secs(1)).await.unwrap_err();
     assert!(error.is_retryable(), "{error}");
@@ -339,7 +339,7 @@ impl Run {
         command.env("XDG_STATE_HOME", folder.path()).env("XDG_CONFIG_HOME", folder.path());
         command.stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
         let child = command.spawn().unwrap();
-        until("it holds", || beat.exists()).await;
+        until("the command runs", || beat.exists()).await;
         Self { child, folder }
     }
 
@@ -353,10 +353,10 @@ impl Run {
 async fn command_survives_a_failover_unless_its_lease_is_lost() {
     let Some(watched) = watched() else { return };
     let mut run = Run::start(&watched).await;
-    until("both replicas have it", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
+    until("both replicas have the lock", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
     let second = watched.fail_over(0).unwrap();
     watched.settled().unwrap();
-    until("it lives", || run.silent() < Duration::from_millis(100)).await;
+    until("the command writes a heartbeat", || run.silent() < Duration::from_millis(100)).await;
     assert!(run.child.try_wait().unwrap().is_none());
     // Now fail over to a replica that lacks the lease.
     for replica in watched.replicas().unwrap() {
@@ -435,7 +435,7 @@ async fn tls_works_before_and_after_a_failover() {
     let Some(watched) = start(&Shape { redis, ..Shape::default() }) else { return };
     let ((other, _), (holder, seen)) = (Seen::client(&watched, "").await, Seen::client(&watched, "").await);
     let lease = acquire(&holder, "x").await;
-    until("both replicas have it", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
+    until("both replicas have the lock", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
     // Fail over manually, since a frozen server stalls sentinels that use TLS.
     watched.fail_over(0).unwrap();
     seen.ends_with("renewed").await;

@@ -33,7 +33,7 @@ impl Stage {
         let client = leasehold::Leasehold::connect(&self.url()).await.unwrap();
         let deadline = client.clock().now().after(Duration::from_secs(30));
         while client.inspect("x").await.unwrap().waiters.len() != wanted {
-            assert!(client.clock().now() < deadline, "{wanted} never stood in line");
+            assert!(client.clock().now() < deadline, "the queue never had {wanted} waiters");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         client.close().await.unwrap();
@@ -146,7 +146,7 @@ async fn frozen_holder_loses_its_lease_and_has_the_lower_token() {
     let first = one.ask("acquire x 1000", "granted").await.unwrap();
     one.signal(Signal::STOP).unwrap();
     let second = two.ask("acquire x 1000", "granted").await.unwrap();
-    assert!(second.at.since(first.at) >= Duration::from_millis(900), "not before its time");
+    assert!(second.at.since(first.at) >= Duration::from_millis(900), "the lease expired early");
     one.signal(Signal::CONT).unwrap();
     let lost = one.ask("check", "lost").await.unwrap();
     assert_eq!(lost.facts["reason"], "Expired");

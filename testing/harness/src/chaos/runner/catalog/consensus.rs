@@ -29,14 +29,13 @@ pub const ETCD: &[Fault] = &[
         exclusion: false,
         ..etcd(
             "etcd_leader_stopped",
-            "SIGSTOP of the leader: as it wakes, etcd before 3.5.13 revokes what another leader has prolonged, so two \
-             may believe until the first is told",
+            "SIGSTOP of the leader: on resuming, etcd before 3.5.13 revokes leases that another leader renewed, so holders may overlap until the first is notified",
             (50, 250),
             Harm::LeaderStopped,
         )
     },
-    etcd("etcd_member_killed", "SIGKILL of one that does not lead", (0, 150), Harm::MemberKilled),
-    etcd("etcd_member_stopped", "SIGSTOP of one that does not lead", (30, 200), Harm::MemberStopped),
+    etcd("etcd_member_killed", "SIGKILL of a follower", (0, 150), Harm::MemberKilled),
+    etcd("etcd_member_stopped", "SIGSTOP of a follower", (30, 200), Harm::MemberStopped),
     etcd("etcd_all_stopped", "SIGSTOP of all members for three ttl", (300, 300), Harm::AllStopped),
     etcd(
         "etcd_replies_eaten",
@@ -46,24 +45,24 @@ pub const ETCD: &[Fault] = &[
     ),
     etcd(
         "etcd_frozen",
-        "The ways of some clients freeze for longer than a lease lasts, and all comes later at once",
+        "The connections of some clients stall for longer than the TTL, then deliver everything",
         (110, 250),
         Harm::Freeze,
     ),
     Fault {
         exclusion: false,
         forgets: true,
-        ..etcd("etcd_revoked", "Somebody revokes all leases", (0, 0), Harm::Revoke)
+        ..etcd("etcd_revoked", "All leases are revoked", (0, 0), Harm::Revoke)
     },
     etcd(
         "etcd_compacted",
-        "All that was is forgotten while some clients are away, who go on from before",
+        "The history is compacted while some clients are disconnected",
         (10, 80),
         Harm::Compact,
     ),
     of_session(fault(
         "etcd_split",
-        "The network between three members and their clients falls apart",
+        "The network between three members and their clients is partitioned",
         (30, 400),
         Blow::Split(Kind::Elected(Maker::Etcd)),
     )),
@@ -87,19 +86,19 @@ pub const ZOOKEEPER: &[Fault] = &[
     zookeeper("zookeeper_all_stopped", "SIGSTOP of all members for three ttl", (300, 300), Harm::AllStopped),
     zookeeper(
         "zookeeper_replies_eaten",
-        "Replies of some clients are lost, with their connection, those to the making of nodes too",
+        "Replies of some clients are lost, with their connection, including replies to node creation",
         (30, 150),
         Harm::EatReplies,
     ),
     zookeeper(
         "zookeeper_frozen",
-        "The ways of some clients freeze until their sessions have ended, and all comes later at once",
+        "The connections of some clients stall until their sessions expire, then deliver everything",
         (110, 250),
         Harm::Freeze,
     ),
     of_session(fault(
         "zookeeper_split",
-        "The network between three members and their clients falls apart",
+        "The network between three members and their clients is partitioned",
         (30, 400),
         Blow::Split(Kind::Elected(Maker::ZooKeeper)),
     )),

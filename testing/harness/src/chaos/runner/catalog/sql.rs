@@ -30,17 +30,17 @@ pub const POSTGRES: &[Fault] = &[
     postgres("postgres_killed", "SIGKILL of all its processes, and started again", (0, 100), Plight::Killed),
     postgres(
         "postgres_replies_eaten",
-        "Replies of some clients are lost, with their connection, those to commits too",
+        "Replies of some clients are lost, with their connection, including replies to commits",
         (30, 150),
         Plight::EatReplies,
     ),
     postgres(
         "postgres_frozen",
-        "The ways of some clients freeze, in the middle of transactions too, and all comes later at once",
+        "The connections of some clients stall, also within transactions, then deliver everything",
         (110, 250),
         Plight::Freeze,
     ),
-    postgres("postgres_pooler", "A PgBouncer that all go through starts again", (0, 50), Plight::Pooler),
+    postgres("postgres_pooler", "The PgBouncer that all clients use restarts", (0, 50), Plight::Pooler),
     postgres("postgres_clock_back", "The server's clock steps an hour back", (0, 0), Plight::StepBack),
     Fault {
         exclusion: false,
@@ -55,7 +55,7 @@ pub const POSTGRES: &[Fault] = &[
         ttl: LEASE,
         ..loses(
             "postgres_taken_over",
-            "The server dies, and a stand-by takes over that lacks what was written last",
+            "The server dies, and a standby that lacks the last writes takes over",
             (10, 60),
             Blow::Database(Database::Postgres, Plight::TakenOver),
         )

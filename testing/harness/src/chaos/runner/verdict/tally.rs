@@ -74,9 +74,9 @@ impl fmt::Display for Fought {
         write!(
             f,
             "{:<16} {:>3} times, {:>5} grants ({:>5} contended), {:>4} renewals, {:>3} endangered, {:>3} lost; \
-             meanwhile {} granted, {} renewed, {} released; {} overlaps ({}); {} tokens compared; \
+             during faults {} granted, {} renewed, {} released; {} overlaps ({}); {} tokens compared; \
              fenced writes: {accepted} accepted, {refused} refused, {gone} lost; unfenced: {lost_open} lost; \
-             all well again after {:.2} ttl; watcher late by {starved:.0?}; seed {seed}",
+             recovered after {:.2} TTLs; worst wake-up delay {starved:.0?}; seed {seed}",
             fault.name,
             strokes.len(),
             report.grants,
@@ -89,11 +89,11 @@ impl fmt::Display for Fought {
             meanwhile.releases,
             self.overlaps(),
             if fault.exclusion {
-                "none is promised"
+                "exclusion guaranteed"
             } else if fault.revokes() {
-                "the server's fault"
+                "known server bug"
             } else {
-                "none is not promised"
+                "exclusion not guaranteed"
             },
             report.tokens_compared,
             self.recovered_after(),
