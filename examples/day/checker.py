@@ -1,128 +1,128 @@
-"""What was done this day, what the journal of the jobs says, and whether `history` tells the same."""
+"""Compares `leasehold history` with the expected runs and with the jobs' journal."""
 
 from collections import Counter
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from stage import until
+from hosts import until
 
-# What a run may take longer than its job, or begin before it, in seconds.
-BLUR = 1.5
+# How much earlier a run may start, or longer it may take, than its job, in seconds.
+TOLERANCE = 1.5
 
 
 @dataclass
-class Visit:
-    """A job as the journal has it."""
+class JournalEntry:
+    """A job as recorded in the journal."""
 
     host: str
     token: int
-    # What the clock of its host said.
+    # The start time on its host's clock.
     clock: datetime
-    # By the kernel's clock.
+    # The start time on the kernel's clock.
     began: float
-    # Its last sign of life, and what that was.
+    # The time and event of its last journal line.
     last: float
     end: str = "began"
 
 
 @dataclass
-class Done:
-    """A run that the script brought about."""
+class ExpectedRun:
+    """A run that the script caused."""
 
     host: str
     outcome: str
     skipped: Counter = field(default_factory=Counter)
 
 
-def moment(text):
-    """A time as programs write it."""
-    # Before Python 3.11 it does not know the letter.
+def parse_time(text):
+    """Parses an RFC 3339 timestamp."""
+    # Python before 3.11 does not accept the Z suffix.
     return datetime.fromisoformat(text.replace("Z", "+00:00"))
 
 
-class Story:
-    """What there is to compare."""
+class Checker:
+    """Collects the expected runs and the mismatches."""
 
-    def __init__(self, stage, clocks_differ):
-        self.journal = stage.journal
+    def __init__(self, network, clocks_differ):
+        self.journal = network.journal
         self.clocks_differ = clocks_differ
         self.done = {}
         self.problems = []
 
-    def wrong(self, problem):
-        """Something is not as it should be."""
+    def fail(self, problem):
+        """Records a mismatch."""
         self.problems.append(problem)
 
-    def ran(self, name, host, outcome, skipped=()):
-        """Notes what has been brought about."""
-        self.done.setdefault(name, []).append(Done(host, outcome, Counter(skipped)))
+    def expect_run(self, name, host, outcome, skipped=()):
+        """Records an expected run."""
+        self.done.setdefault(name, []).append(ExpectedRun(host, outcome, Counter(skipped)))
 
     def names(self):
-        """All locks of the day."""
+        """Returns the names of all locks."""
         return list(self.done)
 
     def now(self):
-        """The time that the journal goes by."""
+        """Returns the current time on the journal's clock."""
         with open("/proc/uptime", encoding="ascii") as uptime:
             return float(uptime.read().split()[0])
 
-    def visits(self, name):
-        """What the journal says of a lock so far, the oldest first."""
-        visits = {}
+    def entries(self, name):
+        """Returns a lock's jobs in the journal, oldest first."""
+        entries = {}
         for line in self.journal.read_text(encoding="utf-8").splitlines():
             time, event, host, of, token, *clock = line.split()
-            if of != name or event == "BESIDE":
+            if of != name or event == "OVERLAP":
                 continue
             if event == "began":
                 time = float(time)
-                visits[token] = Visit(host, int(token), moment(clock[0]), time, time)
+                entries[token] = JournalEntry(host, int(token), parse_time(clock[0]), time, time)
             else:
-                visits[token].last = float(time)
-                visits[token].end = event
-        return list(visits.values())
+                entries[token].last = float(time)
+                entries[token].end = event
+        return list(entries.values())
 
     def began(self, name, count=1):
-        """Waits until so many jobs of a lock have begun, and gives the last of them."""
-        return until(f"{name} begins", lambda: (self.visits(name)[count - 1 :] or [None])[0])
+        """Waits until `count` jobs of a lock have started, and returns the last."""
+        return until(f"{name} begins", lambda: (self.entries(name)[count - 1 :] or [None])[0])
 
-    def compare(self, name, told):
-        """Holds what `history --json` tells of a lock against the rest."""
+    def compare(self, name, history):
+        """Checks a lock's `history --json` against the journal and the expected runs."""
         for line in self.journal.read_text(encoding="utf-8").splitlines():
-            if " BESIDE " in line and f" {name} " in line:
-                self.wrong(f"{name}: two jobs lived at a time: {line}")
-        told.reverse()
-        visits, done = self.visits(name), self.done[name]
-        for before, after in zip(visits, visits[1:]):
+            if " OVERLAP " in line and f" {name} " in line:
+                self.fail(f"{name}: two jobs overlapped: {line}")
+        history.reverse()
+        entries, done = self.entries(name), self.done[name]
+        for before, after in zip(entries, entries[1:]):
             if after.token <= before.token:
-                self.wrong(f"{name}: token {after.token} came after {before.token}")
+                self.fail(f"{name}: token {after.token} came after {before.token}")
             if after.began < before.last:
-                self.wrong(f"{name}: {after.host} began while the job on {before.host} still worked")
-        if [visit.host for visit in visits] != [run.host for run in done]:
-            self.wrong(f"{name}: the journal tells of {visits}, and this was done: {done}")
-        if [run["token"] for run in told] != [visit.token for visit in visits]:
-            said = [(run["host"], run["token"]) for run in told]
-            self.wrong(f"{name}: history tells of {said}, the journal of {[(v.host, v.token) for v in visits]}")
+                self.fail(f"{name}: {after.host} began while the job on {before.host} still worked")
+        if [entry.host for entry in entries] != [run.host for run in done]:
+            self.fail(f"{name}: the journal has {entries}, expected {done}")
+        if [run["token"] for run in history] != [entry.token for entry in entries]:
+            output = [(run["host"], run["token"]) for run in history]
+            self.fail(f"{name}: history has {output}, the journal has {[(v.host, v.token) for v in entries]}")
             return
-        for run, visit, truth in zip(told, visits, done):
-            self.compare_run(f"{name}, token {visit.token}", run, visit, truth)
+        for run, entry, expected in zip(history, entries, done):
+            self.compare_run(f"{name}, token {entry.token}", run, entry, expected)
 
-    def compare_run(self, what, run, visit, truth):
-        """The same for one run."""
-        if (run["host"], run["outcome"]) != (truth.host, truth.outcome):
-            self.wrong(f"{what}: {truth.outcome} on {truth.host}, history says {run['outcome']} on {run['host']}")
-        if (run["outcome"] == "ok") != (visit.end == "ended"):
-            self.wrong(f"{what}: history says {run['outcome']}, and the last that the job wrote is {visit.end}")
+    def compare_run(self, what, run, entry, expected):
+        """Checks one run."""
+        if (run["host"], run["outcome"]) != (expected.host, expected.outcome):
+            self.fail(f"{what}: {expected.outcome} on {expected.host}, history says {run['outcome']} on {run['host']}")
+        if (run["outcome"] == "ok") != (entry.end == "ended"):
+            self.fail(f"{what}: history says {run['outcome']}, but the job's last event is {entry.end}")
         skipped = Counter({skip["host"]: skip["times"] for skip in run["skipped_by"]})
-        if skipped != truth.skipped:
-            self.wrong(f"{what}: skipped were {dict(truth.skipped)}, history says {dict(skipped)}")
-        started = moment(run["started_at"])
-        # Of a host that could tell nothing another one has, by its own clock.
-        blur = BLUR + (self.clocks_differ if run["outcome"] == "unknown" else 0)
-        if abs((visit.clock - started).total_seconds()) > blur:
-            self.wrong(f"{what}: it began at {visit.clock}, history says {started}")
-        worked = visit.last - visit.began
+        if skipped != expected.skipped:
+            self.fail(f"{what}: expected skips {dict(expected.skipped)}, history says {dict(skipped)}")
+        started = parse_time(run["started_at"])
+        # If the host died, another host recorded the run, using its own clock.
+        tolerance = TOLERANCE + (self.clocks_differ if run["outcome"] == "unknown" else 0)
+        if abs((entry.clock - started).total_seconds()) > tolerance:
+            self.fail(f"{what}: it began at {entry.clock}, history says {started}")
+        worked = entry.last - entry.began
         if run["ms"] is None:
             if run["outcome"] != "unknown":
-                self.wrong(f"{what}: history does not say how long it took")
-        elif not -BLUR < run["ms"] / 1000 - worked < BLUR:
-            self.wrong(f"{what}: it worked for {worked:.1f} s, history says {run['ms'] / 1000}")
+                self.fail(f"{what}: history does not say how long it took")
+        elif not -TOLERANCE < run["ms"] / 1000 - worked < TOLERANCE:
+            self.fail(f"{what}: it worked for {worked:.1f} s, history says {run['ms'] / 1000}")
