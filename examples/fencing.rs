@@ -35,12 +35,12 @@ async fn main() -> Result<()> {
     let mut ledger = Ledger::default();
 
     let old = first.lock("account:17").acquire().await?;
-    let write_on_its_way = old.check()?;
+    let in_flight_write = old.check()?;
     clock.advance(Duration::from_secs(60));
 
     let new = second.lock("account:17").acquire().await?;
     assert!(ledger.add(100, new.check()?), "the current holder may write");
-    assert!(!ledger.add(-100, write_on_its_way), "the stale write is rejected");
+    assert!(!ledger.add(-100, in_flight_write), "the stale write is rejected");
     assert!(old.check().is_err(), "the old holder sees that its lease is lost");
     println!("balance {} with token {}", ledger.balance, new.token());
     new.release().await?;

@@ -11,14 +11,14 @@ use leasehold::{Leasehold, MemoryStore, Result};
 async fn main() -> Result<()> {
     // Clients that share one store stand in for three processes.
     let store = Arc::new(MemoryStore::new());
-    let campaign = async |who: &str| {
+    let campaign = async |candidate: &str| {
         let client = Leasehold::builder().store(store.clone());
-        let election = client.election("indexer").ttl(Duration::from_secs(15)).note(who);
+        let election = client.election("indexer").ttl(Duration::from_secs(15)).note(candidate);
         let lead = election.lead(async |term| {
-            println!("{who} leads with token {}", term.token()); // send it with every write
+            println!("{candidate} leads with token {}", term.token()); // send it with every write
             tokio::select! {
-                () = term.cancelled().cancelled_owned() => println!("{who} stops: its term has ended"),
-                () = tokio::time::sleep(Duration::from_millis(50)) => println!("{who} resigns"),
+                () = term.cancelled().cancelled_owned() => println!("{candidate} stops: its term has ended"),
+                () = tokio::time::sleep(Duration::from_millis(50)) => println!("{candidate} resigns"),
             }
             // Returning `()` instead would campaign forever.
             ControlFlow::Break(())

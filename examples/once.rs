@@ -16,7 +16,7 @@ async fn main() -> Result<()> {
             OnceOutcome::AlreadyDone { by, remembered, .. } => {
                 println!(
                     "server {server}: done by {by}, {} pages",
-                    remembered.map_or("?".into(), |told| told.text().to_owned())
+                    remembered.map_or("?".into(), |result| result.text().to_owned())
                 );
             }
             OnceOutcome::InProgress(busy) => println!("server {server}: running elsewhere, {busy}"),

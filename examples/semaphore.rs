@@ -9,16 +9,16 @@ use leasehold::{Leasehold, Result};
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let client = Leasehold::memory();
-    let (now, most) = (AtomicU32::new(0), AtomicU32::new(0));
+    let (active, peak) = (AtomicU32::new(0), AtomicU32::new(0));
     let send = async |mail: u32| {
         let slot = client.semaphore("smtp", 2).acquire_within(Duration::from_secs(60)).await?;
-        most.fetch_max(now.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+        peak.fetch_max(active.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
         tokio::time::sleep(Duration::from_millis(20)).await;
-        now.fetch_sub(1, Ordering::SeqCst);
+        active.fetch_sub(1, Ordering::SeqCst);
         println!("sent mail {mail}");
         slot.release().await
     };
     tokio::try_join!(send(1), send(2), send(3), send(4), send(5))?;
-    println!("at most {} at once", most.load(Ordering::SeqCst));
+    println!("at most {} at once", peak.load(Ordering::SeqCst));
     client.close().await
 }

@@ -2,16 +2,16 @@
 
 mod flames;
 mod handoff;
-mod renewal;
-mod uncontended;
 mod instructions;
+mod renewal;
 mod stores;
+mod uncontended;
 
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 
-use crate::runner::Effort;
-use crate::metrics::{Aim, Figures, short};
+use crate::metrics::{Metrics, Target, format_number};
 use crate::perf::Samples;
+use crate::runner::Budget;
 use crate::subjects::Subject;
 
 /// The results of one benchmark.
@@ -28,14 +28,14 @@ pub struct Table {
     /// Each row's label and cells.
     pub rows: Vec<(&'static str, Vec<String>)>,
     /// The chart.
-    pub picture: Picture,
+    pub chart: Chart,
     /// The performance targets.
-    pub aims: Vec<Aim>,
+    pub targets: Vec<Target>,
 }
 
 /// A table's chart, with its title.
 #[derive(Debug)]
-pub enum Picture {
+pub enum Chart {
     /// One bar per row.
     Bars(&'static str, Vec<(&'static str, f64)>),
     /// One flame graph per row.
@@ -43,22 +43,22 @@ pub enum Picture {
 }
 
 /// A named benchmark.
-struct Part {
+struct Benchmark {
     name: &'static str,
-    measure: fn(Effort) -> Result<Vec<Table>, Trouble>,
+    measure: fn(Budget) -> Result<Vec<Table>, BoxError>,
 }
 
-const PARTS: &[Part] = &[
-    Part { name: "pairs", measure: uncontended::measure },
-    Part { name: "hand-on", measure: handoff::measure },
-    Part { name: "held", measure: renewal::measure },
-    Part { name: "sqlite", measure: stores::sqlite },
-    Part { name: "etcd", measure: stores::etcd },
-    Part { name: "zookeeper", measure: stores::zookeeper },
-    Part { name: "postgres", measure: stores::postgres },
-    Part { name: "mariadb", measure: stores::mariadb },
-    Part { name: "profile", measure: instructions::measure },
-    Part { name: "flames", measure: flames::measure },
+const BENCHMARKS: &[Benchmark] = &[
+    Benchmark { name: "pairs", measure: uncontended::measure },
+    Benchmark { name: "hand-on", measure: handoff::measure },
+    Benchmark { name: "held", measure: renewal::measure },
+    Benchmark { name: "sqlite", measure: stores::sqlite },
+    Benchmark { name: "etcd", measure: stores::etcd },
+    Benchmark { name: "zookeeper", measure: stores::zookeeper },
+    Benchmark { name: "postgres", measure: stores::postgres },
+    Benchmark { name: "mariadb", measure: stores::mariadb },
+    Benchmark { name: "profile", measure: instructions::measure },
+    Benchmark { name: "flames", measure: flames::measure },
 ];
 
 /// Runs all benchmarks, or those in `only`, and prints their results.
@@ -66,17 +66,18 @@ const PARTS: &[Part] = &[
 /// # Errors
 ///
 /// Returns an error if a name is unknown, a server does not start, or a subject fails.
-pub fn measure(effort: Effort, only: &[String]) -> Result<Vec<Table>, Trouble> {
-    let unknown = only.iter().find(|name| PARTS.iter().all(|part| part.name != **name));
+pub fn measure(budget: Budget, only: &[String]) -> Result<Vec<Table>, BoxError> {
+    let unknown = only.iter().find(|name| BENCHMARKS.iter().all(|part| part.name != **name));
     if let Some(unknown) = unknown {
-        let names: Vec<_> = PARTS.iter().map(|part| part.name).collect();
+        let names: Vec<_> = BENCHMARKS.iter().map(|part| part.name).collect();
         return Err(format!("unknown benchmark {unknown}; expected one of {}", names.join(", ")).into());
     }
     let mut tables = Vec::new();
-    for part in PARTS.iter().filter(|part| only.is_empty() || only.iter().any(|name| name == part.name)) {
-        for table in (part.measure)(effort)? {
+    for part in BENCHMARKS.iter().filter(|part| only.is_empty() || only.iter().any(|name| name == part.name))
+    {
+        for table in (part.measure)(budget)? {
             println!("{}", table.markdown());
-            table.aims.iter().for_each(|aim| println!("{aim}"));
+            table.targets.iter().for_each(|target| println!("{target}"));
             tables.push(table);
         }
     }
@@ -98,24 +99,24 @@ impl Table {
 }
 
 /// The results of all subjects.
-type All = [(Subject, Figures)];
+type Results = [(Subject, Metrics)];
 
 /// Builds one row per subject.
-fn rows(all: &All, cells: impl Fn(Subject, &Figures) -> Vec<String>) -> Vec<(&'static str, Vec<String>)> {
-    all.iter().map(|(subject, figures)| (subject.name, cells(*subject, figures))).collect()
+fn rows(all: &Results, cells: impl Fn(Subject, &Metrics) -> Vec<String>) -> Vec<(&'static str, Vec<String>)> {
+    all.iter().map(|(subject, metrics)| (subject.name, cells(*subject, metrics))).collect()
 }
 
 /// Builds one bar per subject.
-fn bars(all: &All, figure: fn(&Figures) -> f64) -> Vec<(&'static str, f64)> {
-    all.iter().map(|(subject, figures)| (subject.name, figure(figures))).collect()
+fn bars(all: &Results, metric: fn(&Metrics) -> f64) -> Vec<(&'static str, f64)> {
+    all.iter().map(|(subject, metrics)| (subject.name, metric(metrics))).collect()
 }
 
 /// Returns a subject's results, or zeros if it is not installed.
-fn of(all: &All, subject: Subject) -> Figures {
-    all.iter().find(|(other, _)| *other == subject).map(|(_, figures)| *figures).unwrap_or_default()
+fn of(all: &Results, subject: Subject) -> Metrics {
+    all.iter().find(|(other, _)| *other == subject).map(|(_, metrics)| *metrics).unwrap_or_default()
 }
 
 /// Formats a value with its ratio to `other`.
-fn beside(figure: f64, other: f64) -> String {
-    format!("{} ({:.2})", short(figure), figure / other)
+fn with_ratio(metric: f64, other: f64) -> String {
+    format!("{} ({:.2})", format_number(metric), metric / other)
 }

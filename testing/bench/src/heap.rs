@@ -43,7 +43,7 @@ unsafe impl GlobalAlloc for Counting {
 
 /// Allocation totals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Asked {
+pub struct Totals {
     /// Number of allocations.
     pub allocations: u64,
     /// Total bytes requested.
@@ -57,6 +57,6 @@ pub fn count(counts: bool) {
 
 /// Returns the totals so far.
 #[must_use]
-pub fn asked() -> Asked {
-    Asked { allocations: ALLOCATIONS.load(Ordering::Relaxed), bytes: BYTES.load(Ordering::Relaxed) }
+pub fn totals() -> Totals {
+    Totals { allocations: ALLOCATIONS.load(Ordering::Relaxed), bytes: BYTES.load(Ordering::Relaxed) }
 }

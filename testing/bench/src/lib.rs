@@ -4,17 +4,17 @@
 //! Each subject is a separate process controlled by JSON lines ([`protocol`]), so it can be written in any
 //! language. Its CPU use is measured from outside.
 
-pub mod runner;
-pub mod metrics;
-pub mod heap;
-pub mod round;
-mod usage;
-pub mod protocol;
-pub mod report;
 pub mod benchmarks;
 mod charts;
-pub mod process;
-pub mod resp;
+pub mod heap;
+pub mod metrics;
 pub mod perf;
+pub mod process;
+pub mod protocol;
 pub mod recording;
+pub mod report;
+pub mod resp;
+pub mod round;
+pub mod runner;
 pub mod subjects;
+mod usage;

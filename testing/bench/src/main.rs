@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
-use leasehold_bench::runner::Effort;
+use leasehold_bench::runner::Budget;
 use leasehold_bench::{benchmarks, subjects};
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 
 /// Benchmarks acquire and release for Leasehold, other libraries and a raw socket.
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(subcommand)]
-    part: Option<Part>,
+    mode: Option<Mode>,
     /// Rounds per subject, interleaved with the other subjects
     #[arg(long, default_value_t = 5)]
     rounds: usize,
@@ -30,7 +30,7 @@ struct Arguments {
 }
 
 #[derive(Debug, Subcommand)]
-enum Part {
+enum Mode {
     /// Runs as a benchmark subject
     #[command(hide = true)]
     Play {
@@ -41,12 +41,12 @@ enum Part {
     },
 }
 
-fn main() -> Result<(), Trouble> {
-    let Arguments { part, rounds, millis, only, out, about } = Arguments::parse();
-    if let Some(Part::Play { what, url, one_thread }) = part {
-        return subjects::play(&what, &url, one_thread);
+fn main() -> Result<(), BoxError> {
+    let Arguments { mode, rounds, millis, only, out, about } = Arguments::parse();
+    if let Some(Mode::Play { what, url, one_thread }) = mode {
+        return subjects::run_subject(&what, &url, one_thread);
     }
-    let tables = benchmarks::measure(Effort { rounds, millis, parts: 1 }, &only)?;
+    let tables = benchmarks::measure(Budget { rounds, millis, parts: 1 }, &only)?;
     if let Some(out) = out.filter(|_| only.is_empty()) {
         leasehold_bench::report::write(&out, &about, &tables)?;
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::process::{Command, Stdio};
 
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 
 /// The label for the subject's processes.
 pub const CLIENTS: &str = "clients";
@@ -28,12 +28,12 @@ impl Samples {
     /// Returns an error if `work` fails, or if `perf` fails after starting.
     pub fn during<T>(
         clients: &[u32],
-        work: impl FnOnce() -> Result<T, Trouble>,
-    ) -> Result<Option<(Self, T)>, Trouble> {
+        work: impl FnOnce() -> Result<T, BoxError>,
+    ) -> Result<Option<(Self, T)>, BoxError> {
         let folder = tempfile::tempdir()?;
-        let perf = |words: &str| {
+        let perf = |args: &str| {
             let mut perf = Command::new("perf");
-            perf.args(words.split(' ')).current_dir(&folder).stdin(Stdio::piped()).stdout(Stdio::piped());
+            perf.args(args.split(' ')).current_dir(&folder).stdin(Stdio::piped()).stdout(Stdio::piped());
             perf
         };
         // `perf` records while `cat` runs: from its first echo until its input is closed.
@@ -45,16 +45,16 @@ impl Samples {
         drop(to);
         recording.wait()?;
         let Some(done) = done.transpose()? else { return Ok(None) };
-        let said = perf("script -i samples -F pid,ip,sym,dso").output()?;
-        if !said.status.success() {
-            return Err(String::from_utf8_lossy(&said.stderr).into());
+        let output = perf("script -i samples -F pid,ip,sym,dso").output()?;
+        if !output.status.success() {
+            return Err(String::from_utf8_lossy(&output.stderr).into());
         }
-        Ok(Some((Self::parse(&String::from_utf8_lossy(&said.stdout), clients), done)))
+        Ok(Some((Self::parse(&String::from_utf8_lossy(&output.stdout), clients), done)))
     }
 
-    fn parse(said: &str, clients: &[u32]) -> Self {
+    fn parse(output: &str, clients: &[u32]) -> Self {
         let mut samples = Self::default();
-        for place in said.lines().filter_map(|line| place(line, clients)) {
+        for place in output.lines().filter_map(|line| place(line, clients)) {
             *samples.0.entry(place.map(str::to_owned)).or_default() += 1;
         }
         samples
@@ -105,9 +105,9 @@ mod tests {
 
     #[test]
     fn samples_are_grouped_by_process_and_file_name() {
-        let said = "    0  ffff halt ([kernel.kallsyms])\n7   7f <A as B>::c (/a/b/ours)\n7 ffff send ([kernel.kallsyms])\n\
+        let output = "    0  ffff halt ([kernel.kallsyms])\n7   7f <A as B>::c (/a/b/ours)\n7 ffff send ([kernel.kallsyms])\n\
                     8  55 main (/bin/theirs)";
-        let samples = Samples::parse(said, &[7]);
+        let samples = Samples::parse(output, &[7]);
         assert_eq!(samples.below(&[]), [(CLIENTS, 0.5), (IDLE, 0.25), (SERVER, 0.25)]);
         assert_eq!(samples.below(&[CLIENTS]), [(KERNEL, 0.25), ("ours", 0.25)]);
         assert_eq!(samples.below(&[CLIENTS, "ours"]), [("<A as B>::c", 0.25)]);

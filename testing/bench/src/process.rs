@@ -3,37 +3,37 @@
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 
-use crate::protocol::{Order, Told};
+use crate::protocol::{RoundRequest, RoundResult};
 
 /// A subject process, which is killed on drop.
 #[derive(Debug)]
-pub struct Player {
+pub struct SubjectProcess {
     name: String,
     child: Child,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
 }
 
-impl Player {
+impl SubjectProcess {
     /// Starts the process and waits until it has connected.
     ///
     /// # Errors
     ///
     /// Returns an error if the process fails to start or connect.
-    pub fn start(name: &str, command: &mut Command) -> Result<Self, Trouble> {
+    pub fn start(name: &str, command: &mut Command) -> Result<Self, BoxError> {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let stdin = child.stdin.take().ok_or("no standard input")?;
         let stdout = BufReader::new(child.stdout.take().ok_or("no standard output")?);
-        let mut player = Self { name: name.to_owned(), child, stdin, stdout };
-        match player.hear()?.as_str() {
-            "ready" => Ok(player),
+        let mut process = Self { name: name.to_owned(), child, stdin, stdout };
+        match process.read_line()?.as_str() {
+            "ready" => Ok(process),
             other => Err(format!("{name}: {other}").into()),
         }
     }
 
-    fn hear(&mut self) -> Result<String, Trouble> {
+    fn read_line(&mut self) -> Result<String, BoxError> {
         let mut line = String::new();
         if self.stdout.read_line(&mut line)? == 0 {
             return Err(format!("{} exited without a response", self.name).into());
@@ -46,8 +46,8 @@ impl Player {
     /// # Errors
     ///
     /// Returns an error if the process has exited.
-    pub fn go(&mut self, order: &Order) -> Result<(), Trouble> {
-        Ok(writeln!(self.stdin, "{}", serde_json::to_string(order)?)?)
+    pub fn start_round(&mut self, request: &RoundRequest) -> Result<(), BoxError> {
+        Ok(writeln!(self.stdin, "{}", serde_json::to_string(request)?)?)
     }
 
     /// Waits for the round's results.
@@ -55,8 +55,8 @@ impl Player {
     /// # Errors
     ///
     /// Returns an error if the process exits or its output is invalid.
-    pub fn told(&mut self) -> Result<Told, Trouble> {
-        let line = self.hear()?;
+    pub fn read_result(&mut self) -> Result<RoundResult, BoxError> {
+        let line = self.read_line()?;
         Ok(serde_json::from_str(&line).map_err(|error| format!("{}: {error}: {line}", self.name))?)
     }
 
@@ -66,8 +66,9 @@ impl Player {
     ///
     /// Returns an error if the process has exited.
     pub fn memory(&self) -> io::Result<u64> {
-        let said = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
-        let kilobytes = said.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB"));
+        let output = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
+        let kilobytes =
+            output.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB"));
         Ok(kilobytes.and_then(|kilobytes| kilobytes.parse::<u64>().ok()).unwrap_or_default() * 1024)
     }
 
@@ -88,7 +89,7 @@ impl Player {
     }
 }
 
-impl Drop for Player {
+impl Drop for SubjectProcess {
     fn drop(&mut self) {
         drop(self.child.kill());
         drop(self.child.wait());

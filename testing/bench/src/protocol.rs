@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// A request to run one round.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Order {
+pub struct RoundRequest {
     /// Number of tasks that repeatedly acquire and release.
     pub tasks: usize,
     /// The duration, in milliseconds.
@@ -19,31 +19,31 @@ pub struct Order {
     pub counts: bool,
 }
 
-impl Order {
+impl RoundRequest {
     /// Returns a one-second round in which each task has its own lock.
     #[must_use]
-    pub fn apart(tasks: usize) -> Self {
+    pub fn uncontended(tasks: usize) -> Self {
         Self { tasks, millis: 1000, name: None, baton: None, counts: false }
     }
 
     /// Returns a round in which all tasks contend for one lock.
     #[must_use]
-    pub fn together(tasks: usize) -> Self {
-        Self { name: Some("bench-wanted".to_owned()), ..Self::apart(tasks) }
+    pub fn contended(tasks: usize) -> Self {
+        Self { name: Some("bench-wanted".to_owned()), ..Self::uncontended(tasks) }
     }
 
     /// Returns a round with one task per process, all contending for one lock and recording the holder in
     /// `baton`.
     #[must_use]
-    pub fn passing(baton: &Path) -> Self {
-        Self { baton: Some(baton.display().to_string()), ..Self::together(1) }
+    pub fn handoff(baton: &Path) -> Self {
+        Self { baton: Some(baton.display().to_string()), ..Self::contended(1) }
     }
 }
 
 /// The results of one round.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Told {
+pub struct RoundResult {
     /// Number of acquire-release pairs.
     pub pairs: u64,
     /// The lowest pair count of any task.

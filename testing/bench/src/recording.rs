@@ -10,7 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold::{Clock, Leasehold};
 use leasehold_core::StoreUrl;
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use leasehold_redis::{Dial, RedisStore, Wire};
 use redis::Cmd;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -36,19 +36,19 @@ pub struct Template {
 
 /// The acquire and release commands.
 #[derive(Debug, Clone)]
-pub struct Spoken {
+pub struct Commands {
     /// The acquire command.
-    pub take: Template,
+    pub acquire: Template,
     /// The release command.
-    pub give: Template,
+    pub release: Template,
 }
 
 impl Template {
     /// Creates a template from arguments that contain `id`.
-    fn new(words: &[impl AsRef<[u8]>], id: &[u8]) -> Self {
+    fn new(args: &[impl AsRef<[u8]>], id: &[u8]) -> Self {
         let (mut bytes, mut ends) = (Vec::new(), Vec::new());
-        for word in words {
-            bytes.extend_from_slice(word.as_ref());
+        for arg in args {
+            bytes.extend_from_slice(arg.as_ref());
             ends.push(bytes.len());
         }
         let all = |part: &[u8]| (0..bytes.len()).filter(|at| bytes[*at..].starts_with(part)).collect();
@@ -57,7 +57,7 @@ impl Template {
 
     /// Creates a template from a line with `$name` and `$id` placeholders.
     #[must_use]
-    pub fn written(line: &str) -> Self {
+    pub fn from_line(line: &str) -> Self {
         const ID: &str = "<------------------------------>";
         let line = line.replace("$name", NAME).replace("$id", ID);
         Self::new(&line.split(' ').collect::<Vec<_>>(), ID.as_bytes())
@@ -89,62 +89,65 @@ pub fn name(lock: usize) -> String {
 /// # Errors
 ///
 /// Returns an error if the server does not respond, or the commands do not have the expected form.
-pub async fn listen(url: &str) -> Result<Spoken, Trouble> {
-    let said = Arc::new(Mutex::new(Vec::new()));
-    let store =
-        RedisStore::open_through(&url.parse::<StoreUrl>()?, Clock::system(), Arc::new(Ear(said.clone())))?;
+pub async fn record(url: &str) -> Result<Commands, BoxError> {
+    let sent = Arc::new(Mutex::new(Vec::new()));
+    let store = RedisStore::open_through(
+        &url.parse::<StoreUrl>()?,
+        Clock::system(),
+        Arc::new(Recorder(sent.clone())),
+    )?;
     let client = Leasehold::builder().store(Arc::new(store));
-    let pair = async || -> Result<(), Trouble> {
+    let pair = async || -> Result<(), BoxError> {
         Ok(client.lock(NAME).ttl(Duration::from_secs(30)).acquire().await?.release().await?)
     };
     // The first pair also loads the scripts.
     pair().await?;
-    said.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    sent.lock().unwrap_or_else(PoisonError::into_inner).clear();
     pair().await?;
-    let said = std::mem::take(&mut *said.lock().unwrap_or_else(PoisonError::into_inner));
+    let sent = std::mem::take(&mut *sent.lock().unwrap_or_else(PoisonError::into_inner));
     client.close().await?;
-    let [take, give] = resp::commands(&said)
+    let [acquire, release] = resp::commands(&sent)
         .try_into()
-        .map_err(|said: Vec<_>| format!("one lock took {} commands instead of two", said.len()))?;
+        .map_err(|sent: Vec<_>| format!("one lock took {} commands instead of two", sent.len()))?;
     // Take the id from the release command: other acquire arguments look like ids too.
-    let id = give.iter().find(|word| word.len() == 32 && word.iter().all(u8::is_ascii_hexdigit));
+    let id = release.iter().find(|arg| arg.len() == 32 && arg.iter().all(u8::is_ascii_hexdigit));
     let id = id.ok_or("the recorded commands contain no claim id")?.clone();
     let now = Clock::system().wall_micros();
-    let take: Vec<_> = take.into_iter().map(|word| lasting(word, now)).collect();
-    Ok(Spoken { take: Template::new(&take, &id), give: Template::new(&give, &id) })
+    let acquire: Vec<_> = acquire.into_iter().map(|arg| postpone_deadlines(arg, now)).collect();
+    Ok(Commands { acquire: Template::new(&acquire, &id), release: Template::new(&release, &id) })
 }
 
 /// Postpones near-future timestamps in an argument, so that the claim's execution deadline does not pass.
-fn lasting(mut word: Vec<u8>, now: u64) -> Vec<u8> {
+fn postpone_deadlines(mut arg: Vec<u8>, now: u64) -> Vec<u8> {
     const DIGITS: usize = 16;
-    for at in 0..(word.len() + 1).saturating_sub(DIGITS) {
+    for at in 0..(arg.len() + 1).saturating_sub(DIGITS) {
         let time =
-            std::str::from_utf8(&word[at..at + DIGITS]).ok().and_then(|digits| digits.parse::<u64>().ok());
+            std::str::from_utf8(&arg[at..at + DIGITS]).ok().and_then(|digits| digits.parse::<u64>().ok());
         if time.is_some_and(|time| time > now && time - now < AN_HOUR) {
-            word.splice(at..at + DIGITS, (now + 24 * AN_HOUR).to_string().into_bytes());
+            arg.splice(at..at + DIGITS, (now + 24 * AN_HOUR).to_string().into_bytes());
         }
     }
-    word
+    arg
 }
 
 /// Opens connections that record what the client sends.
-struct Ear(Arc<Mutex<Vec<u8>>>);
+struct Recorder(Arc<Mutex<Vec<u8>>>);
 
 #[async_trait]
-impl Dial for Ear {
+impl Dial for Recorder {
     async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Wire>> {
         let stream = TcpStream::connect((host, port)).await?;
         stream.set_nodelay(true)?;
-        Ok(Box::new(Heard { stream, said: self.0.clone() }))
+        Ok(Box::new(RecordingStream { stream, sent: self.0.clone() }))
     }
 }
 
-struct Heard {
+struct RecordingStream {
     stream: TcpStream,
-    said: Arc<Mutex<Vec<u8>>>,
+    sent: Arc<Mutex<Vec<u8>>>,
 }
 
-impl AsyncRead for Heard {
+impl AsyncRead for RecordingStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -154,7 +157,7 @@ impl AsyncRead for Heard {
     }
 }
 
-impl AsyncWrite for Heard {
+impl AsyncWrite for RecordingStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -162,7 +165,7 @@ impl AsyncWrite for Heard {
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
         if let Poll::Ready(Ok(count)) = &written {
-            self.said.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(&bytes[..*count]);
+            self.sent.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(&bytes[..*count]);
         }
         written
     }

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 
-use crate::benchmarks::{Picture, Table};
+use crate::benchmarks::{Chart, Table};
 use crate::charts::draw;
 
 /// The text before the results. `METHOD` follows them.
@@ -21,17 +21,20 @@ const METHOD: &str = "\
 ## Method
 
 - Each subject is a separate process that acquires and releases locks for one second per round (three seconds for a
-  contended lock on a store other than Redis), then waits while the others run. After one warm-up round, each figure is the
-  median of five rounds. In the first three tables, each round is split into four interleaved slices.
+  contended lock on a store other than Redis), then waits while the others run. After one warm-up round, each figure
+  is the median of five rounds. In the first three tables, each round is split into four interleaved slices.
 - A *raw socket* pipelines one pre-encoded command per task, and only counts the replies.
-- *Our scripts* are the commands recorded from Leasehold for one lock, replayed without the client and without batching. A
-  busy Leasehold client batches many locks into one script call, so it can be faster than the raw socket.
+- *Our scripts* are the commands recorded from Leasehold for one lock, replayed without the client and without
+  batching. A busy Leasehold client batches many locks into one script call, so it can be faster than the raw socket.
 - *Unfairness* is the highest acquisition count of any task divided by the lowest.
-- CPU time is read from the kernel, for all threads of a process. On a busy machine it is more reliable than elapsed time.
-- Redis is flushed after each round, so that no subject pays for expiring Leasehold's tombstones, which outlive a lock by 10 s.
+- CPU time is read from the kernel, for all threads of a process. On a busy machine it is more reliable than elapsed
+  time.
+- Redis is flushed after each round, so that no subject pays for expiring Leasehold's tombstones, which outlive a lock
+  by 10 s.
 - A *wake-up* is counted each time the kernel schedules a client thread.
 - Hand-written PostgreSQL statements use the same kind of connection as Leasehold's, and are prepared in the same way.
-- All clients are optimised for speed (`--profile quick`), run on the same machine as the server, and connect over TCP.
+- All clients are optimised for speed (`--profile quick`), run on the same machine as the server, and connect over
+  TCP.
 ";
 
 /// Writes the report into `folder`.
@@ -39,18 +42,19 @@ const METHOD: &str = "\
 /// # Errors
 ///
 /// Returns an error if a file cannot be written.
-pub fn write(folder: &Path, about: &str, tables: &[Table]) -> Result<(), Trouble> {
+pub fn write(folder: &Path, about: &str, tables: &[Table]) -> Result<(), BoxError> {
     std::fs::create_dir_all(folder)?;
-    let mut page =
-        format!("{HEAD}\n{about}\n\n## Targets\n\n| metric | target | measured | met |\n|---|---|---:|---|\n");
-    for aim in tables.iter().flat_map(|table| &table.aims) {
-        page.push_str(&format!("{aim}\n"));
+    let mut page = format!(
+        "{HEAD}\n{about}\n\n## Targets\n\n| metric | target | measured | met |\n|---|---|---:|---|\n"
+    );
+    for target in tables.iter().flat_map(|table| &table.targets) {
+        page.push_str(&format!("{target}\n"));
     }
     for table in tables {
-        let picture = format!("{}.svg", table.file);
-        draw(&folder.join(&picture), &table.picture)?;
-        let (Picture::Bars(what, _) | Picture::Flames(what, _)) = &table.picture;
-        page.push_str(&format!("\n{}\n![{what}]({picture})\n", table.markdown()));
+        let chart = format!("{}.svg", table.file);
+        draw(&folder.join(&chart), &table.chart)?;
+        let (Chart::Bars(what, _) | Chart::Flames(what, _)) = &table.chart;
+        page.push_str(&format!("\n{}\n![{what}]({chart})\n", table.markdown()));
     }
     Ok(std::fs::write(folder.join("README.md"), format!("{page}\n{METHOD}"))?)
 }

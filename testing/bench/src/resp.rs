@@ -2,11 +2,11 @@
 //! See <https://redis.io/docs/latest/develop/reference/protocol-spec/>.
 
 /// Appends an encoded command to `into`.
-pub fn write(words: &[Vec<u8>], into: &mut Vec<u8>) {
-    into.extend(format!("*{}\r\n", words.len()).into_bytes());
-    for word in words {
-        into.extend(format!("${}\r\n", word.len()).into_bytes());
-        into.extend_from_slice(word);
+pub fn write(args: &[Vec<u8>], into: &mut Vec<u8>) {
+    into.extend(format!("*{}\r\n", args.len()).into_bytes());
+    for arg in args {
+        into.extend(format!("${}\r\n", arg.len()).into_bytes());
+        into.extend_from_slice(arg);
         into.extend_from_slice(b"\r\n");
     }
 }
@@ -49,14 +49,14 @@ pub fn commands(mut bytes: &[u8]) -> Vec<Vec<Vec<u8>>> {
 
 fn command(bytes: &[u8]) -> Option<(Vec<Vec<u8>>, &[u8])> {
     let (head, mut at) = line(bytes, 0)?;
-    let mut words = Vec::new();
+    let mut args = Vec::new();
     for _ in 0..number(head.strip_prefix(b"*")?)? {
         let (length, next) = line(bytes, at)?;
         let end = next + usize::try_from(number(length.strip_prefix(b"$")?)?).ok()?;
-        words.push(bytes.get(next..end)?.to_vec());
+        args.push(bytes.get(next..end)?.to_vec());
         at = end + 2;
     }
-    Some((words, bytes.get(at..)?))
+    Some((args, bytes.get(at..)?))
 }
 
 #[cfg(test)]
@@ -75,10 +75,10 @@ mod tests {
 
     #[test]
     fn commands_round_trip() {
-        let words = [b"SET".to_vec(), b"a\r\nb".to_vec(), Vec::new()];
+        let args = [b"SET".to_vec(), b"a\r\nb".to_vec(), Vec::new()];
         let mut bytes = Vec::new();
-        write(&words, &mut bytes);
-        write(&words[..1], &mut bytes);
-        assert_eq!(commands(&bytes), [words.to_vec(), words[..1].to_vec()]);
+        write(&args, &mut bytes);
+        write(&args[..1], &mut bytes);
+        assert_eq!(commands(&bytes), [args.to_vec(), args[..1].to_vec()]);
     }
 }

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::Clock;
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use tokio::task::JoinSet;
 
-use crate::protocol::{Order, Told};
+use crate::protocol::{RoundRequest, RoundResult};
 use crate::{heap, recording};
 
 /// A lock client under benchmark, used as an application would use it.
-pub trait Locks: Send + Sync + 'static {
+pub trait LockClient: Send + Sync + 'static {
     /// A reusable lock handle.
     type Lock: Send + Sync;
     /// A held lock.
@@ -23,10 +23,14 @@ pub trait Locks: Send + Sync + 'static {
     fn lock(&self, name: &str) -> Self::Lock;
 
     /// Acquires the lock, waiting if necessary.
-    fn take(&self, lock: &Self::Lock) -> impl Future<Output = Result<Self::Held, Trouble>> + Send;
+    fn acquire(&self, lock: &Self::Lock) -> impl Future<Output = Result<Self::Held, BoxError>> + Send;
 
     /// Releases the lock.
-    fn give(&self, lock: &Self::Lock, held: Self::Held) -> impl Future<Output = Result<(), Trouble>> + Send;
+    fn release(
+        &self,
+        lock: &Self::Lock,
+        held: Self::Held,
+    ) -> impl Future<Output = Result<(), BoxError>> + Send;
 }
 
 /// Runs one round.
@@ -34,59 +38,62 @@ pub trait Locks: Send + Sync + 'static {
 /// # Errors
 ///
 /// Returns an error if an acquire or release fails.
-pub async fn lap<L: Locks>(locks: Arc<L>, order: Order) -> Result<Told, Trouble> {
+pub async fn run_round<L: LockClient>(
+    client: Arc<L>,
+    request: RoundRequest,
+) -> Result<RoundResult, BoxError> {
     let baton =
-        order.baton.as_ref().map(|path| File::options().read(true).write(true).open(path)).transpose()?;
+        request.baton.as_ref().map(|path| File::options().read(true).write(true).open(path)).transpose()?;
     let (baton, clock) = (baton.map(Arc::new), Clock::system());
     let started = clock.now();
-    let until = started.after(Duration::from_millis(order.millis));
-    heap::count(order.counts);
-    let before = heap::asked();
+    let until = started.after(Duration::from_millis(request.millis));
+    heap::count(request.counts);
+    let before = heap::totals();
     let mut tasks = JoinSet::new();
-    for task in 0..order.tasks {
-        let (locks, clock, baton) = (locks.clone(), clock.clone(), baton.clone());
-        let name = order.name.clone().unwrap_or_else(|| recording::name(task));
+    for task in 0..request.tasks {
+        let (client, clock, baton) = (client.clone(), clock.clone(), baton.clone());
+        let name = request.name.clone().unwrap_or_else(|| recording::name(task));
         tasks.spawn(async move {
-            let lock = locks.lock(&name);
+            let lock = client.lock(&name);
             let me = u64::from(std::process::id()) << 32 | task as u64;
-            let (mut took, mut changes) = (Vec::with_capacity(1 << 12), Vec::new());
+            let (mut latencies, mut changes) = (Vec::with_capacity(1 << 12), Vec::new());
             loop {
                 let begun = clock.now();
                 if begun >= until {
-                    return Ok::<_, Trouble>((took, changes));
+                    return Ok::<_, BoxError>((latencies, changes));
                 }
-                let held = locks.take(&lock).await?;
+                let held = client.acquire(&lock).await?;
                 if let Some(baton) = &baton {
-                    changes.extend(take_baton(baton, me, &clock)?);
+                    changes.extend(record_holder(baton, me, &clock)?);
                 }
-                locks.give(&lock, held).await?;
-                took.push(clock.now().since(begun).as_nanos() as u64);
+                client.release(&lock, held).await?;
+                latencies.push(clock.now().since(begun).as_nanos() as u64);
             }
         });
     }
-    let (mut all, mut told) = (Vec::new(), Told { least: u64::MAX, ..Told::default() });
-    let mut hand_offs = Vec::new();
+    let (mut all, mut result) = (Vec::new(), RoundResult { least: u64::MAX, ..RoundResult::default() });
+    let mut handoffs = Vec::new();
     while let Some(done) = tasks.join_next().await {
-        let (took, changes) = done??;
-        let pairs = took.len() as u64;
-        told.pairs += pairs;
-        hand_offs.extend(changes);
-        (told.least, told.most) = (told.least.min(pairs), told.most.max(pairs));
-        all.extend(took);
+        let (latencies, changes) = done??;
+        let pairs = latencies.len() as u64;
+        result.pairs += pairs;
+        handoffs.extend(changes);
+        (result.least, result.most) = (result.least.min(pairs), result.most.max(pairs));
+        all.extend(latencies);
     }
-    told.spent_us = clock.now().since(started).as_micros() as u64;
-    let after = heap::asked();
+    result.spent_us = clock.now().since(started).as_micros() as u64;
+    let after = heap::totals();
     heap::count(false);
-    told.allocations = after.allocations - before.allocations;
-    told.bytes = after.bytes - before.bytes;
-    told.changes = hand_offs.len() as u64;
-    told.hand_off_us = Told::default().lasting(hand_offs).p50_us;
-    Ok(told.lasting(all))
+    result.allocations = after.allocations - before.allocations;
+    result.bytes = after.bytes - before.bytes;
+    result.changes = handoffs.len() as u64;
+    result.hand_off_us = RoundResult::default().with_latencies(handoffs).p50_us;
+    Ok(result.with_latencies(all))
 }
 
 /// Records the holder and the time. If the previous holder was different, returns the nanoseconds since its
 /// record.
-fn take_baton(baton: &File, me: u64, clock: &Clock) -> std::io::Result<Option<u64>> {
+fn record_holder(baton: &File, me: u64, clock: &Clock) -> std::io::Result<Option<u64>> {
     let (mut last, now) = ([[0; 8]; 2], clock.now().as_nanos());
     baton.read_at(last.as_flattened_mut(), 0)?;
     baton.write_all_at([me, now].map(u64::to_ne_bytes).as_flattened(), 0)?;
@@ -94,10 +101,10 @@ fn take_baton(baton: &File, me: u64, clock: &Clock) -> std::io::Result<Option<u6
     Ok((who != me).then(|| now.saturating_sub(when)))
 }
 
-impl Told {
+impl RoundResult {
     /// Sets the latency quantiles from samples in nanoseconds.
     #[must_use]
-    pub fn lasting(mut self, mut nanos: Vec<u64>) -> Self {
+    pub fn with_latencies(mut self, mut nanos: Vec<u64>) -> Self {
         nanos.sort_unstable();
         let at = |share: f64| {
             let last = nanos.len().saturating_sub(1) as f64;

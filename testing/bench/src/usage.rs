@@ -5,11 +5,11 @@ use std::io;
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::redis::ask;
 
-use crate::process::Player;
+use crate::process::SubjectProcess;
 
 /// One reading. Excludes threads that have exited.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Used {
+pub(crate) struct Usage {
     /// CPU time, in microseconds.
     pub(crate) client: f64,
     pub(crate) server: f64,
@@ -19,40 +19,40 @@ pub(crate) struct Used {
     pub(crate) bytes: f64,
 }
 
-impl Used {
-    pub(crate) fn by(players: &[Player], redis: Option<&Server>) -> io::Result<Self> {
-        let mut used = Self::default();
-        for player in players {
-            let (micros, turns) = scheduled(player.pid())?;
-            used.client += micros;
-            used.wake_ups += turns;
+impl Usage {
+    pub(crate) fn read(children: &[SubjectProcess], redis: Option<&Server>) -> io::Result<Self> {
+        let mut usage = Self::default();
+        for child in children {
+            let (micros, wake_ups) = scheduled(child.pid())?;
+            usage.client += micros;
+            usage.wake_ups += wake_ups;
         }
-        let Some(redis) = redis else { return Ok(used) };
+        let Some(redis) = redis else { return Ok(usage) };
         let pid = redis.pid().ok_or_else(|| io::Error::other("the server is not running"))?;
-        (used.server, _) = scheduled(pid.as_raw_nonzero().get().cast_unsigned())?;
-        let told = ask(redis, &["INFO", "commandstats"])? + &ask(redis, &["INFO", "stats"])?;
+        (usage.server, _) = scheduled(pid.as_raw_nonzero().get().cast_unsigned())?;
+        let info = ask(redis, &["INFO", "commandstats"])? + &ask(redis, &["INFO", "stats"])?;
         let count = |name: &str| {
-            let digits = told.lines().find_map(|line| line.strip_prefix(name)?.split(',').next());
+            let digits = info.lines().find_map(|line| line.strip_prefix(name)?.split(',').next());
             digits.and_then(|digits| digits.parse().ok()).unwrap_or(0.0)
         };
-        used.scripts = count("cmdstat_evalsha:calls=") + count("cmdstat_eval:calls=");
-        used.pushes = count("cmdstat_publish:calls=");
-        used.bytes = count("total_net_input_bytes:");
-        Ok(used)
+        usage.scripts = count("cmdstat_evalsha:calls=") + count("cmdstat_eval:calls=");
+        usage.pushes = count("cmdstat_publish:calls=");
+        usage.bytes = count("total_net_input_bytes:");
+        Ok(usage)
     }
 }
 
 /// Returns a process's CPU time in microseconds, and how often its threads were scheduled.
 /// See <https://docs.kernel.org/scheduler/sched-stats.html>.
 fn scheduled(pid: u32) -> io::Result<(f64, f64)> {
-    let (mut micros, mut turns) = (0.0, 0.0);
+    let (mut micros, mut wake_ups) = (0.0, 0.0);
     for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
-        let said = std::fs::read_to_string(thread?.path().join("schedstat")).unwrap_or_default();
-        let numbers: Vec<f64> = said.split_whitespace().flat_map(str::parse).collect();
+        let output = std::fs::read_to_string(thread?.path().join("schedstat")).unwrap_or_default();
+        let numbers: Vec<f64> = output.split_whitespace().flat_map(str::parse).collect();
         if let [nanos, _waited, times] = numbers[..] {
             micros += nanos / 1000.0;
-            turns += times;
+            wake_ups += times;
         }
     }
-    Ok((micros, turns))
+    Ok((micros, wake_ups))
 }

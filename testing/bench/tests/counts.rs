@@ -2,29 +2,29 @@
 
 use std::process::Command;
 
-use leasehold_bench::protocol::Order;
-use leasehold_bench::process::Player;
+use leasehold_bench::process::SubjectProcess;
+use leasehold_bench::protocol::RoundRequest;
 use leasehold_bench::recording::{self, Template};
 use leasehold_harness::servers::redis::{Redis, url};
 use leasehold_harness::servers::there;
 
 /// Maximum allocations per acquire and release with one task. With many tasks, half of the 26 are shared
 /// within a batch, whose size varies. Lower this limit when the count drops.
-const MOST_ALLOCATIONS: f64 = 26.9;
+const MAX_ALLOCATIONS: f64 = 26.9;
 /// Minimum operations per round, so that the round's own allocations are negligible.
-const ENOUGH: u64 = 200;
+const MIN_PAIRS: u64 = 200;
 /// Maximum bytes sent per acquire and release. They include a 12-character name eight times, and 135 bytes of
 /// framing for 20 arguments.
-const MOST_BYTES: usize = 885;
+const MAX_BYTES: usize = 885;
 
 #[tokio::test]
 async fn redis_lock_takes_two_small_commands() {
     let Some(server) = there(Redis::default().start()) else { return };
     // This fails unless there are exactly two commands.
-    let said = recording::listen(&url(&server)).await.unwrap();
+    let output = recording::record(&url(&server)).await.unwrap();
     let bytes = |template: &Template| template.command(&recording::name(1), 1).get_packed_command().len();
-    let bytes = bytes(&said.take) + bytes(&said.give);
-    assert!(bytes <= MOST_BYTES, "{bytes} bytes");
+    let bytes = bytes(&output.acquire) + bytes(&output.release);
+    assert!(bytes <= MAX_BYTES, "{bytes} bytes");
     println!("{bytes} bytes in two commands");
 }
 
@@ -33,15 +33,15 @@ fn redis_lock_allocates_little() {
     let Some(server) = there(Redis::default().start()) else { return };
     let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold-bench"));
     command.args(["play", "ours", &url(&server), "--one-thread"]);
-    let mut player = Player::start("ours", &mut command).unwrap();
-    let order = |millis| Order { millis, counts: true, ..Order::apart(1) };
+    let mut child = SubjectProcess::start("ours", &mut command).unwrap();
+    let request = |millis| RoundRequest { millis, counts: true, ..RoundRequest::uncontended(1) };
     // The first round warms the caches.
-    let laps = [300, 500, 2000, 10_000].into_iter().map(|millis| {
-        player.go(&order(millis)).unwrap();
-        player.told().unwrap()
+    let rounds = [300, 500, 2000, 10_000].into_iter().map(|millis| {
+        child.start_round(&request(millis)).unwrap();
+        child.read_result().unwrap()
     });
-    let told = laps.skip(1).find(|told| told.pairs >= ENOUGH).unwrap();
-    let each = told.allocations as f64 / told.pairs as f64;
-    assert!(each <= MOST_ALLOCATIONS, "{each:.1} allocations for a lock");
-    println!("{each:.1} allocations, {:.0} bytes for a lock", told.bytes as f64 / told.pairs as f64);
+    let result = rounds.skip(1).find(|result| result.pairs >= MIN_PAIRS).unwrap();
+    let each = result.allocations as f64 / result.pairs as f64;
+    assert!(each <= MAX_ALLOCATIONS, "{each:.1} allocations for a lock");
+    println!("{each:.1} allocations, {:.0} bytes for a lock", result.bytes as f64 / result.pairs as f64);
 }

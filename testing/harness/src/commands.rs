@@ -1,23 +1,25 @@
 //! The subcommands: long runs for `cargo xtask prove`, and the child processes that workloads start.
+//!
+//! The variant names are the subcommand names, which `xtask` and the workloads use.
 
 mod bank;
-mod heartbeat;
+mod bank_worker;
 mod cancelled;
 mod contender;
-mod once_worker;
-mod faults;
 mod contention;
+mod critical_section;
+mod faults;
+mod handover;
+mod heartbeat;
 mod interop;
 mod interop_release;
-mod handover;
-mod critical_section;
-mod once;
-mod primitives;
 mod lock_process;
+mod once;
+mod once_worker;
+mod primitives;
 mod quorum_dead;
-mod soak_worker;
 mod soak;
-mod bank_worker;
+mod soak_worker;
 mod torture;
 mod waiting;
 mod with_rslock;

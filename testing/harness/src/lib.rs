@@ -14,4 +14,6 @@ pub mod workloads;
 
 /// The stores' text encoding, for tests that inspect a server directly.
 pub use leasehold_core::words;
-pub use leasehold_witness::Trouble;
+
+/// Any error.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

@@ -13,7 +13,7 @@
 //! | `url(&Server)`, or `url` with a `more` suffix for several servers | store tests, which add a prefix and a timeout |
 //! | `ask`, and helpers that list and delete stored data | tests of outside changes to the store, and CLI tests |
 //! | a test that the server keeps its data across a kill and restart | the file itself |
-//! | with leader election: a [`Kind`](members::Kind) for [`Members`](members::Members), and a variant of [`Maker`](consensus::Maker) | chaos and partition tests |
+//! | with leader election: a [`Kind`](members::Kind) for [`Members`](members::Members), and a variant of [`ConsensusKind`](consensus::ConsensusKind) | chaos and partition tests |
 //!
 //! The program is found by its name ([`find`]); `LEASEHOLD_TEST_SERVERS` selects another version under the
 //! same name. `xtask/src/servers/catalog.rs` lists where each program comes from.
@@ -21,27 +21,27 @@
 pub mod certificates;
 pub mod clock;
 pub mod cluster;
-pub mod database;
 pub mod consensus;
+pub mod database;
 pub mod etcd;
-mod process_tree;
 mod locate;
 pub mod members;
 pub mod mysql;
 pub mod net;
-mod unprivileged;
 pub mod nodes;
 pub mod pgbouncer;
 mod port;
 pub mod postgres;
+mod process_tree;
+mod raw_client;
 pub mod redis;
 pub mod replica;
 pub mod sentinel;
 pub mod standalone;
 pub mod standby;
 pub mod synced;
-mod raw_client;
 mod template;
+mod unprivileged;
 pub mod zookeeper;
 
 use std::fs::File;
@@ -59,9 +59,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 /// The startup timeout.
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// The timeout for elections, failovers and replication, sized for a busy machine.
-const SETTLED: Duration = Duration::from_secs(60);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(10);
 /// The longest pause between two checks of a starting server.
 const MAX_PAUSE: Duration = Duration::from_millis(40);
@@ -109,7 +109,7 @@ pub(crate) trait Recipe: Send + Sync {
     /// Writes the server's files to `folder` and returns its command. Data from an earlier run is kept.
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command>;
     /// Returns whether the server is ready.
-    fn answers(&self, folder: &Path, port: u16) -> bool;
+    fn is_ready(&self, folder: &Path, port: u16) -> bool;
     /// Returns the server's host, or `None` if it runs locally.
     fn host(&self) -> Option<&Host> {
         None
@@ -119,11 +119,11 @@ pub(crate) trait Recipe: Send + Sync {
         Host::ip(self.host())
     }
     /// Returns whether the server forks worker processes.
-    fn is_many(&self) -> bool {
+    fn is_multi_process(&self) -> bool {
         false
     }
     /// Cleans up what a kill leaves outside the server's directory.
-    fn left_behind(&self, _folder: &Path) {}
+    fn clean_up(&self, _folder: &Path) {}
 }
 
 /// A running server. Dropping it kills the server and removes its directory.
@@ -154,11 +154,11 @@ impl Server {
     pub fn go_on(&mut self) -> Result<(), NoServer> {
         self.start_again()?;
         let clock = Clock::system();
-        let until = clock.now().after(PATIENCE);
+        let until = clock.now().after(WAIT_TIMEOUT);
         let mut pause = Duration::from_millis(4);
-        while !self.recipe.answers(self.folder.path(), self.port.number()) {
+        while !self.recipe.is_ready(self.folder.path(), self.port.number()) {
             if !self.runs() || clock.now() >= until {
-                let why = self.last_words();
+                let why = self.log_tail();
                 self.kill();
                 return Err(NoServer::Broken { tool: self.recipe.tool(), why });
             }
@@ -189,14 +189,14 @@ impl Server {
 
     /// Kills the server with SIGKILL and waits for it to exit. Its files are kept.
     pub fn kill(&mut self) {
-        let others = if self.runs() { self.others() } else { Vec::new() };
-        process_tree::signal(&others, Signal::KILL);
+        let workers = if self.runs() { self.workers() } else { Vec::new() };
+        process_tree::signal(&workers, Signal::KILL);
         if let Some(mut child) = self.child.take() {
             // This also kills a stopped process.
             drop(child.kill());
             drop(child.wait());
         }
-        drop(process_tree::gone(&others));
+        drop(process_tree::wait_for_exit(&workers));
     }
 
     /// Sends a shutdown signal and waits for the server to exit. [`go_on`](Self::go_on) restarts it.
@@ -219,17 +219,17 @@ impl Server {
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
         let pid = self.pid().ok_or(io::ErrorKind::NotFound)?;
         if signal == Signal::STOP || signal == Signal::CONT {
-            process_tree::signal(&self.others(), signal);
+            process_tree::signal(&self.workers(), signal);
         }
         Ok(kill_process(pid, signal)?)
     }
 
     /// Returns the server's descendants. Leaves the server stopped so that it cannot fork more.
-    fn others(&self) -> Vec<Pid> {
-        let first = self.pid().filter(|_| self.recipe.is_many());
+    fn workers(&self) -> Vec<Pid> {
+        let first = self.pid().filter(|_| self.recipe.is_multi_process());
         first.map_or_else(Vec::new, |first| {
             process_tree::signal(&[first], Signal::STOP);
-            process_tree::below(first)
+            process_tree::descendants(first)
         })
     }
 
@@ -269,7 +269,7 @@ impl Server {
     }
 
     /// The end of the log: several servers log their shutdown after the error that caused it.
-    fn last_words(&self) -> String {
+    fn log_tail(&self) -> String {
         let log = self.log();
         let lines: Vec<&str> = log.lines().filter(|line| !line.trim().is_empty()).collect();
         if lines.is_empty() {
@@ -282,7 +282,7 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.kill();
-        self.recipe.left_behind(self.folder.path());
+        self.recipe.clean_up(self.folder.path());
     }
 }
 
@@ -298,10 +298,10 @@ impl std::fmt::Debug for Server {
     }
 }
 
-/// Polls until `holds` returns true, or fails after `SETTLED`.
+/// Polls until `holds` returns true, or fails after `SETTLE_TIMEOUT`.
 fn until(what: &str, mut holds: impl FnMut() -> io::Result<bool>) -> io::Result<()> {
     let clock = Clock::system();
-    let end = clock.now().after(SETTLED);
+    let end = clock.now().after(SETTLE_TIMEOUT);
     while !holds()? {
         if clock.now() >= end {
             return Err(io::Error::new(io::ErrorKind::TimedOut, format!("timed out waiting until {what}")));

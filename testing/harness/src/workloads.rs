@@ -3,8 +3,8 @@
 pub mod bank;
 pub mod cancelled;
 pub mod contention;
-pub mod once;
 pub mod lock_process;
+pub mod once;
 pub mod resource;
 pub mod soak;
 pub mod waiting;

@@ -12,14 +12,14 @@ use leasehold_harness::servers::clock::{self, ToldClock};
 use leasehold_harness::servers::nodes::Nodes;
 use leasehold_harness::servers::redis::{Redis, ask};
 use leasehold_harness::servers::require;
-use leasehold_harness::servers::synced::{Settled, Synced, UnderWay};
+use leasehold_harness::servers::synced::{InFlight, Settled, Synced};
 use leasehold_redis::RedisNodes;
 
 const NODES: usize = 5;
 const RANDOM: &str = "random_operations_agree_with_the_model";
 
 /// A long node timeout, since nodes may respond slowly on a busy machine.
-const PATIENT: &str = "?restart_delay=0s&node_timeout=10s";
+const OPTIONS: &str = "?restart_delay=0s&node_timeout=10s";
 
 /// A pool of idle nodes with fake clocks. Starting five servers takes longer than most cases.
 static IDLE: Mutex<Vec<Nodes>> = Mutex::new(Vec::new());
@@ -31,7 +31,7 @@ fn main() -> ExitCode {
     let missing = || require("redis-server").err().map(|missing| missing.to_string());
     let ended = Suite::all([
         Suite::new("five Redis", || async { in_real_time() }).called("redlock").unless(missing()).as_one(),
-        Suite::new("five Redis nodes on the suite's clock", || async { by_the_suites_clock() })
+        Suite::new("five Redis nodes on the suite's clock", || async { with_fake_clock() })
             .called("redlock::by_a_clock")
             .only(RANDOM, "since the other cases run in real time")
             .a_tenth()
@@ -61,33 +61,33 @@ fn in_real_time() -> Check<Fixture> {
         Some(nodes) => nodes,
         none => none.insert(Nodes::start(NODES, &Redis::default())?),
     };
-    let url = nodes.url(&format!("{PATIENT}&prefix=case{}:", NEXT.fetch_add(1, Ordering::Relaxed)));
+    let url = nodes.url(&format!("{OPTIONS}&prefix=case{}:", NEXT.fetch_add(1, Ordering::Relaxed)));
     let client = || {
         Ok::<_, leasehold_conformance::Failure>(client(&url, &Clock::system(), |_, store| store)?.build()?)
     };
     Ok(Fixture::new(client()?).second(client()?).of_several())
 }
 
-fn by_the_suites_clock() -> Check<Fixture> {
+fn with_fake_clock() -> Check<Fixture> {
     let idle = IDLE.lock().unwrap().pop();
     let nodes = match idle {
         Some(nodes) => nodes,
         None => Nodes::start(NODES, &Redis { clock: Some(clock::library()?), ..Redis::default() })?,
     };
     let nodes = Arc::new(Borrowed(Some(nodes)));
-    let (clock, under_way) = (Clock::frozen(), UnderWay::default());
+    let (clock, in_flight) = (Clock::frozen(), InFlight::default());
     for server in &nodes.get().servers {
         ToldClock::of(server)?.set(clock.wall_micros())?;
         ask(server, &["FLUSHALL"])?;
     }
     let client = || {
         let synced = |number: usize, store| {
-            let told = ToldClock::of(&nodes.get().servers[number]).unwrap();
-            Arc::new(Synced::new(store, vec![told], &clock, nodes.clone()).counted(&under_way))
+            let fake_clock = ToldClock::of(&nodes.get().servers[number]).unwrap();
+            Arc::new(Synced::new(store, vec![fake_clock], &clock, nodes.clone()).counted(&in_flight))
                 as Arc<dyn Store>
         };
-        let quorum = client(&nodes.get().url(PATIENT), &clock, synced)?.build()?;
-        Ok::<_, leasehold_conformance::Failure>(Settled::new(quorum, &under_way))
+        let quorum = client(&nodes.get().url(OPTIONS), &clock, synced)?.build()?;
+        Ok::<_, leasehold_conformance::Failure>(Settled::new(quorum, &in_flight))
     };
     let fixture = Fixture::new(client()?).second(client()?);
     // A node whose clock steps is excluded from voting for a while; the quorum's own tests cover that.

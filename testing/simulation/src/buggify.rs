@@ -30,11 +30,11 @@ const ODDS: u8 = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Point {
     /// A request is delayed, so that later ones overtake it.
-    LeavesLate,
+    RequestDelayed,
     /// A response is delayed.
-    HeardLate,
+    ResponseDelayed,
     /// A claim is sent twice, and the second response is used.
-    StatedTwice,
+    ClaimRepeated,
     /// A claim is executed, but its outcome is reported as unknown.
     ClaimUnknown,
     /// A release is executed, but its outcome is reported as unknown.
@@ -42,38 +42,38 @@ pub enum Point {
     /// One renewal of a batch is executed, but its outcome is reported as unknown.
     RenewalUnknown,
     /// A grant reserves only two tokens although more were requested.
-    ShortRun,
+    FewerTokens,
     /// A spurious wake-up.
-    WokenInVain,
+    SpuriousWakeUp,
     /// The store falsely reports suspected data loss.
-    DoubtInVain,
+    FalseLossReport,
     /// Concurrent requests cause a claim or release to be batched.
-    Crowded,
+    Batched,
 }
 
 impl Point {
     /// All points.
     pub const ALL: [Self; 10] = [
-        Self::LeavesLate,
-        Self::HeardLate,
-        Self::StatedTwice,
+        Self::RequestDelayed,
+        Self::ResponseDelayed,
+        Self::ClaimRepeated,
         Self::ClaimUnknown,
         Self::ReleaseUnknown,
         Self::RenewalUnknown,
-        Self::ShortRun,
-        Self::WokenInVain,
-        Self::DoubtInVain,
-        Self::Crowded,
+        Self::FewerTokens,
+        Self::SpuriousWakeUp,
+        Self::FalseLossReport,
+        Self::Batched,
     ];
 }
 
 /// The buggify points of one scenario.
 #[derive(Debug, Clone)]
-pub struct Points(Arc<Mutex<Switchboard>>);
+pub struct Points(Arc<Mutex<PointState>>);
 
 #[derive(Debug)]
-struct Switchboard {
-    dice: Rng,
+struct PointState {
+    rng: Rng,
     /// The enabled points, and how often each has fired.
     fired: BTreeMap<Point, u64>,
 }
@@ -82,10 +82,10 @@ impl Points {
     /// Chooses the points for a seed. Odd seeds have none.
     #[must_use]
     pub fn of(seed: u64) -> Self {
-        let mut dice = Rng::with_seed(!seed);
-        let on = Point::ALL.into_iter().filter(|_| seed.is_multiple_of(2) && dice.u8(..ODDS) == 0);
+        let mut rng = Rng::with_seed(!seed);
+        let on = Point::ALL.into_iter().filter(|_| seed.is_multiple_of(2) && rng.u8(..ODDS) == 0);
         let fired = on.map(|point| (point, 0)).collect();
-        Self(Arc::new(Mutex::new(Switchboard { dice, fired })))
+        Self(Arc::new(Mutex::new(PointState { rng, fired })))
     }
 
     /// Disables all points and returns how often each fired.
@@ -99,8 +99,8 @@ impl Points {
     }
 
     fn fires(&self, point: Point) -> bool {
-        let Switchboard { dice, fired } = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        fired.get_mut(&point).filter(|_| dice.u8(..ODDS) == 0).map(|times| *times += 1).is_some()
+        let PointState { rng, fired } = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        fired.get_mut(&point).filter(|_| rng.u8(..ODDS) == 0).map(|times| *times += 1).is_some()
     }
 }
 
@@ -112,28 +112,28 @@ pub(crate) struct Buggified {
     ttl: Duration,
     /// Renewals already reported as unknown. Their retries are spared, since a lease whose renewals all fail
     /// is legitimately lost.
-    spoilt: Mutex<Vec<(ClaimId, u32)>>,
+    failed_renewals: Mutex<Vec<(ClaimId, u32)>>,
 }
 
 impl Buggified {
     pub(crate) fn new(store: RedisStore, points: Points, ttl: Duration) -> Self {
-        Self { store, points, ttl, spoilt: Mutex::default() }
+        Self { store, points, ttl, failed_renewals: Mutex::default() }
     }
 
-    async fn lingering<T>(&self, call: impl Future<Output = T>) -> T {
+    async fn delayed<T>(&self, call: impl Future<Output = T>) -> T {
         let pause = (self.ttl / 100).min(Duration::from_millis(20));
-        if self.points.fires(Point::LeavesLate) {
+        if self.points.fires(Point::RequestDelayed) {
             sleep(pause).await;
         }
         let answer = call.await;
-        if self.points.fires(Point::HeardLate) {
+        if self.points.fires(Point::ResponseDelayed) {
             sleep(pause).await;
         }
         answer
     }
 
-    async fn crowded<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
-        if !self.points.fires(Point::Crowded) {
+    async fn batched<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
+        if !self.points.fires(Point::Batched) {
             return call.await;
         }
         let name = LockName::parse("crowd")?;
@@ -159,49 +159,49 @@ impl Store for Buggified {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        let mut standing = self.lingering(self.crowded(self.store.claim(claim))).await?;
-        if self.points.fires(Point::StatedTwice) {
-            standing = self.store.claim(claim).await.map_err(|_| self.unknown(Op::Claim))?;
+        let mut status = self.delayed(self.batched(self.store.claim(claim))).await?;
+        if self.points.fires(Point::ClaimRepeated) {
+            status = self.store.claim(claim).await.map_err(|_| self.unknown(Op::Claim))?;
         }
-        if let State::Granted(grant) = &mut standing.state
+        if let State::Granted(grant) = &mut status.state
             && grant.tokens > 2
-            && self.points.fires(Point::ShortRun)
+            && self.points.fires(Point::FewerTokens)
         {
             grant.tokens = 2;
         }
-        if self.points.fires(Point::ClaimUnknown) { Err(self.unknown(Op::Claim)) } else { Ok(standing) }
+        if self.points.fires(Point::ClaimUnknown) { Err(self.unknown(Op::Claim)) } else { Ok(status) }
     }
 
     async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        self.lingering(self.crowded(self.store.claim_with_allowance(claim, allowance))).await
+        self.delayed(self.batched(self.store.claim_with_allowance(claim, allowance))).await
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
-        self.lingering(self.store.claim_all(claims)).await
+        self.delayed(self.store.claim_all(claims)).await
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
-        if self.points.fires(Point::WokenInVain) {
+        if self.points.fires(Point::SpuriousWakeUp) {
             return Ok(());
         }
-        self.lingering(self.store.changed(name, since)).await
+        self.delayed(self.store.changed(name, since)).await
     }
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        let mut answers = self.lingering(self.store.renew(batch)).await;
-        let mut spoilt = self.spoilt.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut answers = self.delayed(self.store.renew(batch)).await;
+        let mut failed_renewals = self.failed_renewals.lock().unwrap_or_else(PoisonError::into_inner);
         for (renew, answer) in batch.iter().zip(&mut answers) {
             let which = (renew.claim.id, renew.renewals);
-            if !spoilt.contains(&which) && self.points.fires(Point::RenewalUnknown) {
-                spoilt.push(which);
+            if !failed_renewals.contains(&which) && self.points.fires(Point::RenewalUnknown) {
+                failed_renewals.push(which);
                 *answer = Err(self.unknown(Op::Renew));
             }
         }
         answers
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
-        let release = self.lingering(self.crowded(self.store.release(name, id, leave))).await?;
+    async fn release(&self, name: &LockName, id: ClaimId, release_mode: ReleaseMode) -> Result<Release> {
+        let release = self.delayed(self.batched(self.store.release(name, id, release_mode))).await?;
         if self.points.fires(Point::ReleaseUnknown) { Err(self.unknown(Op::Release)) } else { Ok(release) }
     }
 
@@ -214,7 +214,7 @@ impl Store for Buggified {
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        self.lingering(self.store.inspect(name)).await
+        self.delayed(self.store.inspect(name)).await
     }
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
@@ -230,10 +230,10 @@ impl Store for Buggified {
     }
 
     async fn doubt(&self) -> SuspectedLoss {
-        while self.points.is_on(Point::DoubtInVain) {
+        while self.points.is_on(Point::FalseLossReport) {
             match tokio::time::timeout(self.ttl / 7, self.store.doubt()).await {
                 Ok(doubt) => return doubt,
-                Err(_) if self.points.fires(Point::DoubtInVain) => return SuspectedLoss::Cut,
+                Err(_) if self.points.fires(Point::FalseLossReport) => return SuspectedLoss::Cut,
                 Err(_) => {}
             }
         }

@@ -3,37 +3,37 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::host::Switch;
-use crate::network::{Road, Way};
+use crate::host::HostHandle;
+use crate::network::{Direction, Link};
 use crate::redis::Server;
 
 /// The value that a third-party client writes to a lock key.
-pub(crate) const STRANGER: &str = "somebody else";
+pub(crate) const THIRD_PARTY_VALUE: &str = "somebody else";
 
-macro_rules! misfortunes {
+macro_rules! faults {
     ($($(#[doc = $what:literal])+ $name:ident,)+) => {
         /// An injected fault.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-        pub enum Misfortune {
+        pub enum Fault {
             $($(#[doc = $what])+ $name,)+
         }
 
-        impl Misfortune {
+        impl Fault {
             /// All faults.
             pub const ALL: &[Self] = &[$(Self::$name),+];
         }
     };
 }
 
-misfortunes! {
+faults! {
     /// A host is partitioned from the server in both directions.
-    CutOff,
+    Partitioned,
     /// Traffic from a host to the server is blocked.
-    Mute,
+    RequestsBlocked,
     /// Traffic from the server to a host is blocked. Requests are still executed.
-    Deaf,
+    RepliesBlocked,
     /// Responses are delayed, and then the host's requests are blocked.
-    LateThenMute,
+    LateRepliesThenBlocked,
     /// All connections of a host are reset.
     Reset,
     /// A host's existing connections drop all traffic, but new ones work.
@@ -53,103 +53,114 @@ misfortunes! {
     /// The server restarts with its data.
     ServerRestarted,
     /// The server's script cache is flushed.
-    ScriptsForgotten,
+    ScriptsFlushed,
     /// The server is out of memory.
     ServerFull,
     /// A third-party client takes a lock for a while.
-    TakenByStranger,
+    TakenByThirdParty,
     /// The server's clock steps back.
     ClockBack,
     /// The server's clock steps forward, so leases expire early.
     ClockForward,
     /// The server restarts without its data, and one host is then partitioned for a TTL.
-    ServerForgot,
+    ServerLostData,
     /// All keys are deleted.
     Flushed,
     /// A lock's key is evicted.
     Evicted,
 }
 
-impl Misfortune {
+impl Fault {
     /// Returns whether mutual exclusion survives this fault. If not, tokens still increase and holders are
     /// notified.
     #[must_use]
     pub fn keeps_exclusion(self) -> bool {
-        !matches!(self, Self::ClockForward | Self::ServerForgot | Self::Flushed | Self::Evicted)
+        !matches!(self, Self::ClockForward | Self::ServerLostData | Self::Flushed | Self::Evicted)
     }
 
     /// Returns whether this fault may cause a lease to be lost. Otherwise renewals must succeed.
     #[must_use]
     pub fn may_cost_leases(self) -> bool {
-        use Misfortune::*;
+        use Fault::*;
         !matches!(
             self,
             Reset
                 | Silent
                 | RequestLost
                 | ReplyLost
-                | ScriptsForgotten
+                | ScriptsFlushed
                 | ServerFull
-                | TakenByStranger
+                | TakenByThirdParty
                 | ClockBack
         )
     }
 
     /// Returns whether this fault is instantaneous.
     #[must_use]
-    pub fn is_a_moment(self) -> bool {
-        use Misfortune::*;
+    pub fn is_instantaneous(self) -> bool {
+        use Fault::*;
         match self {
-            Reset | Silent | RequestLost | ReplyLost | ScriptsForgotten | TakenByStranger | ClockBack
+            Reset | Silent | RequestLost | ReplyLost | ScriptsFlushed | TakenByThirdParty | ClockBack
             | ClockForward | Flushed | Evicted => true,
-            CutOff | Mute | Deaf | LateThenMute | Slow | HostFrozen | HostKilled | ServerFrozen
-            | ServerRestarted | ServerFull | ServerForgot => false,
+            Partitioned
+            | RequestsBlocked
+            | RepliesBlocked
+            | LateRepliesThenBlocked
+            | Slow
+            | HostFrozen
+            | HostKilled
+            | ServerFrozen
+            | ServerRestarted
+            | ServerFull
+            | ServerLostData => false,
         }
     }
 
     /// Returns the maximum duration, if a longer one would amount to a different fault.
     #[must_use]
-    pub fn at_most(self, ttl: Duration) -> Option<Duration> {
+    pub fn max_duration(self, ttl: Duration) -> Option<Duration> {
         // The client does not wait for a later response.
-        (self == Self::LateThenMute).then(|| ttl / 6)
+        (self == Self::LateRepliesThenBlocked).then(|| ttl / 6)
     }
 
     /// Returns the fault that follows immediately, and its duration, for pairs that only do harm together.
     #[must_use]
     pub fn next(self, ttl: Duration) -> Option<(Self, Duration)> {
         match self {
-            Self::LateThenMute => Some((Self::Mute, ttl + ttl / 4)),
-            Self::HostFrozen => Some((Self::Deaf, ttl / 8)),
-            Self::ServerForgot => Some((Self::CutOff, ttl)),
+            Self::LateRepliesThenBlocked => Some((Self::RequestsBlocked, ttl + ttl / 4)),
+            Self::HostFrozen => Some((Self::RepliesBlocked, ttl / 8)),
+            Self::ServerLostData => Some((Self::Partitioned, ttl)),
             _ => None,
         }
     }
 
     /// Injects the fault.
-    pub fn strike(self, at: &Scene<'_>) {
-        let Scene { server, road, host, name, ttl } = at;
+    pub fn inject(self, at: &Target<'_>) {
+        let Target { server, link, host, name, ttl } = at;
         let key = format!("lock:{name}");
         match self {
-            Self::CutOff => {
-                road.change(|weather| (weather.blocked_there, weather.blocked_back) = (true, true))
+            Self::Partitioned => link.change(|conditions| {
+                (conditions.blocked_to_server, conditions.blocked_to_host) = (true, true)
+            }),
+            Self::RequestsBlocked => link.change(|conditions| conditions.blocked_to_server = true),
+            Self::RepliesBlocked | Self::LateRepliesThenBlocked => {
+                link.change(|conditions| conditions.blocked_to_host = true)
             }
-            Self::Mute => road.change(|weather| weather.blocked_there = true),
-            Self::Deaf | Self::LateThenMute => road.change(|weather| weather.blocked_back = true),
-            Self::Reset => road.cut(),
-            Self::Silent => road.silence(),
-            Self::RequestLost => road.eat(Way::There),
-            Self::ReplyLost => road.eat(Way::Back),
-            Self::Slow => road.change(|weather| weather.jitter += *ttl / 5),
+            Self::Reset => link.cut(),
+            Self::Silent => link.silence(),
+            Self::RequestLost => link.drop_next_message(Direction::ToServer),
+            Self::ReplyLost => link.drop_next_message(Direction::ToHost),
+            Self::Slow => link.change(|conditions| conditions.jitter += *ttl / 5),
             Self::HostFrozen => host.freeze(true),
             Self::HostKilled => {
                 host.kill();
-                road.cut();
+                link.cut();
             }
             Self::ServerFrozen => server.freeze(true),
-            Self::ServerRestarted | Self::ServerForgot => server.stop(),
-            Self::ScriptsForgotten => server.forget_scripts(),
+            Self::ServerRestarted | Self::ServerLostData => server.stop(),
+            Self::ScriptsFlushed => server.flush_scripts(),
             Self::ServerFull => server.fill(true),
-            Self::TakenByStranger => server.take(&key, STRANGER, *ttl / 2),
+            Self::TakenByThirdParty => server.take(&key, THIRD_PARTY_VALUE, *ttl / 2),
             Self::ClockBack => server.clock().step_wall(-micros(*ttl)),
             Self::ClockForward => server.clock().step_wall(micros(*ttl)),
             Self::Flushed => server.flush(),
@@ -158,17 +169,22 @@ impl Misfortune {
     }
 
     /// Ends the fault.
-    pub fn end(self, at: &Scene<'_>) {
-        let Scene { server, road, host, ttl, .. } = at;
+    pub fn end(self, at: &Target<'_>) {
+        let Target { server, link, host, ttl, .. } = at;
         match self {
-            Self::CutOff | Self::Mute | Self::Deaf | Self::LateThenMute => {
-                road.change(|weather| (weather.blocked_there, weather.blocked_back) = (false, false));
+            Self::Partitioned
+            | Self::RequestsBlocked
+            | Self::RepliesBlocked
+            | Self::LateRepliesThenBlocked => {
+                link.change(|conditions| {
+                    (conditions.blocked_to_server, conditions.blocked_to_host) = (false, false)
+                });
             }
-            Self::Slow => road.change(|weather| weather.jitter -= *ttl / 5),
+            Self::Slow => link.change(|conditions| conditions.jitter -= *ttl / 5),
             Self::HostFrozen => host.freeze(false),
             Self::ServerFrozen => server.freeze(false),
             Self::ServerRestarted => server.start(false),
-            Self::ServerForgot => server.start(true),
+            Self::ServerLostData => server.start(true),
             Self::ServerFull => server.fill(false),
             // The scenario replaces a killed host, and instantaneous faults need no cleanup.
             _ => {}
@@ -178,13 +194,13 @@ impl Misfortune {
 
 /// The targets of a fault.
 #[derive(Debug)]
-pub struct Scene<'a> {
+pub struct Target<'a> {
     /// The server.
     pub server: &'a Rc<Server>,
     /// The network link between one host and the server.
-    pub road: &'a Road,
+    pub link: &'a Link,
     /// The host on that link.
-    pub host: &'a Switch,
+    pub host: &'a HostHandle,
     /// One of the locks.
     pub name: &'a str,
     /// The lease TTL.

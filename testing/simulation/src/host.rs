@@ -10,11 +10,11 @@ use tokio::task::LocalSet;
 use tokio::time::{Sleep, sleep};
 
 /// The host stalls briefly on one in this many polls, to simulate preemption.
-const FALTERS: u32 = 400;
+const STALL_ONE_IN: u32 = 400;
 
 /// A handle that freezes, resumes or kills a host.
 #[derive(Debug, Clone, Default)]
-pub struct Switch(Rc<Inner>);
+pub struct HostHandle(Rc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
@@ -25,20 +25,20 @@ struct Inner {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Phase {
     #[default]
-    Runs,
+    Running,
     Frozen,
     Dead,
 }
 
-impl Switch {
+impl HostHandle {
     /// Freezes or resumes all of the host's tasks. Its clock keeps running.
     pub fn freeze(&self, frozen: bool) {
-        self.turn(if frozen { Phase::Frozen } else { Phase::Runs });
+        self.set_phase(if frozen { Phase::Frozen } else { Phase::Running });
     }
 
     /// Kills all of the host's tasks without a graceful shutdown.
     pub fn kill(&self) {
-        self.turn(Phase::Dead);
+        self.set_phase(Phase::Dead);
     }
 
     /// Returns whether the host was killed.
@@ -47,7 +47,7 @@ impl Switch {
         self.0.phase.get() == Phase::Dead
     }
 
-    fn turn(&self, phase: Phase) {
+    fn set_phase(&self, phase: Phase) {
         if self.is_dead() {
             return;
         }
@@ -60,37 +60,37 @@ impl Switch {
 
 /// A future that runs a host's tasks until the host is killed.
 #[derive(Debug)]
-pub struct Life {
+pub struct Host {
     tasks: LocalSet,
-    switch: Switch,
+    handle: HostHandle,
     /// The current stall, if any.
     pause: Option<Pin<Box<Sleep>>>,
 }
 
-impl Life {
-    /// Runs `program` on a host controlled by `switch`.
+impl Host {
+    /// Runs `program` on a host controlled by `handle`.
     #[must_use]
-    pub fn of(program: impl Future<Output = ()> + 'static, switch: Switch) -> Self {
+    pub fn of(program: impl Future<Output = ()> + 'static, handle: HostHandle) -> Self {
         let tasks = LocalSet::new();
         tasks.spawn_local(program);
-        Self { tasks, switch, pause: None }
+        Self { tasks, handle, pause: None }
     }
 }
 
-impl Future for Life {
+impl Future for Host {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        *self.switch.0.waker.borrow_mut() = Some(cx.waker().clone());
-        match self.switch.0.phase.get() {
+        *self.handle.0.waker.borrow_mut() = Some(cx.waker().clone());
+        match self.handle.0.phase.get() {
             Phase::Dead => {
                 self.tasks = LocalSet::new();
                 return Poll::Ready(());
             }
             Phase::Frozen => return Poll::Pending,
-            Phase::Runs => {}
+            Phase::Running => {}
         }
-        if self.pause.is_none() && fastrand::u32(..FALTERS) == 0 {
+        if self.pause.is_none() && fastrand::u32(..STALL_ONE_IN) == 0 {
             self.pause = Some(Box::pin(sleep(Duration::from_millis(fastrand::u64(1..30)))));
         }
         if let Some(pause) = &mut self.pause {

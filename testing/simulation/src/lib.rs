@@ -2,8 +2,8 @@
 //! virtual time advances only when all tasks are idle.
 //!
 //! The simulated parts are the [server](redis::Server), which speaks the protocol and runs the scripts, the
-//! [network links](network::Road), the [hosts](host::Life) and the [faults](faults::Misfortune). A failing
-//! [scenario](scenario::Story) can be replayed exactly from its seed.
+//! [network links](network::Link), the [hosts](host::Host) and the [faults](faults::Fault). A failing
+//! [scenario](scenario::Scenario) can be replayed exactly from its seed.
 #![forbid(unsafe_code)]
 #![expect(
     clippy::disallowed_methods,

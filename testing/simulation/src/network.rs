@@ -20,46 +20,46 @@ const BUFFER: usize = 1 << 16;
 
 /// A direction of traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum Direction {
     /// From the host to the server.
-    There,
+    ToServer,
     /// From the server to the host.
-    Back,
+    ToHost,
 }
 
 /// The current conditions of a link.
 #[derive(Debug, Clone, Copy)]
-pub struct Weather {
+pub struct Conditions {
     /// The minimum one-way latency.
     pub latency: Duration,
     /// The maximum additional latency.
     pub jitter: Duration,
     /// Whether traffic to the server is blocked. As with TCP, it arrives once unblocked.
-    pub blocked_there: bool,
+    pub blocked_to_server: bool,
     /// Whether traffic from the server is blocked.
-    pub blocked_back: bool,
+    pub blocked_to_host: bool,
     /// How often all connections were reset.
     cuts: u64,
     /// How often all existing connections were permanently silenced.
     silences: u64,
 }
 
-impl Weather {
-    fn blocked(&self, way: Way) -> bool {
-        match way {
-            Way::There => self.blocked_there,
-            Way::Back => self.blocked_back,
+impl Conditions {
+    fn blocked(&self, direction: Direction) -> bool {
+        match direction {
+            Direction::ToServer => self.blocked_to_server,
+            Direction::ToHost => self.blocked_to_host,
         }
     }
 }
 
 /// The network link between one host and one server.
 #[derive(Debug, Clone)]
-pub struct Road {
-    weather: watch::Sender<Weather>,
+pub struct Link {
+    conditions: watch::Sender<Conditions>,
     /// Per direction, whether to drop the next message and close its connection.
-    eats: Arc<[AtomicBool; 2]>,
-    harbour: mpsc::UnboundedSender<Arrival>,
+    drop_next: Arc<[AtomicBool; 2]>,
+    listener: mpsc::UnboundedSender<Arrival>,
 }
 
 /// An incoming connection.
@@ -68,11 +68,11 @@ struct Arrival {
     answer: oneshot::Sender<bool>,
 }
 
-impl Road {
+impl Link {
     /// Creates a link to `server`, and spawns its accept loop on the current `LocalSet`.
     #[must_use]
     pub fn to(server: &Rc<Server>, latency: Duration) -> Self {
-        let (harbour, mut arrivals) = mpsc::unbounded_channel::<Arrival>();
+        let (listener, mut arrivals) = mpsc::unbounded_channel::<Arrival>();
         let server = server.clone();
         tokio::task::spawn_local(async move {
             while let Some(Arrival { wire, answer }) = arrivals.recv().await {
@@ -83,66 +83,67 @@ impl Road {
                 }
             }
         });
-        let weather = Weather {
+        let conditions = Conditions {
             latency,
             jitter: latency,
-            blocked_there: false,
-            blocked_back: false,
+            blocked_to_server: false,
+            blocked_to_host: false,
             cuts: 0,
             silences: 0,
         };
-        Self { weather: watch::Sender::new(weather), eats: Arc::default(), harbour }
+        Self { conditions: watch::Sender::new(conditions), drop_next: Arc::default(), listener }
     }
 
     /// Changes the link's conditions.
-    pub fn change(&self, change: impl FnOnce(&mut Weather)) {
-        self.weather.send_modify(change);
+    pub fn change(&self, change: impl FnOnce(&mut Conditions)) {
+        self.conditions.send_modify(change);
     }
 
     /// Resets all connections. Data in flight is lost.
     pub fn cut(&self) {
-        self.change(|weather| weather.cuts += 1);
+        self.change(|conditions| conditions.cuts += 1);
     }
 
     /// Silently drops all traffic on existing connections, like a firewall that lost its state.
     pub fn silence(&self) {
-        self.change(|weather| weather.silences += 1);
+        self.change(|conditions| conditions.silences += 1);
     }
 
     /// Drops the next message in this direction and closes its connection.
-    pub fn eat(&self, way: Way) {
-        self.eats[way as usize].store(true, Ordering::SeqCst);
+    pub fn drop_next_message(&self, direction: Direction) {
+        self.drop_next[direction as usize].store(true, Ordering::SeqCst);
     }
 
     fn arrival(&self) -> Instant {
-        let Weather { latency, jitter, .. } = *self.weather.borrow();
+        let Conditions { latency, jitter, .. } = *self.conditions.borrow();
         Instant::now() + latency + jitter.mul_f64(fastrand::f64())
     }
 
     /// Waits until a message sent in this direction arrives.
-    async fn travel(&self, way: Way, arrives: Instant, silences: u64) {
+    async fn travel(&self, direction: Direction, arrives: Instant, silences: u64) {
         sleep_until(arrives).await;
-        let gets_through = |weather: &Weather| !weather.blocked(way) && weather.silences == silences;
+        let gets_through =
+            |conditions: &Conditions| !conditions.blocked(direction) && conditions.silences == silences;
         // Cannot fail, because `self` owns the sender.
-        drop(self.weather.subscribe().wait_for(gets_through).await);
+        drop(self.conditions.subscribe().wait_for(gets_through).await);
     }
 
     /// Forwards both directions until one side closes, a message is dropped, or the link is reset.
-    async fn carry(self, near: DuplexStream, far: DuplexStream, made: Weather) {
+    async fn carry(self, near: DuplexStream, far: DuplexStream, made: Conditions) {
         let (from_host, to_host) = split(near);
         let (from_server, to_server) = split(far);
-        let mut weather = self.weather.subscribe();
+        let mut conditions = self.conditions.subscribe();
         tokio::select! {
             biased;
-            _ = weather.wait_for(|weather| weather.cuts != made.cuts) => {}
-            () = self.carry_one_way(Way::There, from_host, to_server, made.silences) => {}
-            () = self.carry_one_way(Way::Back, from_server, to_host, made.silences) => {}
+            _ = conditions.wait_for(|conditions| conditions.cuts != made.cuts) => {}
+            () = self.carry_one_way(Direction::ToServer, from_host, to_server, made.silences) => {}
+            () = self.carry_one_way(Direction::ToHost, from_server, to_host, made.silences) => {}
         }
     }
 
     async fn carry_one_way(
         &self,
-        way: Way,
+        direction: Direction,
         mut from: ReadHalf<DuplexStream>,
         mut to: WriteHalf<DuplexStream>,
         silences: u64,
@@ -159,9 +160,9 @@ impl Road {
         };
         let writing = async {
             while let Some((arrives, bytes)) = coming.recv().await {
-                self.travel(way, arrives, silences).await;
-                let eaten = self.eats[way as usize].swap(false, Ordering::SeqCst);
-                if eaten || to.write_all(&bytes).await.is_err() {
+                self.travel(direction, arrives, silences).await;
+                let dropped = self.drop_next[direction as usize].swap(false, Ordering::SeqCst);
+                if dropped || to.write_all(&bytes).await.is_err() {
                     break;
                 }
             }
@@ -178,17 +179,17 @@ impl Road {
 }
 
 #[async_trait]
-impl Dial for Road {
+impl Dial for Link {
     async fn dial(&self, _host: &str, _port: u16) -> io::Result<Box<dyn Wire>> {
-        let made = *self.weather.borrow();
-        self.travel(Way::There, self.arrival(), made.silences).await;
+        let made = *self.conditions.borrow();
+        self.travel(Direction::ToServer, self.arrival(), made.silences).await;
         let ((ours, near), (far, wire)) = (duplex(BUFFER), duplex(BUFFER));
-        let (answer, let_in) = oneshot::channel();
+        let (answer, accepted) = oneshot::channel();
         let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
-        self.harbour.send(Arrival { wire, answer }).map_err(|_| refused())?;
-        let let_in = let_in.await.unwrap_or(false);
-        self.travel(Way::Back, self.arrival(), made.silences).await;
-        if !let_in {
+        self.listener.send(Arrival { wire, answer }).map_err(|_| refused())?;
+        let accepted = accepted.await.unwrap_or(false);
+        self.travel(Direction::ToHost, self.arrival(), made.silences).await;
+        if !accepted {
             return Err(refused());
         }
         tokio::spawn(self.clone().carry(near, far, made));

@@ -28,7 +28,7 @@ pub struct Server {
     clock: Clock,
     keys: RefCell<Keys>,
     scripts: OnceCell<Scripts>,
-    hearers: RefCell<Vec<Hearer>>,
+    subscribers: RefCell<Vec<Subscriber>>,
     next: Cell<u64>,
     /// Whether the server is out of memory.
     full: Cell<bool>,
@@ -39,10 +39,10 @@ pub struct Server {
 }
 
 /// A channel subscriber.
-struct Hearer {
+struct Subscriber {
     connection: u64,
     channel: Vec<u8>,
-    told: mpsc::UnboundedSender<Reply>,
+    sender: mpsc::UnboundedSender<Reply>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -50,7 +50,7 @@ struct Phase {
     frozen: bool,
     down: bool,
     /// The restart count.
-    life: u64,
+    generation: u64,
 }
 
 impl Server {
@@ -68,7 +68,7 @@ impl Server {
                 clock,
                 keys: RefCell::default(),
                 scripts,
-                hearers: RefCell::default(),
+                subscribers: RefCell::default(),
                 next: Cell::default(),
                 full: Cell::default(),
                 written: Cell::default(),
@@ -97,17 +97,18 @@ impl Server {
     /// Stops the server and closes its connections.
     pub fn stop(&self) {
         self.phase.send_modify(|phase| phase.down = true);
-        self.hearers.borrow_mut().clear();
+        self.subscribers.borrow_mut().clear();
     }
 
-    /// Restarts the server as a new process, without its data if `forgets` is set.
-    pub fn start(&self, forgets: bool) {
-        if forgets {
+    /// Restarts the server as a new process, without its data if `loses_data` is set.
+    pub fn start(&self, loses_data: bool) {
+        if loses_data {
             self.keys.borrow_mut().clear();
         }
-        self.forget_scripts();
+        self.flush_scripts();
         self.started.set(self.clock.now());
-        self.phase.send_modify(|phase| *phase = Phase { life: phase.life + 1, ..Phase::default() });
+        self.phase
+            .send_modify(|phase| *phase = Phase { generation: phase.generation + 1, ..Phase::default() });
     }
 
     /// Sets whether commands that need memory are refused.
@@ -121,7 +122,7 @@ impl Server {
     }
 
     /// Flushes the script cache.
-    pub fn forget_scripts(&self) {
+    pub fn flush_scripts(&self) {
         if let Some(scripts) = self.scripts.get() {
             scripts.forget();
         }
@@ -129,43 +130,43 @@ impl Server {
 
     /// Returns the live keys with their remaining TTLs in milliseconds.
     pub fn keys(&self) -> Vec<(String, Option<i64>)> {
-        let keys = self.at_this_time();
-        keys.list().map(|(key, left)| (String::from_utf8_lossy(key).into_owned(), left)).collect()
+        let keys = self.current_keys();
+        keys.list().map(|(key, ttl)| (String::from_utf8_lossy(key).into_owned(), ttl)).collect()
     }
 
-    fn at_this_time(&self) -> std::cell::RefMut<'_, Keys> {
+    fn current_keys(&self) -> std::cell::RefMut<'_, Keys> {
         let mut keys = self.keys.borrow_mut();
-        keys.turn_to(i64::try_from(self.clock.wall_micros() / 1000).unwrap_or(i64::MAX));
+        keys.set_time(i64::try_from(self.clock.wall_micros() / 1000).unwrap_or(i64::MAX));
         keys
     }
 
     /// Serves a connection until it closes or the server stops.
     pub async fn serve(self: Rc<Self>, wire: DuplexStream) {
         let mut phase = self.phase.subscribe();
-        let life = phase.borrow().life;
+        let generation = phase.borrow().generation;
         tokio::select! {
             biased;
-            _ = phase.wait_for(|phase| phase.down || phase.life != life) => {}
-            () = self.talk(wire) => {}
+            _ = phase.wait_for(|phase| phase.down || phase.generation != generation) => {}
+            () = self.handle_connection(wire) => {}
         }
     }
 
-    async fn talk(&self, mut wire: DuplexStream) {
+    async fn handle_connection(&self, mut wire: DuplexStream) {
         let connection = self.next.get();
         self.next.set(connection + 1);
-        let (told, mut heard) = mpsc::unbounded_channel::<Reply>();
+        let (sender, mut pushed) = mpsc::unbounded_channel::<Reply>();
         let (mut read, mut out) = (Vec::new(), Vec::new());
         loop {
             tokio::select! {
                 biased;
                 // The sender is a local variable, so the channel never closes.
-                Some(reply) = heard.recv() => reply.write(&mut out),
+                Some(reply) = pushed.recv() => reply.write(&mut out),
                 read = wire.read_buf(&mut read) => if !matches!(read, Ok(1..)) { break },
             }
             self.awake().await;
             loop {
                 match take_request(&mut read) {
-                    Ok(Some(words)) => self.answer(connection, &told, &words, &mut out),
+                    Ok(Some(args)) => self.answer(connection, &sender, &args, &mut out),
                     Ok(None) => break,
                     Err(_) => return,
                 }
@@ -175,7 +176,7 @@ impl Server {
             }
             out.clear();
         }
-        self.hearers.borrow_mut().retain(|hearer| hearer.connection != connection);
+        self.subscribers.borrow_mut().retain(|subscriber| subscriber.connection != connection);
     }
 
     /// Waits until the server is not frozen.
@@ -187,122 +188,131 @@ impl Server {
     fn answer(
         &self,
         connection: u64,
-        told: &mpsc::UnboundedSender<Reply>,
-        words: &[Vec<u8>],
+        sender: &mpsc::UnboundedSender<Reply>,
+        args: &[Vec<u8>],
         out: &mut Vec<u8>,
     ) {
-        let Some((verb, words)) = words.split_first() else { return };
-        let verb = String::from_utf8_lossy(verb).to_uppercase();
-        match verb.as_str() {
+        let Some((command, args)) = args.split_first() else { return };
+        let command = String::from_utf8_lossy(command).to_uppercase();
+        match command.as_str() {
             "SUBSCRIBE" | "UNSUBSCRIBE" => {
-                for channel in words {
-                    let mut hearers = self.hearers.borrow_mut();
-                    hearers.retain(|hearer| hearer.connection != connection || hearer.channel != *channel);
-                    if verb == "SUBSCRIBE" {
-                        hearers.push(Hearer { connection, channel: channel.clone(), told: told.clone() });
+                for channel in args {
+                    let mut subscribers = self.subscribers.borrow_mut();
+                    subscribers.retain(|subscriber| {
+                        subscriber.connection != connection || subscriber.channel != *channel
+                    });
+                    if command == "SUBSCRIBE" {
+                        subscribers.push(Subscriber {
+                            connection,
+                            channel: channel.clone(),
+                            sender: sender.clone(),
+                        });
                     }
-                    let count = hearers.iter().filter(|hearer| hearer.connection == connection).count();
+                    let count =
+                        subscribers.iter().filter(|subscriber| subscriber.connection == connection).count();
                     let count = Reply::Number(i64::try_from(count).unwrap_or(i64::MAX));
-                    Reply::Many(vec![Reply::text(verb.to_lowercase()), Reply::text(channel), count])
+                    Reply::Array(vec![Reply::text(command.to_lowercase()), Reply::text(channel), count])
                         .write(out);
                 }
             }
             // A subscribed connection gets a different reply format.
-            "PING" if self.hearers.borrow().iter().any(|hearer| hearer.connection == connection) => {
-                Reply::Many(vec![Reply::text("pong"), Reply::text("")]).write(out);
+            "PING"
+                if self.subscribers.borrow().iter().any(|subscriber| subscriber.connection == connection) =>
+            {
+                Reply::Array(vec![Reply::text("pong"), Reply::text("")]).write(out);
             }
-            _ => self.obey(&verb, words).write(out),
+            _ => self.execute(&command, args).write(out),
         }
     }
 
     /// Executes one command.
-    pub fn obey(&self, verb: &str, words: &[Vec<u8>]) -> Reply {
-        match (verb, self.scripts.get(), words.split_first()) {
-            ("EVAL" | "EVALSHA", Some(scripts), Some((script, words))) => {
+    pub fn execute(&self, command: &str, args: &[Vec<u8>]) -> Reply {
+        match (command, self.scripts.get(), args.split_first()) {
+            ("EVAL" | "EVALSHA", Some(scripts), Some((script, args))) => {
                 self.written.set(false);
-                if verb == "EVAL" {
-                    return scripts.run(script, words);
+                if command == "EVAL" {
+                    return scripts.run(script, args);
                 }
-                scripts.run_known(&String::from_utf8_lossy(script).to_lowercase(), words)
+                scripts.run_known(&String::from_utf8_lossy(script).to_lowercase(), args)
             }
             ("PING", ..) => Reply::Status("PONG".into()),
             ("ROLE", ..) => {
-                Reply::Many(vec![Reply::text("master"), Reply::Number(0), Reply::Many(Vec::new())])
+                Reply::Array(vec![Reply::text("master"), Reply::Number(0), Reply::Array(Vec::new())])
             }
             ("INFO", ..) => Reply::text(self.about()),
             ("WAIT", ..) => Reply::Number(0),
             ("SELECT" | "CLIENT", ..) => Reply::ok(),
             _ => {
                 self.written.set(false);
-                self.obey_keys(verb, words)
+                self.execute_key_command(command, args)
             }
         }
     }
 
     /// Executes a command from a script.
-    fn obey_script(&self, words: &[Vec<u8>]) -> Reply {
-        let Some((verb, words)) = words.split_first() else {
+    fn execute_in_script(&self, args: &[Vec<u8>]) -> Reply {
+        let Some((command, args)) = args.split_first() else {
             return Reply::Error("ERR Please specify at least one argument for this redis lib call".into());
         };
-        self.obey_keys(&String::from_utf8_lossy(verb).to_uppercase(), words)
+        self.execute_key_command(&String::from_utf8_lossy(command).to_uppercase(), args)
     }
 
-    fn obey_keys(&self, verb: &str, words: &[Vec<u8>]) -> Reply {
-        match (verb, words) {
+    fn execute_key_command(&self, command: &str, args: &[Vec<u8>]) -> Reply {
+        match (command, args) {
             ("TIME", _) => {
                 let now = self.clock.wall_micros();
                 let [seconds, micros] =
                     [now / 1_000_000, now % 1_000_000].map(|part| Reply::text(part.to_string()));
-                return Reply::Many(vec![seconds, micros]);
+                return Reply::Array(vec![seconds, micros]);
             }
             ("PUBLISH", [channel, text]) => return self.publish(channel, text),
             _ => {}
         }
-        if let Some(needs_memory) = commands::writes(verb) {
+        if let Some(needs_memory) = commands::writes(command) {
             if self.full.get() && needs_memory.0 && !self.written.get() {
                 return Reply::Error(FULL.into());
             }
             self.written.set(true);
         }
-        match commands::obey(&mut self.at_this_time(), verb, words) {
-            Some(said) => said.unwrap_or_else(Reply::Error),
-            None => Reply::Error(format!("ERR unknown command '{verb}'")),
+        match commands::execute(&mut self.current_keys(), command, args) {
+            Some(output) => output.unwrap_or_else(Reply::Error),
+            None => Reply::Error(format!("ERR unknown command '{command}'")),
         }
     }
 
     fn publish(&self, channel: &[u8], text: &[u8]) -> Reply {
-        let hearers = self.hearers.borrow();
-        let hearers = hearers.iter().filter(|hearer| hearer.channel == channel);
-        let message = || Reply::Many(vec![Reply::text("message"), Reply::text(channel), Reply::text(text)]);
-        let heard = hearers.filter(|hearer| hearer.told.send(message()).is_ok()).count();
-        Reply::Number(i64::try_from(heard).unwrap_or(i64::MAX))
+        let subscribers = self.subscribers.borrow();
+        let subscribers = subscribers.iter().filter(|subscriber| subscriber.channel == channel);
+        let message = || Reply::Array(vec![Reply::text("message"), Reply::text(channel), Reply::text(text)]);
+        let pushed = subscribers.filter(|subscriber| subscriber.sender.send(message()).is_ok()).count();
+        Reply::Number(i64::try_from(pushed).unwrap_or(i64::MAX))
     }
 
     fn about(&self) -> String {
-        let life = self.phase.borrow().life;
+        let generation = self.phase.borrow().generation;
         let up: Duration = self.clock.now().since(self.started.get());
         format!(
-            "# Server\r\nredis_version:7.2.4\r\nrun_id:{life:040x}\r\nuptime_in_seconds:{}\r\n",
+            "# Server\r\nredis_version:7.2.4\r\nrun_id:{generation:040x}\r\nuptime_in_seconds:{}\r\n",
             up.as_secs()
         )
     }
 
     /// Takes a free lock with `SET NX PX`, as a third-party client would.
-    pub fn take(&self, key: &str, text: &str, lasting: Duration) {
-        let words =
-            [key, text, "NX", "PX", &lasting.as_millis().to_string()].map(|word| word.as_bytes().to_vec());
+    pub fn take(&self, key: &str, text: &str, duration: Duration) {
+        let args =
+            [key, text, "NX", "PX", &duration.as_millis().to_string()].map(|arg| arg.as_bytes().to_vec());
         // If the lock is held, the client gives up.
-        drop(self.obey("SET", &words));
+        drop(self.execute("SET", &args));
     }
 
     /// Returns whether `key` has the value `text`.
     pub fn has(&self, key: &str, text: &str) -> bool {
-        self.obey("GET", &[key.into()]) == Reply::text(text)
+        self.execute("GET", &[key.into()]) == Reply::text(text)
     }
 
     /// Evicts a key, as Redis does under memory pressure.
     pub fn evict(&self, key: &str) -> bool {
-        self.at_this_time().remove(key.as_bytes())
+        self.current_keys().remove(key.as_bytes())
     }
 }
 

@@ -8,14 +8,16 @@ use leasehold_core::BootTime;
 use leasehold_witness::Books;
 
 use crate::buggify::Point;
-use crate::faults::Misfortune;
-use crate::scenario::HOSTS;
+use crate::faults::Fault;
+
+/// The modulus of task numbers in histories: the last two digits identify the host.
+pub(crate) const HOSTS: usize = 100;
 
 /// An injected fault and its time span.
 #[derive(Debug, Clone, Copy)]
-pub struct Stroke {
+pub struct FaultWindow {
     /// The fault.
-    pub what: Misfortune,
+    pub what: Fault,
     /// Whether the fault may break mutual exclusion.
     pub breaks: bool,
     /// The start time.
@@ -23,12 +25,12 @@ pub struct Stroke {
     /// The end time.
     pub to: BootTime,
     /// Whether a third-party client lost its lock before it expired.
-    pub robbed: bool,
+    pub stolen: bool,
 }
 
 /// Everything observed in a scenario.
 #[derive(Debug)]
-pub struct Told {
+pub struct Outcome {
     /// The scenario's seed.
     pub seed: u64,
     /// The lease TTL.
@@ -36,7 +38,7 @@ pub struct Told {
     /// The simulated duration.
     pub lasted: Duration,
     /// The injected faults.
-    pub strokes: Vec<Stroke>,
+    pub windows: Vec<FaultWindow>,
     /// How often each buggify point fired.
     pub fired: BTreeMap<Point, u64>,
     /// The ledger of protected writes.
@@ -44,66 +46,66 @@ pub struct Told {
     /// Each host's time to acquire a lock after the last fault, or `None` if it never did.
     pub recovered: Vec<Option<Duration>>,
     /// Leaked keys.
-    pub left: Vec<String>,
+    pub leaked: Vec<String>,
     /// Client errors that no fault explains.
-    pub troubles: Vec<String>,
+    pub errors: Vec<String>,
     /// The history that all clients recorded.
     pub history: Vec<Record>,
 }
 
-impl Told {
+impl Outcome {
     /// Returns the violations, and the history checker's report.
     #[must_use]
-    pub fn judge(&self) -> (Vec<String>, Report) {
+    pub fn verify(&self) -> (Vec<String>, Report) {
         let report = check_history(&self.history);
-        let mut wrong = self.troubles.clone();
+        let mut violations = self.errors.clone();
         for violation in &report.violations {
             let excused = match violation {
                 Violation::Overlap { key, .. } => self.explains(*key),
                 Violation::TokenOrder { keys: [_, later] } => {
-                    self.explains(*later) && self.was_handed_on(*later)
+                    self.explains(*later) && self.was_local_handoff(*later)
                 }
                 _ => false,
             };
             if !excused {
-                wrong.push(format!("{violation:?}"));
+                violations.push(format!("{violation:?}"));
             }
         }
         let lost = self.history.iter().filter(|record| record.what == Happened::Lost);
-        for record in lost.filter(|record| !self.befell(record.at, Misfortune::may_cost_leases)) {
-            wrong.push(format!("process {} lost a lease without a fault", record.process));
+        for record in lost.filter(|record| !self.was_active(record.at, Fault::may_cost_leases)) {
+            violations.push(format!("process {} lost a lease without a fault", record.process));
         }
-        let robbed = self.strokes.iter().filter(|stroke| stroke.robbed);
-        if robbed.into_iter().any(|stroke| !self.befell(stroke.to, |what| !what.keeps_exclusion())) {
-            wrong.push("a third-party client lost its lock".to_owned());
+        let stolen = self.windows.iter().filter(|window| window.stolen);
+        if stolen.into_iter().any(|window| !self.was_active(window.to, |what| !what.keeps_exclusion())) {
+            violations.push("a third-party client lost its lock".to_owned());
         }
         if self.books.lost > 0 {
-            wrong.push(format!("{} fenced writes were lost", self.books.lost));
+            violations.push(format!("{} fenced writes were lost", self.books.lost));
         }
-        let breaks = self.strokes.iter().any(|stroke| stroke.breaks);
+        let breaks = self.windows.iter().any(|window| window.breaks);
         if self.books.lost_open > 0 && !breaks {
-            wrong.push(format!("{} unfenced writes were lost", self.books.lost_open));
+            violations.push(format!("{} unfenced writes were lost", self.books.lost_open));
         }
         let late = self.recovered.iter().filter(|wait| wait.is_none()).count();
         if late > 0 {
-            wrong.push(format!("{late} hosts acquired no lock after the last fault"));
+            violations.push(format!("{late} hosts acquired no lock after the last fault"));
         }
-        if !self.left.is_empty() {
-            wrong.push(format!("keys leaked after all clients exited: {}", self.left.join(", ")));
+        if !self.leaked.is_empty() {
+            violations.push(format!("keys leaked after all clients exited: {}", self.leaked.join(", ")));
         }
-        (wrong, report)
+        (violations, report)
     }
 
     /// Returns whether a matching fault was active at or shortly before `moment`.
-    fn befell(&self, moment: BootTime, such: impl Fn(Misfortune) -> bool) -> bool {
-        let mut strokes = self.strokes.iter().filter(|stroke| such(stroke.what));
-        strokes.any(|stroke| (stroke.from..=stroke.to.after(self.ttl * 2)).contains(&moment))
+    fn was_active(&self, moment: BootTime, such: impl Fn(Fault) -> bool) -> bool {
+        let mut windows = self.windows.iter().filter(|window| such(window.what));
+        windows.any(|window| (window.from..=window.to.after(self.ttl * 2)).contains(&moment))
     }
 
     /// Returns whether this tenure came from a local handoff. A host that has not noticed the store's data
     /// loss keeps handing off with its old tokens. Those are lower than any new grant's, so fencing rejects
     /// their writes.
-    fn was_handed_on(&self, key: ClaimKey) -> bool {
+    fn was_local_handoff(&self, key: ClaimKey) -> bool {
         let granted = || {
             self.history.iter().filter_map(|record| match record.what {
                 Happened::Granted { token, valid_until } => {
@@ -124,10 +126,10 @@ impl Told {
             (record.process, record.claim) == key && matches!(record.what, Happened::Granted { .. })
         });
         granted.is_some_and(|record| {
-            self.strokes
+            self.windows
                 .iter()
-                .filter(|stroke| stroke.breaks)
-                .any(|stroke| (stroke.from..=stroke.to.after(self.ttl)).contains(&record.at))
+                .filter(|window| window.breaks)
+                .any(|window| (window.from..=window.to.after(self.ttl)).contains(&record.at))
         })
     }
 }

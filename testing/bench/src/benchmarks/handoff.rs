@@ -1,37 +1,44 @@
 //! Benchmarks handoff of one contended lock, between processes and within one.
 
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use leasehold_harness::servers::redis::Redis;
 
-use super::{All, Picture, Table, bars, beside, of, rows};
-use crate::runner::{Effort, Field};
-use crate::metrics::{Aim, Figures, short};
-use crate::protocol::Order;
-use crate::subjects::{BY_WAKE, OURS, OURS_FAIR, OURS_ONE, RAW_SPEAKING, RSLOCK, Subject};
+use super::{Chart, Results, Table, bars, of, rows, with_ratio};
+use crate::metrics::{Metrics, Target, format_number};
+use crate::protocol::RoundRequest;
+use crate::runner::{Budget, Runner};
+use crate::subjects::{
+    LEASEHOLD, LEASEHOLD_FAIR, LEASEHOLD_SINGLE_THREAD, PUBSUB, RAW_REPLAY, RSLOCK, Subject,
+};
 
-const WAITERS: &[Subject] = &[OURS_FAIR, OURS, BY_WAKE, RSLOCK];
-const TASKS: &[Subject] = &[OURS, OURS_ONE, BY_WAKE, RSLOCK];
+const WAITERS: &[Subject] = &[LEASEHOLD_FAIR, LEASEHOLD, PUBSUB, RSLOCK];
+const TASKS: &[Subject] = &[LEASEHOLD, LEASEHOLD_SINGLE_THREAD, PUBSUB, RSLOCK];
 const PROCESSES: usize = 16;
 
-pub(super) fn measure(effort: Effort) -> Result<Vec<Table>, Trouble> {
+pub(super) fn measure(budget: Budget) -> Result<Vec<Table>, BoxError> {
     let (server, baton) = (Redis::default().start()?, tempfile::NamedTempFile::new()?);
     let measure =
-        |subjects, processes, order| Field::at(&server, subjects, processes)?.measure(&order, effort);
-    let limit = of(&measure(&[RAW_SPEAKING], 1, Order::apart(1))?, RAW_SPEAKING);
-    let apart = measure(WAITERS, PROCESSES, Order::passing(baton.path()))?;
-    let together = measure(TASKS, 1, Order::together(PROCESSES))?;
-    let halves = measure(TASKS, 2, Order::together(PROCESSES / 2))?;
-    Ok(vec![between(&apart, limit), inside(&together, &halves, of(&apart, OURS_FAIR))])
+        |subjects, processes, request| Runner::at(&server, subjects, processes)?.measure(&request, budget);
+    let limit = of(&measure(&[RAW_REPLAY], 1, RoundRequest::uncontended(1))?, RAW_REPLAY);
+    let processes_result = measure(WAITERS, PROCESSES, RoundRequest::handoff(baton.path()))?;
+    let tasks_result = measure(TASKS, 1, RoundRequest::contended(PROCESSES))?;
+    let two_processes = measure(TASKS, 2, RoundRequest::contended(PROCESSES / 2))?;
+    Ok(vec![
+        process_table(&processes_result, limit),
+        task_table(&tasks_result, &two_processes, of(&processes_result, LEASEHOLD_FAIR)),
+    ])
 }
 
-fn between(all: &All, limit: Figures) -> Table {
-    let ours = of(all, OURS_FAIR);
+fn process_table(all: &Results, limit: Metrics) -> Table {
+    let ours = of(all, LEASEHOLD_FAIR);
     // Round to one decimal, because the first and last acquisitions of a round are uncontended.
-    let for_a_change = |count: f64| (count * ours.rate / ours.changes * 10.0).round() / 10.0;
+    let per_handoff = |count: f64| (count * ours.rate / ours.changes * 10.0).round() / 10.0;
     Table {
         file: "between",
         title: "Redis: 16 processes contend for one lock",
-        text: "One task in each of 16 processes waits for the same lock, releases it at once, and waits again. A handoff is a change of holder. Brackets show the ratio to the sequential throughput of a raw socket. Without `fair()`, the last holder may reacquire the lock.",
+        text: "One task in each of 16 processes waits for the same lock, releases it at once, and waits \
+             again. A handoff is a change of holder. Brackets show the ratio to the sequential throughput \
+             of a raw socket. Without `fair()`, the last holder may reacquire the lock.",
         columns: vec![
             "handoffs/s",
             "locks/s",
@@ -42,36 +49,35 @@ fn between(all: &All, limit: Figures) -> Table {
             "server, µs",
             "wake-ups",
         ],
-        rows: rows(all, |_, figures| {
-            let Figures { changes, rate, p50, p99, spread, client, server, wake_ups, .. } = *figures;
-            let others = [rate, p50 / 1000.0, p99 / 1000.0, spread, client, server, wake_ups].map(short);
-            [beside(changes, limit.rate)].into_iter().chain(others).collect()
+        rows: rows(all, |_, metrics| {
+            let Metrics { changes, rate, p50, p99, unfairness, client, server, wake_ups, .. } = *metrics;
+            let others =
+                [rate, p50 / 1000.0, p99 / 1000.0, unfairness, client, server, wake_ups].map(format_number);
+            [with_ratio(changes, limit.rate)].into_iter().chain(others).collect()
         }),
-        picture: Picture::Bars(
-            "handoffs per second, 16 processes",
-            bars(all, |figures| figures.changes),
-        ),
-        aims: vec![
-            Aim::least(
+        chart: Chart::Bars("handoffs per second, 16 processes", bars(all, |metrics| metrics.changes)),
+        targets: vec![
+            Target::min(
                 1.0,
                 "between processes, `fair()`: handoffs relative to the throughput of a raw socket",
                 ours.changes / limit.rate,
             ),
-            Aim::least(4.0, ".. relative to pub/sub with retry", ours.changes / of(all, BY_WAKE).changes),
-            Aim::most(2.0, ".. commands per handoff", for_a_change(ours.scripts)),
-            Aim::most(1.0, ".. pushes per handoff", for_a_change(ours.pushes)),
-            Aim::most(1.1, ".. unfairness", ours.spread),
-            Aim::most(3.0, ".. wait p99 relative to p50", ours.p99 / ours.p50),
+            Target::min(4.0, ".. relative to pub/sub with retry", ours.changes / of(all, PUBSUB).changes),
+            Target::max(2.0, ".. commands per handoff", per_handoff(ours.scripts)),
+            Target::max(1.0, ".. pushes per handoff", per_handoff(ours.pushes)),
+            Target::max(1.1, ".. unfairness", ours.unfairness),
+            Target::max(3.0, ".. wait p99 relative to p50", ours.p99 / ours.p50),
         ],
     }
 }
 
-fn inside(all: &All, halves: &All, between: Figures) -> Table {
-    let ours = of(all, OURS);
+fn task_table(all: &Results, two_processes: &Results, across_processes: Metrics) -> Table {
+    let ours = of(all, LEASEHOLD);
     Table {
         file: "inside",
         title: "Redis: 16 tasks of one process contend for one lock",
-        text: "Within one process, a lease passes from task to task without a request to the server. The last two columns use two processes with 8 tasks each.",
+        text: "Within one process, a lease passes from task to task without a request to the server. The \
+             last two columns use two processes with 8 tasks each.",
         columns: vec![
             "acquisitions/s",
             "wait p99, ms",
@@ -80,23 +86,19 @@ fn inside(all: &All, halves: &All, between: Figures) -> Table {
             "unfairness",
         ],
         rows: rows(all, |subject, one| {
-            let two = of(halves, subject);
-            [one.rate, one.p99 / 1000.0, one.spread, two.rate, two.spread].map(short).to_vec()
+            let two = of(two_processes, subject);
+            [one.rate, one.p99 / 1000.0, one.unfairness, two.rate, two.unfairness].map(format_number).to_vec()
         }),
-        picture: Picture::Bars("acquisitions per second, 16 tasks", bars(all, |figures| figures.rate)),
-        aims: vec![
-            Aim::least(
+        chart: Chart::Bars("acquisitions per second, 16 tasks", bars(all, |metrics| metrics.rate)),
+        targets: vec![
+            Target::min(
                 60.0,
                 "within a process: local handoffs relative to handoffs between processes",
-                ours.rate / between.changes,
+                ours.rate / across_processes.changes,
             ),
-            Aim::least(500_000.0, ".. acquisitions per second", ours.rate),
-            Aim::most(0.05, ".. commands per acquisition", ours.scripts),
-            Aim::most(
-                1.2,
-                ".. unfairness across two processes",
-                of(halves, OURS).spread,
-            ),
+            Target::min(500_000.0, ".. acquisitions per second", ours.rate),
+            Target::max(0.05, ".. commands per acquisition", ours.scripts),
+            Target::max(1.2, ".. unfairness across two processes", of(two_processes, LEASEHOLD).unfairness),
         ],
     }
 }

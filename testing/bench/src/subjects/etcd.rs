@@ -1,7 +1,7 @@
 //! etcd baselines: a put and a delete, and etcd's built-in lock.
 //! See <https://etcd.io/docs/v3.5/dev-guide/api_concurrency_reference_v3/>.
 
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use prost::Message;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -9,7 +9,7 @@ use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
 use super::address;
-use crate::round::Locks;
+use crate::round::LockClient;
 
 /// The lease TTL in seconds. Longer than any benchmark.
 const TTL: i64 = 3600;
@@ -45,12 +45,12 @@ pub(super) struct Etcd {
 }
 
 impl Etcd {
-    pub(super) async fn putting(url: &str) -> Result<Self, Trouble> {
+    pub(super) async fn putting(url: &str) -> Result<Self, BoxError> {
         let channel = Channel::from_shared(format!("http://{}", address(url)?))?.connect().await?;
         Ok(Self { grpc: Grpc::new(channel), lease: None })
     }
 
-    pub(super) async fn locking(url: &str) -> Result<Self, Trouble> {
+    pub(super) async fn locking(url: &str) -> Result<Self, BoxError> {
         let (etcd, id) = (Self::putting(url).await?, std::process::id().into());
         etcd.call::<()>("/etcdserverpb.Lease/LeaseGrant", Lease { ttl: TTL, id }).await?;
         Ok(Self { lease: Some(id), ..etcd })
@@ -60,14 +60,14 @@ impl Etcd {
         &self,
         path: &'static str,
         request: impl Message + 'static,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, BoxError> {
         let (mut grpc, path) = (self.grpc.clone(), PathAndQuery::from_static(path));
         grpc.ready().await?;
         Ok(grpc.unary(tonic::Request::new(request), path, ProstCodec::default()).await?.into_inner())
     }
 }
 
-impl Locks for Etcd {
+impl LockClient for Etcd {
     type Lock = Vec<u8>;
     type Held = Vec<u8>;
 
@@ -75,7 +75,7 @@ impl Locks for Etcd {
         format!("theirs/{name}").into_bytes()
     }
 
-    async fn take(&self, lock: &Vec<u8>) -> Result<Vec<u8>, Trouble> {
+    async fn acquire(&self, lock: &Vec<u8>) -> Result<Vec<u8>, BoxError> {
         let request = Keyed { key: lock.clone(), lease: self.lease.unwrap_or(0) };
         match self.lease {
             Some(_) => Ok(self.call::<Locked>("/v3lockpb.Lock/Lock", request).await?.key),
@@ -83,7 +83,7 @@ impl Locks for Etcd {
         }
     }
 
-    async fn give(&self, _lock: &Vec<u8>, key: Vec<u8>) -> Result<(), Trouble> {
+    async fn release(&self, _lock: &Vec<u8>, key: Vec<u8>) -> Result<(), BoxError> {
         let path = self.lease.map_or("/etcdserverpb.KV/DeleteRange", |_| "/v3lockpb.Lock/Unlock");
         self.call(path, Keyed { key, lease: 0 }).await
     }

@@ -4,35 +4,35 @@ use std::time::Duration;
 
 use leasehold::{Lease, Leasehold, Lock};
 use leasehold_core::QueuePolicy;
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 
-use crate::round::Locks;
+use crate::round::LockClient;
 
-pub(super) struct Ours {
+pub(super) struct Library {
     client: Leasehold,
-    turn: QueuePolicy,
+    policy: QueuePolicy,
 }
 
-impl Ours {
-    pub(super) async fn open(url: &str, turn: QueuePolicy) -> Result<Self, Trouble> {
-        Ok(Self { client: Leasehold::connect(url).await?, turn })
+impl Library {
+    pub(super) async fn open(url: &str, policy: QueuePolicy) -> Result<Self, BoxError> {
+        Ok(Self { client: Leasehold::connect(url).await?, policy })
     }
 }
 
-impl Locks for Ours {
+impl LockClient for Library {
     type Lock = Lock;
     type Held = Lease;
 
     fn lock(&self, name: &str) -> Lock {
         let lock = self.client.lock(name).ttl(Duration::from_secs(30));
-        if self.turn == QueuePolicy::Fifo { lock.fair() } else { lock }
+        if self.policy == QueuePolicy::Fifo { lock.fair() } else { lock }
     }
 
-    async fn take(&self, lock: &Lock) -> Result<Lease, Trouble> {
-        Ok(if self.turn == QueuePolicy::Now { lock.attempt().await? } else { lock.acquire().await? })
+    async fn acquire(&self, lock: &Lock) -> Result<Lease, BoxError> {
+        Ok(if self.policy == QueuePolicy::Now { lock.attempt().await? } else { lock.acquire().await? })
     }
 
-    async fn give(&self, _lock: &Lock, held: Lease) -> Result<(), Trouble> {
+    async fn release(&self, _lock: &Lock, held: Lease) -> Result<(), BoxError> {
         Ok(held.release().await?)
     }
 }

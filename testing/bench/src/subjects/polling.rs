@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use sqlx::MySqlPool;
 use sqlx::mysql::MySqlPoolOptions;
 
-use crate::round::Locks;
+use crate::round::LockClient;
 
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS polled (name INTEGER PRIMARY KEY, held INTEGER)";
-const TAKE: &str = "UPDATE polled SET held = 1 WHERE name = 1 AND held = 0";
-const GIVE: &str = "UPDATE polled SET held = 0 WHERE name = 1";
+const ACQUIRE: &str = "UPDATE polled SET held = 1 WHERE name = 1 AND held = 0";
+const RELEASE: &str = "UPDATE polled SET held = 0 WHERE name = 1";
 
 pub(super) enum Polling {
     Postgres(tokio_postgres::Client),
@@ -18,7 +18,7 @@ pub(super) enum Polling {
 }
 
 impl Polling {
-    pub(super) async fn open(url: &str) -> Result<Self, Trouble> {
+    pub(super) async fn open(url: &str) -> Result<Self, BoxError> {
         let polling = if url.starts_with("mysql:") {
             Self::Mysql(MySqlPoolOptions::new().test_before_acquire(false).connect(url).await?)
         } else {
@@ -34,7 +34,7 @@ impl Polling {
     }
 
     /// Executes a statement in one round trip and returns the number of affected rows.
-    async fn changed_by(&self, text: &'static str) -> Result<u64, Trouble> {
+    async fn changed_by(&self, text: &'static str) -> Result<u64, BoxError> {
         Ok(match self {
             Self::Postgres(client) => client.execute_typed(text, &[]).await?,
             Self::Mysql(pool) => sqlx::raw_sql(text).execute(pool).await?.rows_affected(),
@@ -42,21 +42,21 @@ impl Polling {
     }
 }
 
-impl Locks for Polling {
+impl LockClient for Polling {
     type Lock = ();
     type Held = ();
 
     fn lock(&self, _name: &str) {}
 
-    async fn take(&self, (): &()) -> Result<(), Trouble> {
+    async fn acquire(&self, (): &()) -> Result<(), BoxError> {
         let pause = Duration::from_millis(if matches!(self, Self::Postgres(_)) { 10 } else { 50 });
-        while self.changed_by(TAKE).await? == 0 {
+        while self.changed_by(ACQUIRE).await? == 0 {
             tokio::time::sleep(pause).await;
         }
         Ok(())
     }
 
-    async fn give(&self, (): &(), (): ()) -> Result<(), Trouble> {
-        self.changed_by(GIVE).await.map(drop)
+    async fn release(&self, (): &(), (): ()) -> Result<(), BoxError> {
+        self.changed_by(RELEASE).await.map(drop)
     }
 }

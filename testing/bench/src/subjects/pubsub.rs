@@ -5,39 +5,39 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use redis::aio::MultiplexedConnection;
 use redis::{Script, Value};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::round::Locks;
+use crate::round::LockClient;
 
 const CHANNEL: &str = "bench-released";
 const RELEASE: &str = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
     redis.call('DEL', KEYS[1]) return redis.call('PUBLISH', ARGV[2], '1')";
 /// The fallback poll interval, in case a release happens between an attempt and the wait.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) struct ByWake {
+pub(super) struct PubSub {
     connection: MultiplexedConnection,
     release: Script,
     released: Arc<Notify>,
     claims: AtomicU64,
 }
 
-impl ByWake {
-    pub(super) async fn open(url: &str) -> Result<Self, Trouble> {
+impl PubSub {
+    pub(super) async fn open(url: &str) -> Result<Self, BoxError> {
         let client = redis::Client::open(url)?;
         let mut channel = client.get_async_pubsub().await?;
         channel.subscribe(CHANNEL).await?;
         let released = Arc::new(Notify::new());
-        let told = released.clone();
+        let notify = released.clone();
         tokio::spawn(async move {
             let mut messages = channel.on_message();
             // Wake only one local task: the others would find the lock held.
             while messages.next().await.is_some() {
-                told.notify_one();
+                notify.notify_one();
             }
         });
         Ok(Self {
@@ -49,7 +49,7 @@ impl ByWake {
     }
 }
 
-impl Locks for ByWake {
+impl LockClient for PubSub {
     type Lock = String;
     type Held = u64;
 
@@ -57,7 +57,7 @@ impl Locks for ByWake {
         name.to_owned()
     }
 
-    async fn take(&self, lock: &String) -> Result<u64, Trouble> {
+    async fn acquire(&self, lock: &String) -> Result<u64, BoxError> {
         let claim = self.claims.fetch_add(1, Ordering::Relaxed);
         let mut set = redis::cmd("SET");
         set.arg(lock).arg(claim).arg("NX").arg("PX").arg(30_000);
@@ -65,14 +65,14 @@ impl Locks for ByWake {
             if let Value::Okay = set.query_async(&mut self.connection.clone()).await? {
                 return Ok(claim);
             }
-            drop(timeout(LOOK_EVERY, self.released.notified()).await);
+            drop(timeout(POLL_INTERVAL, self.released.notified()).await);
         }
     }
 
-    async fn give(&self, lock: &String, claim: u64) -> Result<(), Trouble> {
+    async fn release(&self, lock: &String, claim: u64) -> Result<(), BoxError> {
         let mut release = self.release.key(lock);
-        let told: Result<i64, _> =
+        let reply: Result<i64, _> =
             release.arg(claim).arg(CHANNEL).invoke_async(&mut self.connection.clone()).await;
-        Ok(told.map(drop)?)
+        Ok(reply.map(drop)?)
     }
 }

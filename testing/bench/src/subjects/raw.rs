@@ -6,16 +6,16 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use leasehold::Clock;
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use redis::{ConnectionAddr, IntoConnectionInfo as _};
 
-use crate::protocol::{Order, Told};
+use crate::protocol::{RoundRequest, RoundResult};
+use crate::recording::{Commands, name};
 use crate::resp;
-use crate::recording::{Spoken, name};
 
 pub(super) struct Raw {
     stream: TcpStream,
-    spoken: Spoken,
+    templates: Commands,
     claims: u64,
     /// Number of keys being extended.
     kept: usize,
@@ -23,88 +23,94 @@ pub(super) struct Raw {
 }
 
 impl Raw {
-    pub(super) fn open(url: &str, spoken: Spoken) -> Result<Self, Trouble> {
+    pub(super) fn open(url: &str, templates: Commands) -> Result<Self, BoxError> {
         let ConnectionAddr::Tcp(host, port) = url.into_connection_info()?.addr().clone() else {
             return Err("the raw socket does not support TLS".into());
         };
         let stream = TcpStream::connect((host, port))?;
         stream.set_nodelay(true)?;
         let claims = u64::from(std::process::id()) << 32;
-        Ok(Self { stream, spoken, claims, kept: 0, buffer: vec![0; 1 << 20] })
+        Ok(Self { stream, templates, claims, kept: 0, buffer: vec![0; 1 << 20] })
     }
 
     /// Runs one round of pipelined batches: acquire all locks, then release all.
-    pub(super) fn lap(&mut self, order: &Order) -> Result<Told, Trouble> {
+    pub(super) fn run_round(&mut self, request: &RoundRequest) -> Result<RoundResult, BoxError> {
         let clock = Clock::system();
-        let (mut took, mut spent) = (Vec::new(), Duration::ZERO);
+        let (mut latencies, mut spent) = (Vec::new(), Duration::ZERO);
         let mut both = [Vec::new(), Vec::new()];
         // Encoding time is excluded from the measurement.
-        while spent < Duration::from_millis(order.millis) {
-            self.write(&mut both, order.tasks);
+        while spent < Duration::from_millis(request.millis) {
+            self.write(&mut both, request.tasks);
             let begun = clock.now();
             for commands in &both {
                 self.stream.write_all(commands)?;
-                self.count(order.tasks)?;
+                self.count(request.tasks)?;
             }
             let lasted = clock.now().since(begun);
             spent += lasted;
-            took.extend(std::iter::repeat_n(lasted.as_nanos() as u64, order.tasks));
+            latencies.extend(std::iter::repeat_n(lasted.as_nanos() as u64, request.tasks));
         }
-        let pairs = took.len() as u64;
-        let each = pairs / order.tasks as u64;
-        Ok(Told { pairs, least: each, most: each, spent_us: spent.as_micros() as u64, ..Told::default() }
-            .lasting(took))
+        let pairs = latencies.len() as u64;
+        let each = pairs / request.tasks as u64;
+        Ok(RoundResult {
+            pairs,
+            least: each,
+            most: each,
+            spent_us: spent.as_micros() as u64,
+            ..RoundResult::default()
+        }
+        .with_latencies(latencies))
     }
 
     /// Extends `order.tasks` keys every ten seconds, in batches every 10 ms.
-    pub(super) fn prolong(&mut self, order: &Order) -> Result<Told, Trouble> {
+    pub(super) fn extend_keys(&mut self, request: &RoundRequest) -> Result<RoundResult, BoxError> {
         const EVERY_MS: u64 = 10_000;
         const TICK_MS: u64 = 10;
         let key = |number: usize| format!("bench-held-{number:07}").into_bytes();
-        let word = |word: &str| word.as_bytes().to_vec();
-        for first in (self.kept..order.tasks).step_by(1000) {
-            let keys = first..order.tasks.min(first + 1000);
+        let arg = |arg: &str| arg.as_bytes().to_vec();
+        for first in (self.kept..request.tasks).step_by(1000) {
+            let keys = first..request.tasks.min(first + 1000);
             let mut commands = Vec::new();
             for number in keys.clone() {
                 resp::write(
-                    &[word("SET"), key(number), vec![b'x'; 150], word("PX"), word("60000")],
+                    &[arg("SET"), key(number), vec![b'x'; 150], arg("PX"), arg("60000")],
                     &mut commands,
                 );
             }
             self.stream.write_all(&commands)?;
             self.count(keys.len())?;
         }
-        self.kept = self.kept.max(order.tasks);
-        let (clock, each) = (Clock::system(), order.tasks * TICK_MS as usize / EVERY_MS as usize);
+        self.kept = self.kept.max(request.tasks);
+        let (clock, each) = (Clock::system(), request.tasks * TICK_MS as usize / EVERY_MS as usize);
         let begun = clock.now();
-        for tick in 0..order.millis / TICK_MS {
+        for tick in 0..request.millis / TICK_MS {
             let due = begun.after(Duration::from_millis(tick * TICK_MS));
             std::thread::sleep(due.since(clock.now()));
             let mut commands = Vec::new();
             for number in 0..each {
-                let number = (tick as usize * each + number) % order.tasks;
-                resp::write(&[word("PEXPIRE"), key(number), word("60000")], &mut commands);
+                let number = (tick as usize * each + number) % request.tasks;
+                resp::write(&[arg("PEXPIRE"), key(number), arg("60000")], &mut commands);
             }
             self.stream.write_all(&commands)?;
             self.count(each)?;
         }
         let spent_us = clock.now().since(begun).as_micros() as u64;
-        Ok(Told { pairs: order.tasks as u64, spent_us, ..Told::default() })
+        Ok(RoundResult { pairs: request.tasks as u64, spent_us, ..RoundResult::default() })
     }
 
     /// Encodes the next batch with new claim ids. This is not timed.
-    fn write(&mut self, [take, give]: &mut [Vec<u8>; 2], locks: usize) {
-        take.clear();
-        give.clear();
-        for lock in 0..locks {
+    fn write(&mut self, [acquire, release]: &mut [Vec<u8>; 2], lock_count: usize) {
+        acquire.clear();
+        release.clear();
+        for lock in 0..lock_count {
             self.claims += 1;
-            self.spoken.take.command(&name(lock), self.claims).write_packed_command(take);
-            self.spoken.give.command(&name(lock), self.claims).write_packed_command(give);
+            self.templates.acquire.command(&name(lock), self.claims).write_packed_command(acquire);
+            self.templates.release.command(&name(lock), self.claims).write_packed_command(release);
         }
     }
 
     /// Reads `wanted` replies.
-    fn count(&mut self, mut wanted: usize) -> Result<(), Trouble> {
+    fn count(&mut self, mut wanted: usize) -> Result<(), BoxError> {
         let (mut filled, mut at) = (0, 0);
         while wanted > 0 {
             let count = self.stream.read(&mut self.buffer[filled..])?;

@@ -1,18 +1,18 @@
 //! Redis lock recipes for the raw socket, from the plain one to those with more guarantees.
 
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use redis::Script;
 
-use crate::recording::{Spoken, Template};
+use crate::recording::{Commands, Template};
 
 /// An optional script, and the command or script arguments.
-type Verb = (Option<&'static str>, &'static str);
+type Step = (Option<&'static str>, &'static str);
 
 /// An acquire command and a release command.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Recipe([Verb; 2]);
+pub(super) struct Recipe([Step; 2]);
 
-const COMPARE_AND_DELETE: Verb = (
+const COMPARE_AND_DELETE: Step = (
     Some("if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"),
     "1 $name $id",
 );
@@ -33,7 +33,7 @@ pub(super) const COUNTED: Recipe = Recipe([
 
 /// The minimum commands for Leasehold's guarantees: a clock-based token, a queue check and a tombstone. It
 /// has no decision logic and does not report the holder.
-pub(super) const LEAST: Recipe = Recipe([
+pub(super) const MINIMAL: Recipe = Recipe([
     (
         Some(
             "if redis.call('EXISTS', KEYS[1], KEYS[2], KEYS[3]) > 0 then return end
@@ -79,13 +79,13 @@ pub(super) const REENTRANT: Recipe = Recipe([
 
 impl Recipe {
     /// Loads the scripts into the server and returns the command templates.
-    pub(super) fn spoken(self, url: &str) -> Result<Spoken, Trouble> {
+    pub(super) fn commands(self, url: &str) -> Result<Commands, BoxError> {
         let mut connection = redis::Client::open(url)?.get_connection()?;
-        let [take, give] = self.0.map(|(script, words)| -> Result<_, Trouble> {
-            let Some(script) = script else { return Ok(Template::written(words)) };
+        let [acquire, release] = self.0.map(|(script, args)| -> Result<_, BoxError> {
+            let Some(script) = script else { return Ok(Template::from_line(args)) };
             let hash = Script::new(script).prepare_invoke().load(&mut connection)?;
-            Ok(Template::written(&format!("EVALSHA {hash} {words}")))
+            Ok(Template::from_line(&format!("EVALSHA {hash} {args}")))
         });
-        Ok(Spoken { take: take?, give: give? })
+        Ok(Commands { acquire: acquire?, release: release? })
     }
 }

@@ -7,79 +7,80 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
 use leasehold::Leasehold;
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
 use sqlx::{AssertSqlSafe, ConnectOptions as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::round::Locks;
 use crate::recording;
+use crate::round::LockClient;
 
 /// Queries per acquire, and per release. Each is one round trip.
-const TEXTS: usize = 2;
+const QUERIES_PER_CALL: usize = 2;
 /// The bytes after the length in a query packet: sequence id 0 and `COM_QUERY`.
 const QUERY: [u8; 2] = [0, 3];
 
-type Said = Arc<Mutex<Vec<String>>>;
+type Queries = Arc<Mutex<Vec<String>>>;
 
-pub(super) struct Repeating {
+pub(super) struct Replay {
     options: MySqlConnectOptions,
     idle: Mutex<Vec<MySqlConnection>>,
-    texts: Vec<String>,
+    queries: Vec<String>,
     name: String,
     id: String,
     claims: AtomicU64,
 }
 
-impl Repeating {
-    pub(super) async fn open(url: &str) -> Result<Self, Trouble> {
+impl Replay {
+    pub(super) async fn open(url: &str) -> Result<Self, BoxError> {
         let name = recording::name(0);
-        let texts = listen(url, &name).await?;
-        let id = texts.last().and_then(|text| id_in(text)).ok_or("the recorded commands contain no claim id")?;
+        let queries = record(url, &name).await?;
+        let id =
+            queries.last().and_then(|text| id_in(text)).ok_or("the recorded commands contain no claim id")?;
         let claims = u64::from(std::process::id()) << 32;
         let options = url.parse::<MySqlConnectOptions>()?.disable_statement_logging();
         let (idle, claims) = (Mutex::default(), AtomicU64::new(claims));
-        Ok(Self { options, idle, texts, name: digits(&name), id, claims })
+        Ok(Self { options, idle, queries, name: hex(&name), id, claims })
     }
 
-    async fn say(&self, texts: &[String], lock: &str, claim: u64) -> Result<(), Trouble> {
+    async fn replay(&self, queries: &[String], lock: &str, claim: u64) -> Result<(), BoxError> {
         let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
         let mut link = match idle {
             Some(link) => link,
             None => self.options.connect().await?,
         };
-        for text in texts {
+        for text in queries {
             let text = text.replace(&self.name, lock).replace(&self.id, &format!("{claim:032x}"));
-            let mut said = sqlx::raw_sql(AssertSqlSafe(text)).fetch_many(&mut link);
-            while said.try_next().await?.is_some() {}
+            let mut recorded = sqlx::raw_sql(AssertSqlSafe(text)).fetch_many(&mut link);
+            while recorded.try_next().await?.is_some() {}
         }
         self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(link);
         Ok(())
     }
 }
 
-impl Locks for Repeating {
+impl LockClient for Replay {
     type Lock = String;
     type Held = u64;
 
     fn lock(&self, name: &str) -> String {
-        digits(name)
+        hex(name)
     }
 
-    async fn take(&self, lock: &String) -> Result<u64, Trouble> {
+    async fn acquire(&self, lock: &String) -> Result<u64, BoxError> {
         let claim = self.claims.fetch_add(1, Ordering::Relaxed);
-        self.say(&self.texts[..TEXTS], lock, claim).await?;
+        self.replay(&self.queries[..QUERIES_PER_CALL], lock, claim).await?;
         Ok(claim)
     }
 
-    async fn give(&self, lock: &String, claim: u64) -> Result<(), Trouble> {
-        self.say(&self.texts[TEXTS..], lock, claim).await
+    async fn release(&self, lock: &String, claim: u64) -> Result<(), BoxError> {
+        self.replay(&self.queries[QUERIES_PER_CALL..], lock, claim).await
     }
 }
 
-fn digits(text: &str) -> String {
+fn hex(text: &str) -> String {
     text.bytes().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -95,28 +96,28 @@ fn id_in(text: &str) -> Option<String> {
 }
 
 /// Records the queries of one Leasehold acquire and release through a proxy.
-async fn listen(url: &str, name: &str) -> Result<Vec<String>, Trouble> {
+async fn record(url: &str, name: &str) -> Result<Vec<String>, BoxError> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let server = super::address(url)?;
     let through = url.replace(&server, &listener.local_addr()?.to_string());
-    let said = Said::default();
-    let tap = tokio::spawn(tap(listener, server, said.clone()));
+    let recorded = Queries::default();
+    let tap = tokio::spawn(tap(listener, server, recorded.clone()));
     let client = Leasehold::connect(&through).await?;
     // The client occasionally sends extra cleanup queries, so retry.
     for _ in 0..16 {
-        said.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        recorded.lock().unwrap_or_else(PoisonError::into_inner).clear();
         client.lock(name).ttl(Duration::from_secs(30)).acquire().await?.release().await?;
-        let texts = said.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if texts.len() == 2 * TEXTS && texts.iter().all(|text| !text.contains("CREATE")) {
+        let queries = recorded.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if queries.len() == 2 * QUERIES_PER_CALL && queries.iter().all(|text| !text.contains("CREATE")) {
             client.close().await?;
             tap.abort();
-            return Ok(texts);
+            return Ok(queries);
         }
     }
     Err("an acquire and release took an unexpected number of queries".into())
 }
 
-async fn tap(listener: TcpListener, server: String, said: Said) -> std::io::Result<()> {
+async fn tap(listener: TcpListener, server: String, recorded: Queries) -> std::io::Result<()> {
     loop {
         let (client, _) = listener.accept().await?;
         let server = TcpStream::connect(&server).await?;
@@ -125,12 +126,12 @@ async fn tap(listener: TcpListener, server: String, said: Said) -> std::io::Resu
         let ((from_client, mut to_client), (mut from_server, to_server)) =
             (client.into_split(), server.into_split());
         tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
-        tokio::spawn(hand_on(from_client, to_server, said.clone()));
+        tokio::spawn(forward(from_client, to_server, recorded.clone()));
     }
 }
 
 /// Forwards a client's packets and records its queries.
-async fn hand_on(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, said: Said) -> std::io::Result<()> {
+async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, recorded: Queries) -> std::io::Result<()> {
     loop {
         let mut head = [0; 4];
         from.read_exact(&mut head).await?;
@@ -138,7 +139,7 @@ async fn hand_on(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, said: Said) ->
         from.read_exact(&mut packet).await?;
         if [head[3], *packet.first().unwrap_or(&0)] == QUERY {
             let text = String::from_utf8_lossy(&packet[1..]).into_owned();
-            said.lock().unwrap_or_else(PoisonError::into_inner).push(text);
+            recorded.lock().unwrap_or_else(PoisonError::into_inner).push(text);
         }
         to.write_all(&[&head[..], &packet].concat()).await?;
     }

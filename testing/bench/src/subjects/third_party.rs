@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use rslock::{Lock, LockManager};
 
-use crate::round::Locks;
+use crate::round::LockClient;
 
 const TTL: Duration = Duration::from_secs(30);
 
@@ -17,7 +17,7 @@ impl Rslock {
     }
 }
 
-impl Locks for Rslock {
+impl LockClient for Rslock {
     type Lock = String;
     type Held = Lock;
 
@@ -25,7 +25,7 @@ impl Locks for Rslock {
         name.to_owned()
     }
 
-    async fn take(&self, lock: &String) -> Result<Lock, Trouble> {
+    async fn acquire(&self, lock: &String) -> Result<Lock, BoxError> {
         loop {
             match self.0.lock(lock.as_str(), TTL).await {
                 Ok(held) => return Ok(held),
@@ -36,7 +36,7 @@ impl Locks for Rslock {
         }
     }
 
-    async fn give(&self, _lock: &String, held: Lock) -> Result<(), Trouble> {
+    async fn release(&self, _lock: &String, held: Lock) -> Result<(), BoxError> {
         held.release().await;
         Ok(())
     }

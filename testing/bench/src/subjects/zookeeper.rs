@@ -1,10 +1,10 @@
 //! ZooKeeper baselines: creating and deleting a node, and the lock of the `zookeeper-client` crate.
 
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use zookeeper_client::{Acls, Client, CreateMode, LockOptions, LockPrefix};
 
 use super::address;
-use crate::round::Locks;
+use crate::round::LockClient;
 
 pub(super) struct ZooKeeper {
     client: Client,
@@ -12,12 +12,12 @@ pub(super) struct ZooKeeper {
 }
 
 impl ZooKeeper {
-    pub(super) async fn open(url: &str, by_recipe: bool) -> Result<Self, Trouble> {
+    pub(super) async fn open(url: &str, by_recipe: bool) -> Result<Self, BoxError> {
         Ok(Self { client: Client::connect(&address(url)?).await?, by_recipe })
     }
 }
 
-impl Locks for ZooKeeper {
+impl LockClient for ZooKeeper {
     type Lock = String;
     type Held = String;
 
@@ -25,7 +25,7 @@ impl Locks for ZooKeeper {
         format!("/theirs-{name}")
     }
 
-    async fn take(&self, lock: &String) -> Result<String, Trouble> {
+    async fn acquire(&self, lock: &String) -> Result<String, BoxError> {
         let acls = Acls::anyone_all();
         if !self.by_recipe {
             self.client.create(lock, b"", &CreateMode::Ephemeral.with_acls(acls)).await?;
@@ -37,7 +37,7 @@ impl Locks for ZooKeeper {
         Ok(std::mem::ManuallyDrop::new(held).lock_path().to_owned())
     }
 
-    async fn give(&self, _lock: &String, node: String) -> Result<(), Trouble> {
+    async fn release(&self, _lock: &String, node: String) -> Result<(), BoxError> {
         Ok(self.client.delete(&node, None).await?)
     }
 }

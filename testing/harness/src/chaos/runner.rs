@@ -6,15 +6,15 @@
 //! every client must acquire a lock again afterwards. The seed fixes the clients' choices and the fault
 //! schedule but not thread scheduling, so a rerun is not an exact replay.
 
-mod sql;
-mod consensus;
 mod catalog;
-mod redlock;
 mod cluster;
-mod partition;
+mod consensus;
 mod environment;
-mod verdict;
+mod partition;
+mod redlock;
 mod sentinel;
+mod sql;
+mod verdict;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,16 +24,18 @@ use leasehold_conformance::{Check, Failure};
 use leasehold_core::Clock;
 use leasehold_witness::{Fighter, Ground, Pen};
 
-use sql::Vault;
-use consensus::Assembly;
-use catalog::Blow;
-pub use catalog::{CLUSTER, ETCD, FAULTS, Fault, MARIADB, MYSQL, POSTGRES, QUORUM, SENTINEL, SPLIT, ZOOKEEPER};
-use redlock::Field;
-use cluster::Ring;
-use partition::Split;
-use environment::{Stage, Staged, Struck};
-pub use verdict::{Fought, Tally};
-use sentinel::Ward;
+use catalog::Injection;
+pub use catalog::{
+    CLUSTER, ETCD, Fault, MARIADB, MYSQL, PARTITIONS, POSTGRES, QUORUM, REDIS, SENTINEL, ZOOKEEPER,
+};
+use cluster::ClusterEnv;
+use consensus::ConsensusEnv;
+use environment::{Environment, FaultLog, RedisEnv};
+use partition::PartitionEnv;
+use redlock::RedlockEnv;
+use sentinel::SentinelEnv;
+use sql::SqlEnv;
+pub use verdict::{RoundResult, Tally};
 
 use crate::servers::NoServer;
 use crate::servers::net::Host;
@@ -42,13 +44,13 @@ use crate::starvation::Starvation;
 /// The TTL of every lease in Redis.
 pub const TTL: Duration = Duration::from_secs(1);
 /// The default number of clients.
-pub const FIGHTERS: usize = 8;
+pub const DEFAULT_CLIENTS: usize = 8;
 /// The number of clients for multi-node Redis and SQL stores.
-pub const OF_MANY: usize = 16;
+pub const MANY_CLIENTS: usize = 16;
 /// The lock names.
 const NAMES: [&str; 4] = ["orders", "stock", "ledger:{7}", "report"];
 /// The number of clients that each hold one lock for a long time.
-const KEEPERS: usize = 2;
+const LONG_HOLDERS: usize = 2;
 /// The recovery deadline in TTLs after the last fault: one for dead holders' leases to expire, two for
 /// abandoned queue entries, two for leases granted to those entries, and the rest for detection and other
 /// clients' turns.
@@ -56,11 +58,11 @@ pub const RECOVERY: u32 = 8;
 /// The maximum number of rounds per chaos test.
 const MAX_ROUNDS: u64 = 5;
 /// A thread that wakes this late shows that the machine was too busy for deadlines to be judged.
-const STARVED: Duration = TTL.checked_div(8).unwrap();
+const MAX_WAKE_DELAY: Duration = TTL.checked_div(8).unwrap();
 
 /// The reason a chaos test did not pass.
 #[derive(Debug, thiserror::Error)]
-pub enum Unfought {
+pub enum ChaosError {
     /// The server is not installed.
     #[error("missing {0}")]
     Missing(&'static str),
@@ -69,7 +71,7 @@ pub enum Unfought {
     Broken(Failure),
 }
 
-impl From<NoServer> for Unfought {
+impl From<NoServer> for ChaosError {
     fn from(error: NoServer) -> Self {
         match error {
             NoServer::Missing(tool) => Self::Missing(tool),
@@ -85,91 +87,103 @@ impl From<NoServer> for Unfought {
 /// # Errors
 ///
 /// Fails if a guarantee is violated, the rounds are inconclusive, or the server is missing.
-pub fn campaign(fault: &'static Fault, lasting: Duration, seed: u64) -> Result<Vec<Fought>, Unfought> {
-    match fault.blow {
-        Blow::Nodes => fight_under(fault, lasting, seed, OF_MANY, || Field::open(OF_MANY, seed)),
-        Blow::Split(kind) => {
-            fight_under(fault, lasting, seed, OF_MANY, || Split::open(kind, fault.ttl, seed))
+pub fn run_chaos_test(
+    fault: &'static Fault,
+    duration: Duration,
+    seed: u64,
+) -> Result<Vec<RoundResult>, ChaosError> {
+    match fault.injection {
+        Injection::Nodes => {
+            run_rounds(fault, duration, seed, MANY_CLIENTS, || RedlockEnv::open(MANY_CLIENTS, seed))
         }
-        Blow::Ring(turn) => fight_under(fault, lasting, seed, OF_MANY, || Ring::open(turn, seed)),
-        Blow::FailOver { behind } => fight_under(fault, lasting, seed, OF_MANY, || Ward::open(behind, seed)),
-        Blow::Elected(maker, harm) => {
-            fight_under(fault, lasting, seed, FIGHTERS, || Assembly::open(fault, maker, harm, seed))
+        Injection::Partition(kind) => {
+            run_rounds(fault, duration, seed, MANY_CLIENTS, || PartitionEnv::open(kind, fault.ttl, seed))
         }
-        Blow::Database(database, plight) => {
-            fight_under(fault, lasting, seed, OF_MANY, || Vault::open(fault, database, plight, seed))
+        Injection::ClusterEnv(turn) => {
+            run_rounds(fault, duration, seed, MANY_CLIENTS, || ClusterEnv::open(turn, seed))
         }
-        _ => fight_under(fault, lasting, seed, FIGHTERS, || Stage::open(fault, seed)),
+        Injection::FailOver { behind } => {
+            run_rounds(fault, duration, seed, MANY_CLIENTS, || SentinelEnv::open(behind, seed))
+        }
+        Injection::Consensus(kind, failure) => run_rounds(fault, duration, seed, DEFAULT_CLIENTS, || {
+            ConsensusEnv::open(fault, kind, failure, seed)
+        }),
+        Injection::Database(database, failure) => {
+            run_rounds(fault, duration, seed, MANY_CLIENTS, || SqlEnv::open(fault, database, failure, seed))
+        }
+        _ => run_rounds(fault, duration, seed, DEFAULT_CLIENTS, || RedisEnv::open(fault, seed)),
     }
 }
 
-fn fight_under<S: Staged>(
+fn run_rounds<S: Environment>(
     fault: &'static Fault,
-    lasting: Duration,
+    duration: Duration,
     seed: u64,
     clients: usize,
     open: impl Fn() -> Result<S, NoServer>,
-) -> Result<Vec<Fought>, Unfought> {
+) -> Result<Vec<RoundResult>, ChaosError> {
     let mut rounds = Vec::new();
     let mut failure = Failure::new("no round was run");
     for round in 0..MAX_ROUNDS {
-        let (seed, stage) = (seed.wrapping_add(round), open());
+        let (seed, env) = (seed.wrapping_add(round), open());
         let starvation = Starvation::watch();
-        let (fought, injected) = once(fault, lasting, seed, clients, stage)?;
-        let starved = starvation.worst().max(fought.starved);
+        let (result, injection_check) = run_round(fault, duration, seed, clients, env)?;
+        let starved = starvation.worst().max(result.starved);
         let from = format!("{} from seed {seed}", fault.name);
         // A violation is reported before a fault that could not be injected.
-        let verdict = if fought.is_safe() { injected.and_then(|()| fought.judge()) } else { fought.judge() };
+        let verdict =
+            if result.is_safe() { injection_check.and_then(|()| result.verify()) } else { result.verify() };
         match verdict {
-            Ok(()) => rounds.push(fought),
-            Err(late) if starved > STARVED && fought.is_safe() => {
+            Ok(()) => rounds.push(result),
+            Err(late) if starved > MAX_WAKE_DELAY && result.is_safe() => {
                 println!("{from}: repeating, the machine was starved for {starved:?} ({late})");
                 failure = late.during(from);
                 continue;
             }
-            Err(broken) => return Err(Unfought::Broken(broken.during(from))),
+            Err(to_error) => return Err(ChaosError::Broken(to_error.during(from))),
         }
-        match Fought::conclusive(&rounds) {
+        match RoundResult::conclusive(&rounds) {
             Ok(()) => return Ok(rounds),
-            Err(little) => failure = little.during(from),
+            Err(inconclusive) => failure = inconclusive.during(from),
         }
     }
-    Err(Unfought::Broken(failure))
+    Err(ChaosError::Broken(failure))
 }
 
 /// Runs one round. Also returns whether the fault could be injected: the history is worth checking either way.
-fn once(
+fn run_round(
     fault: &'static Fault,
-    lasting: Duration,
+    duration: Duration,
     seed: u64,
     clients: usize,
-    stage: Result<impl Staged, NoServer>,
-) -> Result<(Fought, Check), Unfought> {
-    let broken = |failure: Failure| Unfought::Broken(failure);
-    let mut stage = stage?;
+    env: Result<impl Environment, NoServer>,
+) -> Result<(RoundResult, Check), ChaosError> {
+    let to_error = |failure: Failure| ChaosError::Broken(failure);
+    let mut env = env?;
     let clock = Clock::system();
-    let ground = Ground::new(&NAMES, KEEPERS, fault.ttl);
-    let fighters: Vec<Arc<Fighter>> = (0..clients)
+    let ground = Ground::new(&NAMES, LONG_HOLDERS, fault.ttl);
+    let workers: Vec<Arc<Fighter>> = (0..clients)
         .map(|number| {
-            let dice = seed.wrapping_mul(0x9E37_79B9).wrapping_add(number as u64);
+            let rng = seed.wrapping_mul(0x9E37_79B9).wrapping_add(number as u64);
             let pen = Pen::new(u32::try_from(number).unwrap_or(u32::MAX) + 1);
-            Fighter::new(number, ground.clone(), dice, pen)
+            Fighter::new(number, ground.clone(), rng, pen)
         })
         .collect();
-    let running: Vec<_> = fighters
+    let running: Vec<_> = workers
         .iter()
         .enumerate()
-        .map(|(number, fighter)| start(fighter.clone(), stage.url(number), fault.ttl, stage.home(number)))
+        .map(|(number, worker)| {
+            spawn_client(worker.clone(), env.url(number), fault.ttl, env.client_host(number))
+        })
         .collect();
-    let struck = stage.strike(&clock, lasting, &fighters);
+    let injected = env.inject(&clock, duration, &workers);
     // The fault is over, so every client must acquire a lock again.
     let healed = clock.now();
-    fighters.iter().for_each(|fighter| fighter.hold_briefly());
-    let most = healed.after(fault.ttl * fault.recovery());
+    workers.iter().for_each(|worker| worker.hold_briefly());
+    let deadline = healed.after(fault.ttl * fault.recovery());
     let recovered = loop {
-        let waits: Vec<Option<_>> =
-            fighters.iter().map(|fighter| fighter.pen.granted_after(healed)).collect();
-        if waits.iter().all(Option::is_some) || clock.now() >= most {
+        let waits: Vec<Option<_>> = workers.iter().map(|worker| worker.pen.granted_after(healed)).collect();
+        if waits.iter().all(Option::is_some) || clock.now() >= deadline {
             break waits;
         }
         std::thread::sleep(Duration::from_millis(5));
@@ -177,34 +191,37 @@ fn once(
     ground.stop.send_replace(true);
     for thread in running {
         // Hold and wait times are bounded, so each thread ends.
-        thread.join().unwrap_or_else(|_| Err(Failure::new("a client panicked"))).map_err(broken)?;
+        thread.join().unwrap_or_else(|_| Err(Failure::new("a client panicked"))).map_err(to_error)?;
     }
-    let (struck, injected) = match struck {
-        Ok(struck) => (struck, Ok(())),
-        Err(failure) => (Struck::default(), Err(failure)),
+    let (injected, injection_check) = match injected {
+        Ok(injected) => (injected, Ok(())),
+        Err(failure) => (FaultLog::default(), Err(failure)),
     };
-    let left = if injected.is_ok() { stage.left().map_err(broken)? } else { Vec::new() };
-    let history = fighters.iter().flat_map(|fighter| fighter.pen.take()).collect();
-    Ok((Fought::new(fault, seed, struck, history, ground.fence.books(), recovered, left), injected))
+    let leaked = if injection_check.is_ok() { env.leaked().map_err(to_error)? } else { Vec::new() };
+    let history = workers.iter().flat_map(|worker| worker.pen.take()).collect();
+    Ok((
+        RoundResult::new(fault, seed, injected, history, ground.fence.books(), recovered, leaked),
+        injection_check,
+    ))
 }
 
 /// Runs a client on its own thread and runtime, so that a stalled client does not delay the others.
-fn start(
-    fighter: Arc<Fighter>,
+fn spawn_client(
+    worker: Arc<Fighter>,
     url: String,
     ttl: Duration,
-    home: Option<Host>,
+    client_host: Option<Host>,
 ) -> std::thread::JoinHandle<Check> {
     std::thread::spawn(move || {
-        home.map_or(Ok(()), |home| home.enter())?;
+        client_host.map_or(Ok(()), |client_host| client_host.enter())?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
-            let builder = Leasehold::builder().observer(fighter.pen.clone()).timeout(ttl);
+            let builder = Leasehold::builder().observer(worker.pen.clone()).timeout(ttl);
             let client = builder.connect(&url).await?;
-            let fought = fighter.fight(&client).await;
+            let result = worker.fight(&client).await;
             // Ignore errors on close: the server may be down.
             drop(client.close().await);
-            fought
+            result
         })
     })
 }

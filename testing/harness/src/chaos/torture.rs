@@ -7,190 +7,202 @@ use std::time::Duration;
 
 use leasehold_conformance::{Check, Failure, Happened, ensure};
 use leasehold_core::Clock;
-use leasehold_witness::Trouble;
 use leasehold_witness::fight::Fight;
 use leasehold_witness::handover::after_deaths;
 
-use crate::chaos::runner::{Fault, Tally, Unfought, campaign};
-use crate::faults::host::{Hardship, Quarters};
-use crate::servers::standalone::{Kind, Site};
-use crate::workloads::contention::fight_until_conclusive;
+use crate::BoxError;
+use crate::chaos::runner::{ChaosError, Fault, Tally, run_chaos_test};
+use crate::faults::host::{HostEnv, HostFault};
+use crate::servers::standalone::{Kind, Standalone};
+use crate::workloads::contention::run_until_conclusive;
 
 /// The maximum time per fault.
-const LONGEST: Duration = Duration::from_secs(30);
+const MAX_SLICE: Duration = Duration::from_secs(30);
 /// The minimum time per fault, below which a run is inconclusive.
-const SHORTEST: Duration = Duration::from_secs(5);
+const MIN_SLICE: Duration = Duration::from_secs(5);
 /// The number of contending processes in client-side faults.
 const PROCESSES: u32 = 24;
 
 /// A fault to test.
 #[derive(Debug, Clone, Copy)]
-pub enum Ordeal {
+pub enum TestCase {
     /// A fault of the servers or the network.
     Fault(&'static Fault),
     /// Holders and waiters are killed and frozen.
     Clients(Kind),
     /// A host fault that affects half of the client processes.
-    Host(Kind, Hardship),
+    Host(Kind, HostFault),
 }
 
-impl Ordeal {
+impl TestCase {
     /// Returns the name shown in the summary.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Fault(fault) => fault.name,
             Self::Clients(_) => "clients_killed_or_frozen",
-            Self::Host(_, hardship) => hardship.name(),
+            Self::Host(_, host_fault) => host_fault.name(),
         }
     }
 
-    fn excludes(self) -> bool {
+    fn guarantees_exclusion(self) -> bool {
         match self {
             Self::Fault(fault) => fault.exclusion,
             Self::Clients(_) | Self::Host(..) => true,
         }
     }
 
-    fn endure(self, lasting: Duration, seed: u64) -> Result<Tally, Unfought> {
+    fn run(self, lasting: Duration, seed: u64) -> Result<Tally, ChaosError> {
         match self {
-            Self::Fault(fault) => campaign(fault, lasting, seed).map(|rounds| {
+            Self::Fault(fault) => run_chaos_test(fault, lasting, seed).map(|rounds| {
                 let mut tally = Tally::default();
                 rounds.iter().for_each(|round| tally += Tally::from(round));
                 tally
             }),
-            Self::Clients(kind) => clients(kind, None, lasting, seed),
-            Self::Host(kind, hardship) => clients(kind, Some(hardship), lasting, seed),
+            Self::Clients(kind) => run_contention(kind, None, lasting, seed),
+            Self::Host(kind, host_fault) => run_contention(kind, Some(host_fault), lasting, seed),
         }
     }
 }
 
 /// The summary of a run.
 #[derive(Debug, Default)]
-pub struct Page {
+pub struct Summary {
     rows: BTreeMap<&'static str, (bool, Tally)>,
-    broken: Vec<String>,
+    failures: Vec<String>,
 }
 
 /// The fault schedule and the results so far.
-struct Table<'a> {
-    ordeals: &'a [Ordeal],
-    dice: fastrand::Rng,
+struct Schedule<'a> {
+    cases: &'a [TestCase],
+    rng: fastrand::Rng,
     /// The faults left in this cycle. Each runs once before any repeats.
-    left: Vec<Ordeal>,
-    drawn: u64,
-    page: Page,
+    remaining: Vec<TestCase>,
+    started: u64,
+    summary: Summary,
     missing: Option<&'static str>,
 }
 
-/// Cycles through `ordeals` for `lasting`, running `at_once` in parallel, since they mostly wait.
+/// Cycles through `cases` for `lasting`, running `parallelism` in parallel, since they mostly wait.
 ///
 /// # Errors
 ///
 /// Fails if a server is not installed.
-pub fn torture(ordeals: &[Ordeal], lasting: Duration, at_once: u32, seed: u64) -> Check<Page> {
+pub fn torture(cases: &[TestCase], lasting: Duration, parallelism: u32, seed: u64) -> Check<Summary> {
     let clock = Clock::system();
     let end = clock.now().after(lasting);
-    let turns = u32::try_from(ordeals.len()).unwrap_or(u32::MAX).div_ceil(at_once.max(1)).max(1);
-    let slice = (lasting / turns).clamp(SHORTEST, LONGEST);
-    let dice = fastrand::Rng::with_seed(seed);
-    let table = Table { ordeals, dice, left: Vec::new(), drawn: 0, page: Page::default(), missing: None };
-    let table = Mutex::new(table);
-    let lock = || table.lock().unwrap_or_else(PoisonError::into_inner);
+    let slices = u32::try_from(cases.len()).unwrap_or(u32::MAX).div_ceil(parallelism.max(1)).max(1);
+    let slice = (lasting / slices).clamp(MIN_SLICE, MAX_SLICE);
+    let rng = fastrand::Rng::with_seed(seed);
+    let schedule = Schedule {
+        cases,
+        rng,
+        remaining: Vec::new(),
+        started: 0,
+        summary: Summary::default(),
+        missing: None,
+    };
+    let schedule = Mutex::new(schedule);
+    let lock = || schedule.lock().unwrap_or_else(PoisonError::into_inner);
     std::thread::scope(|scope| {
-        for _ in 0..at_once.max(1) {
+        for _ in 0..parallelism.max(1) {
             scope.spawn(|| {
                 while clock.now() < end && lock().missing.is_none() {
-                    let Some((ordeal, number)) = lock().draw() else { return };
-                    let endured = ordeal.endure(slice, seed.wrapping_add(number));
-                    lock().note(ordeal, endured);
+                    let Some((case, number)) = lock().next_case() else { return };
+                    let outcome = case.run(slice, seed.wrapping_add(number));
+                    lock().record(case, outcome);
                 }
             });
         }
     });
-    let Table { page, missing, .. } = table.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let Schedule { summary, missing, .. } = schedule.into_inner().unwrap_or_else(PoisonError::into_inner);
     ensure!(missing.is_none(), "missing {}", missing.unwrap_or_default());
-    Ok(page)
+    Ok(summary)
 }
 
-impl Table<'_> {
-    fn draw(&mut self) -> Option<(Ordeal, u64)> {
-        if self.left.is_empty() {
-            self.left = self.ordeals.to_vec();
-            self.dice.shuffle(&mut self.left);
+impl Schedule<'_> {
+    fn next_case(&mut self) -> Option<(TestCase, u64)> {
+        if self.remaining.is_empty() {
+            self.remaining = self.cases.to_vec();
+            self.rng.shuffle(&mut self.remaining);
         }
-        self.drawn += 1;
-        Some((self.left.pop()?, self.drawn))
+        self.started += 1;
+        Some((self.remaining.pop()?, self.started))
     }
 
-    fn note(&mut self, ordeal: Ordeal, endured: Result<Tally, Unfought>) {
-        match endured {
+    fn record(&mut self, case: TestCase, outcome: Result<Tally, ChaosError>) {
+        match outcome {
             Ok(tally) => {
-                let row =
-                    self.page.rows.entry(ordeal.name()).or_insert((ordeal.excludes(), Tally::default()));
+                let row = self
+                    .summary
+                    .rows
+                    .entry(case.name())
+                    .or_insert((case.guarantees_exclusion(), Tally::default()));
                 row.1 += tally;
             }
-            Err(Unfought::Broken(failure)) => self.page.broken.push(format!("{}: {failure}", ordeal.name())),
-            Err(Unfought::Missing(tool)) => self.missing = Some(tool),
+            Err(ChaosError::Broken(failure)) => {
+                self.summary.failures.push(format!("{}: {failure}", case.name()))
+            }
+            Err(ChaosError::Missing(tool)) => self.missing = Some(tool),
         }
     }
 }
 
-impl Page {
+impl Summary {
     /// Returns whether at least one fault ran and no guarantee was violated.
     #[must_use]
-    pub fn is_good(&self) -> bool {
-        self.broken.is_empty() && !self.rows.is_empty()
+    pub fn passed(&self) -> bool {
+        self.failures.is_empty() && !self.rows.is_empty()
     }
 }
 
-impl fmt::Display for Page {
+impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { rows, broken } = self;
+        let Self { rows, failures } = self;
         writeln!(
             f,
             "{:<26} {:>6} {:>8} {:>9} {:>8} {:>6} {:>17} {:>8} {:>10}",
-            "fault",
-            "times",
-            "leases",
-            "contended",
-            "renewed",
-            "lost",
-            "overlaps",
-            "refused",
-            "recovery"
+            "fault", "times", "leases", "contended", "renewed", "lost", "overlaps", "refused", "recovery"
         )?;
         let mut all = Tally::default();
-        for (name, (excludes, tally)) in rows {
-            let Tally { struck, grants, contended, renewals, lost, overlaps, refused, recovered } = tally;
-            let overlaps = if *excludes { "never".to_owned() } else { format!("{overlaps} (allowed)") };
+        for (name, (guarantees_exclusion, tally)) in rows {
+            let Tally { injected, grants, contended, renewals, lost, overlaps, refused, recovered } = tally;
+            let overlaps =
+                if *guarantees_exclusion { "never".to_owned() } else { format!("{overlaps} (allowed)") };
             writeln!(
                 f,
-                "{name:<26} {struck:>6} {grants:>8} {contended:>9} {renewals:>8} {lost:>6} {overlaps:>17} {refused:>8} \
-                 {recovered:>6.1} ttl",
+                "{name:<26} {injected:>6} {grants:>8} {contended:>9} {renewals:>8} {lost:>6} \
+                 {overlaps:>17} {refused:>8} {recovered:>6.1} ttl",
             )?;
             all += *tally;
         }
-        broken.iter().try_for_each(|broken| writeln!(f, "BROKEN {broken}"))?;
-        let Tally { struck, grants, contended, overlaps, refused, .. } = all;
+        failures.iter().try_for_each(|failures| writeln!(f, "BROKEN {failures}"))?;
+        let Tally { injected, grants, contended, overlaps, refused, .. } = all;
         let kinds = match rows.len() {
             1 => "1 kind".to_owned(),
             kinds => format!("{kinds} kinds"),
         };
         write!(
             f,
-            "in all: {struck} faults of {}, {grants} leases, {contended} of them contended; {overlaps} overlaps, none where exclusion is guaranteed; {refused} stale writes rejected, none lost; {} guarantees violated",
+            "in all: {injected} faults of {}, {grants} leases, {contended} of them contended; {overlaps} \
+             overlaps, none where exclusion is guaranteed; {refused} stale writes rejected, none lost; {} \
+             guarantees violated",
             kinds,
-            broken.len(),
+            failures.len(),
         )
     }
 }
 
-/// Runs a contention test on a fresh store, under `hardship` or else with kills and freezes.
-fn clients(kind: Kind, hardship: Option<Hardship>, lasting: Duration, seed: u64) -> Result<Tally, Unfought> {
-    let broken = |trouble: Trouble| Unfought::Broken(Failure::new(trouble.to_string()));
-    let site = Site::open(kind, PROCESSES)?;
-    let quarters = hardship.map(Quarters::open).transpose()?;
+/// Runs a contention test on a fresh store, under `host_fault` or else with kills and freezes.
+fn run_contention(
+    kind: Kind,
+    host_fault: Option<HostFault>,
+    lasting: Duration,
+    seed: u64,
+) -> Result<Tally, ChaosError> {
+    let failures = |error: BoxError| ChaosError::Broken(Failure::new(error.to_string()));
+    let site = Standalone::open(kind, PROCESSES)?;
+    let host_envs = host_fault.map(HostEnv::open).transpose()?;
     let ttl = Duration::from_secs(2);
     let plan = Fight {
         name: "fight".to_owned(),
@@ -200,28 +212,28 @@ fn clients(kind: Kind, hardship: Option<Hardship>, lasting: Duration, seed: u64)
         hold: Duration::from_millis(20),
         rest: ttl / 5,
         fair: false,
-        disturbed: hardship.is_none(),
+        disturbed: host_fault.is_none(),
         patient: true,
         // Each kill blocks the lock for a TTL, so leave enough time for progress.
         calm: ttl * 3,
         seed,
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| broken(error.into()))?;
+    let runtime = runtime.map_err(|error| failures(error.into()))?;
     let rounds =
-        runtime.block_on(fight_until_conclusive(quarters.as_slice(), &site.url(), &plan, plan.least()));
+        runtime.block_on(run_until_conclusive(host_envs.as_slice(), &site.url(), &plan, plan.least()));
     let mut tally = Tally::default();
-    for (fought, report) in rounds.map_err(broken)? {
-        let lost = fought.history.iter().filter(|record| record.what == Happened::Lost).count();
-        let followed = after_deaths(&fought.history).pop().unwrap_or_default();
+    for (result, report) in rounds.map_err(failures)? {
+        let lost = result.history.iter().filter(|record| record.what == Happened::Lost).count();
+        let takeover = after_deaths(&result.history).pop().unwrap_or_default();
         tally += Tally {
             // Resuming a frozen process is also recorded, but is not a fault.
-            struck: hardship.map_or(u64::from(fought.kills + fought.freezes), |_| report.faults),
+            injected: host_fault.map_or(u64::from(result.kills + result.freezes), |_| report.faults),
             grants: report.grants,
             contended: report.contended,
             renewals: report.renewals,
             lost: lost as u64,
-            recovered: followed.as_secs_f64() / ttl.as_secs_f64(),
+            recovered: takeover.as_secs_f64() / ttl.as_secs_f64(),
             ..Tally::default()
         };
     }
@@ -234,11 +246,11 @@ mod tests {
 
     #[test]
     fn every_case_runs_before_any_repeats() {
-        let all: Vec<Ordeal> = Fault::all().take(5).map(Ordeal::Fault).collect();
-        let dice = fastrand::Rng::with_seed(1);
-        let (page, left) = (Page::default(), Vec::new());
-        let mut table = Table { ordeals: &all, dice, left, drawn: 0, page, missing: None };
-        let mut names = || -> Vec<&str> { (0..5).map(|_| table.draw().unwrap().0.name()).collect() };
+        let all: Vec<TestCase> = Fault::all().take(5).map(TestCase::Fault).collect();
+        let rng = fastrand::Rng::with_seed(1);
+        let (summary, remaining) = (Summary::default(), Vec::new());
+        let mut schedule = Schedule { cases: &all, rng, remaining, started: 0, summary, missing: None };
+        let mut names = || -> Vec<&str> { (0..5).map(|_| schedule.next_case().unwrap().0.name()).collect() };
         let (mut first, mut second) = (names(), names());
         assert_ne!(first, second, "each cycle must be shuffled");
         first.sort_unstable();
@@ -248,15 +260,16 @@ mod tests {
 
     #[test]
     fn one_failure_fails_the_summary() {
-        let ordeal = Ordeal::Clients(Kind::Sqlite);
-        let (dice, left) = (fastrand::Rng::new(), Vec::new());
-        let mut table = Table { ordeals: &[], dice, left, drawn: 0, page: Page::default(), missing: None };
-        assert!(!table.page.is_good(), "no fault has run");
-        table.note(ordeal, Ok(Tally { struck: 3, ..Tally::default() }));
-        assert!(table.page.is_good());
-        table.note(ordeal, Err(Unfought::Broken(Failure::new("two holders"))));
-        assert!(!table.page.is_good());
-        let text = table.page.to_string();
+        let case = TestCase::Clients(Kind::Sqlite);
+        let (rng, remaining) = (fastrand::Rng::new(), Vec::new());
+        let mut schedule =
+            Schedule { cases: &[], rng, remaining, started: 0, summary: Summary::default(), missing: None };
+        assert!(!schedule.summary.passed(), "no fault has run");
+        schedule.record(case, Ok(Tally { injected: 3, ..Tally::default() }));
+        assert!(schedule.summary.passed());
+        schedule.record(case, Err(ChaosError::Broken(Failure::new("two holders"))));
+        assert!(!schedule.summary.passed());
+        let text = schedule.summary.to_string();
         assert!(text.contains("BROKEN clients_killed_or_frozen: two holders"), "{text}");
         assert!(text.contains("in all: 3 faults of 1 kind,"), "{text}");
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use leasehold_harness::servers::{mysql, postgres};
 use leasehold_harness::workloads::bank::{self, Bank};
 
@@ -39,42 +39,46 @@ pub(crate) struct Arguments {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     if arguments.all {
         let server = postgres::Postgres::default().start()?;
-        both(&arguments, "PostgreSQL", Some(postgres::url(&server))).await?;
+        run_fenced_and_unfenced(&arguments, "PostgreSQL", Some(postgres::url(&server))).await?;
         drop(server);
         let server = mysql::Mysqld::mariadb().start()?;
-        both(&arguments, "MariaDB", Some(mysql::url(&server))).await?;
+        run_fenced_and_unfenced(&arguments, "MariaDB", Some(mysql::url(&server))).await?;
         drop(server);
     }
     let title = if arguments.data.is_some() { "the database" } else { "SQLite" };
-    both(&arguments, title, arguments.data.clone()).await
+    run_fenced_and_unfenced(&arguments, title, arguments.data.clone()).await
 }
 
 /// Runs once with fencing and once without.
-async fn both(arguments: &Arguments, title: &str, data: Option<String>) -> Result<(), Trouble> {
+async fn run_fenced_and_unfenced(
+    arguments: &Arguments,
+    title: &str,
+    data: Option<String>,
+) -> Result<(), BoxError> {
     let Arguments { store, data: _, all: _, tellers, seconds, late, ttl_ms, seed } = arguments;
     let folder = tempfile::tempdir()?;
-    let own = |name: &str| format!("sqlite:{}", folder.path().join(name).display());
-    let data = data.unwrap_or_else(|| own("money.db"));
-    let beside = if data.starts_with("sqlite:") { own("locks.db") } else { data.clone() };
+    let sqlite_url = |name: &str| format!("sqlite:{}", folder.path().join(name).display());
+    let data = data.unwrap_or_else(|| sqlite_url("money.db"));
+    let default_store = if data.starts_with("sqlite:") { sqlite_url("locks.db") } else { data.clone() };
     let mut bank = Bank {
-        store: store.clone().unwrap_or(beside),
+        store: store.clone().unwrap_or(default_store),
         data,
         fenced: true,
         tellers: *tellers,
         ttl: Duration::from_millis(*ttl_ms),
-        lasting: Duration::from_secs(*seconds),
+        duration: Duration::from_secs(*seconds),
         late: *late,
         seed: *seed,
     };
     println!("{title}");
     for fenced in [true, false] {
         bank.fenced = fenced;
-        let day = bank::open(&bank).await?;
-        println!("  {day}");
-        day.judge()?;
+        let outcome = bank::open(&bank).await?;
+        println!("  {outcome}");
+        outcome.verify()?;
     }
     Ok(())
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::{Clock, Leasehold};
-use leasehold_harness::Trouble;
-use leasehold_harness::workloads::bank::{ACCOUNTS, NAME, THOUGHT, Vault};
+use leasehold_harness::BoxError;
+use leasehold_harness::workloads::bank::{ACCOUNTS, Accounts, MAX_THINK_TIME, NAME};
 
-const MOST_AMOUNT: i64 = 100;
+const MAX_AMOUNT: i64 = 100;
 
 /// Transfers money between accounts in a loop.
 #[derive(Debug, Args)]
@@ -29,22 +29,22 @@ pub(crate) struct Arguments {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { store, data, ttl_ms, fenced, seed } = arguments;
     fastrand::seed(seed);
     let clock = Clock::system();
-    let mut vault = Vault::open(&data, fenced).await?;
+    let mut accounts = Accounts::open(&data, fenced).await?;
     let client = Leasehold::builder().timeout(Duration::from_secs(20)).connect(&store).await?;
     let lock = client.lock(NAME).ttl(Duration::from_millis(ttl_ms));
     loop {
         let lease = lock.acquire().await?;
-        let giver = fastrand::i64(0..ACCOUNTS);
-        let taker = (giver + fastrand::i64(1..ACCOUNTS)) % ACCOUNTS;
-        if let Some(pair) = vault.read(lease.token(), giver, taker).await? {
-            clock.sleep_until(clock.now().after(THOUGHT.mul_f64(fastrand::f64()))).await;
+        let source = fastrand::i64(0..ACCOUNTS);
+        let target = (source + fastrand::i64(1..ACCOUNTS)) % ACCOUNTS;
+        if let Some(pair) = accounts.read(lease.token(), source, target).await? {
+            clock.sleep_until(clock.now().after(MAX_THINK_TIME.mul_f64(fastrand::f64()))).await;
             // Calling `lease.check()` here would make stale writes rarer, but not impossible. It is omitted
             // to provoke them.
-            vault.write(lease.token(), pair, fastrand::i64(1..=MOST_AMOUNT)).await?;
+            accounts.write(lease.token(), pair, fastrand::i64(1..=MAX_AMOUNT)).await?;
         }
         // The release fails if the lease expired during a freeze.
         drop(lease.release().await);

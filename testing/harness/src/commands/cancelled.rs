@@ -2,7 +2,7 @@
 
 use clap::Args;
 use leasehold_conformance::Check;
-use leasehold_harness::workloads::cancelled::{Dropped, cancelled, server};
+use leasehold_harness::workloads::cancelled::{Outcome, cancelled, server};
 
 /// Checks that cancelling an acquire at any poll leaks nothing.
 #[derive(Debug, Args)]
@@ -16,9 +16,10 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: Arguments) -> Check {
     let Arguments { tries, seed } = arguments;
-    let Dropped { dropped, done, looks } = cancelled(&server()?, tries, seed)?;
+    let Outcome { dropped, done, inspections } = cancelled(&server()?, tries, seed)?;
     println!(
-        "{tries} acquires: {dropped} were cancelled, {done} completed first; {looks} inspections and a final key scan found no leak; seed {seed}"
+        "{tries} acquires: {dropped} were cancelled, {done} completed first; {inspections} inspections and \
+         a final key scan found no leak; seed {seed}"
     );
     Ok(())
 }

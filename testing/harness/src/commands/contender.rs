@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::Leasehold;
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use leasehold_witness::contender::Part;
 
 /// Contends for a lock until its deadline.
@@ -18,7 +18,7 @@ pub(crate) struct Arguments {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { store, part } = arguments;
     part.fight(async |diary| {
         let builder = Leasehold::builder().observer(diary).timeout(Duration::from_secs(20));

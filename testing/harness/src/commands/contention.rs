@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold_conformance::check_history;
-use leasehold_harness::Trouble;
-use leasehold_harness::servers::standalone::{Kind, Site};
-use leasehold_harness::workloads::contention::fight_in;
+use leasehold_harness::BoxError;
+use leasehold_harness::servers::standalone::{Kind, Standalone};
+use leasehold_harness::workloads::contention::run_on;
 use leasehold_witness::fight::Fight;
 use leasehold_witness::handover::{after_deaths, handovers, quantile};
 
@@ -40,14 +40,14 @@ pub(crate) struct Arguments {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { on, processes, seconds, ttl_ms, hold_us, fair, keep, seed } = arguments;
     let folder = tempfile::tempdir()?;
-    let place = keep.as_deref().unwrap_or(folder.path());
-    std::fs::create_dir_all(place)?;
+    let dir = keep.as_deref().unwrap_or(folder.path());
+    std::fs::create_dir_all(dir)?;
     // An SQLite file goes in the same directory as the histories.
-    let servers = (on != Kind::Sqlite).then(|| Site::open(on, processes)).transpose()?;
-    let store = servers.as_ref().map(Site::url);
+    let servers = (on != Kind::Sqlite).then(|| Standalone::open(on, processes)).transpose()?;
+    let store = servers.as_ref().map(Standalone::url);
     // Servers detect a dead holder only when its TTL expires.
     let by_ttl = store.is_some();
     let plan = Fight {
@@ -63,21 +63,22 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
         calm: Duration::from_millis(if by_ttl { 6000 } else { 500 }),
         seed,
     };
-    let fought = fight_in(store.as_deref(), &plan, place).await?;
-    let report = check_history(&fought.history);
+    let result = run_on(store.as_deref(), &plan, dir).await?;
+    let report = check_history(&result.history);
     println!("{report}");
     println!("{:.0} grants a second", report.grants as f64 / plan.lasting.as_secs_f64());
-    let times = handovers(&fought.history);
+    let times = handovers(&result.history);
     println!(
-        "killed {}, frozen {}; {} handoffs: p50 {:.2?}, p99 {:.2?}; longest takeover from a killed holder {:.2?}; leaked entries: {}; worst wake-up delay {:.0?}",
-        fought.kills,
-        fought.freezes,
+        "killed {}, frozen {}; {} handoffs: p50 {:.2?}, p99 {:.2?}; longest takeover from a killed holder \
+         {:.2?}; leaked entries: {}; worst wake-up delay {:.0?}",
+        result.kills,
+        result.freezes,
         times.len(),
         quantile(&times, 0.5),
         quantile(&times, 0.99),
-        after_deaths(&fought.history).last().copied().unwrap_or_default(),
-        fought.orphans,
-        fought.starved,
+        after_deaths(&result.history).last().copied().unwrap_or_default(),
+        result.orphans,
+        result.starved,
     );
-    fought.judge(&report, &plan)
+    result.judge(&report, &plan)
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::Token;
-use leasehold_harness::Trouble;
-use leasehold_harness::interop::journal::Visitor;
+use leasehold_harness::BoxError;
 use leasehold_harness::interop::contenders::RUN;
+use leasehold_harness::interop::journal::JournalWriter;
 
 /// Records one visit of the critical section in a journal.
 #[derive(Debug, Args)]
@@ -17,12 +17,12 @@ pub(crate) struct Arguments {
     hold_ms: u64,
 }
 
-pub(crate) fn run(arguments: Arguments) -> Result<(), Trouble> {
+pub(crate) fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { journal, hold_ms } = arguments;
     let token = std::env::var("LEASE_TOKEN")?.parse().ok().and_then(Token::new).ok_or("no token")?;
-    let mut visitor = Visitor::open(&journal, RUN)?;
-    visitor.enter(Some(token))?;
+    let mut writer = JournalWriter::open(&journal, RUN)?;
+    writer.enter(Some(token))?;
     std::thread::sleep(Duration::from_millis(hold_ms));
-    visitor.leave()?;
+    writer.leave()?;
     Ok(())
 }

@@ -5,16 +5,16 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use leasehold_conformance::{Check, Failure};
 use leasehold_harness::chaos::runner::{
-    CLUSTER, ETCD, FAULTS, Fault, MARIADB, MYSQL, POSTGRES, QUORUM, RECOVERY, SENTINEL, SPLIT, TTL, Unfought,
-    ZOOKEEPER, campaign,
+    CLUSTER, ChaosError, ETCD, Fault, MARIADB, MYSQL, PARTITIONS, POSTGRES, QUORUM, RECOVERY, REDIS,
+    SENTINEL, TTL, ZOOKEEPER, run_chaos_test,
 };
 
 /// Injects server and network faults, and checks each history.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// The deployment to test.
-    #[arg(long, value_enum, default_value_t = Whose::Redis)]
-    on: Whose,
+    #[arg(long, value_enum, default_value_t = Target::Redis)]
+    on: Target,
     /// Run only this fault, from any deployment.
     #[arg(long, conflicts_with = "on")]
     fault: Option<String>,
@@ -31,7 +31,7 @@ pub(crate) struct Arguments {
 
 /// The deployment to test.
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum Whose {
+enum Target {
     /// One Redis.
     Redis,
     /// Redlock with five nodes.
@@ -54,14 +54,14 @@ enum Whose {
     Mysql,
 }
 
-impl Whose {
+impl Target {
     fn faults(self) -> &'static [Fault] {
         match self {
-            Self::Redis => FAULTS,
+            Self::Redis => REDIS,
             Self::Quorum => QUORUM,
             Self::Sentinel => SENTINEL,
             Self::Cluster => CLUSTER,
-            Self::Network => SPLIT,
+            Self::Network => PARTITIONS,
             Self::Etcd => ETCD,
             Self::Zookeeper => ZOOKEEPER,
             Self::Postgres => POSTGRES,
@@ -77,9 +77,10 @@ pub(crate) fn run(arguments: Arguments) -> Check {
         None => on.faults().iter().collect(),
         Some(name) => {
             let names: Vec<_> = Fault::all().map(|fault| fault.name).collect();
-            let unknown = || Failure::new(format!("unknown fault {name}; expected one of {}", names.join(", ")));
+            let unknown =
+                || Failure::new(format!("unknown fault {name}; expected one of {}", names.join(", ")));
             let fault = Fault::named(name).ok_or_else(unknown)?;
-            vec![if demanding { fault.demanding() } else { fault }]
+            vec![if demanding { fault.requiring_exclusion() } else { fault }]
         }
     };
     let ttl = chosen.first().map_or(TTL, |fault| fault.ttl);
@@ -87,10 +88,10 @@ pub(crate) fn run(arguments: Arguments) -> Check {
     let mut bad = 0;
     for (number, fault) in chosen.into_iter().enumerate() {
         // The printed seed reruns a single fault.
-        match campaign(fault, Duration::from_secs(seconds), seed.wrapping_add(number as u64)) {
+        match run_chaos_test(fault, Duration::from_secs(seconds), seed.wrapping_add(number as u64)) {
             Ok(rounds) => rounds.iter().for_each(|round| println!("ok   {round}")),
-            Err(Unfought::Missing(tool)) => return Err(Failure::new(format!("missing {tool}"))),
-            Err(Unfought::Broken(failure)) => {
+            Err(ChaosError::Missing(tool)) => return Err(Failure::new(format!("missing {tool}"))),
+            Err(ChaosError::Broken(failure)) => {
                 bad += 1;
                 println!("BAD  {failure}");
             }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use leasehold_harness::Trouble;
-use leasehold_harness::workloads::contention::fight_in;
+use leasehold_harness::BoxError;
+use leasehold_harness::workloads::contention::run_on;
 use leasehold_witness::fight::Fight;
 use leasehold_witness::handover::{handovers, quantile};
 
@@ -25,7 +25,7 @@ pub(crate) struct Arguments {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { processes, seconds, hold_us, seed } = arguments;
     let folder = tempfile::tempdir()?;
     let plan = Fight {
@@ -41,8 +41,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
         calm: Duration::from_millis(500),
         seed,
     };
-    let fought = fight_in(None, &plan, folder.path()).await?;
-    let times = handovers(&fought.history);
+    let result = run_on(None, &plan, folder.path()).await?;
+    let times = handovers(&result.history);
     let at = |share| quantile(&times, share);
     println!(
         "{} handoffs between {processes} processes: p50 {:.2?}  p90 {:.2?}  p99 {:.2?}  max {:.2?}",

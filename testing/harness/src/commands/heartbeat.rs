@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold_core::Clock;
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 
 /// Appends the time and `$LEASE_TOKEN` to a file until it is killed.
 #[derive(Debug, Args)]
@@ -15,7 +15,7 @@ pub(crate) struct Arguments {
     file: PathBuf,
 }
 
-pub(crate) fn run(arguments: Arguments) -> Result<(), Trouble> {
+pub(crate) fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { file } = arguments;
     let token = std::env::var("LEASE_TOKEN")?;
     let (clock, mut file) = (Clock::system(), File::options().create(true).append(true).open(file)?);

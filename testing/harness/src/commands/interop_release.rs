@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use leasehold_harness::Trouble;
-use leasehold_harness::interop::release::{BOUND, Manner, measure};
+use leasehold_harness::BoxError;
+use leasehold_harness::interop::release::{MAX_DELAY, WaitMode, measure};
 use leasehold_harness::servers::NoServer;
 use leasehold_witness::handover::quantile;
 
@@ -22,18 +22,18 @@ pub(crate) struct Arguments {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { waiters, seconds, seed } = arguments;
     fastrand::seed(seed);
-    let parts = u32::try_from(waiters.len() * Manner::ALL.len())?;
-    let lasting = Duration::from_secs(seconds) / parts.max(1);
+    let parts = u32::try_from(waiters.len() * WaitMode::ALL.len())?;
+    let duration = Duration::from_secs(seconds) / parts.max(1);
     println!(
         "waiters  mode                   rounds  noticed after: p50      p99      max   requests/s while waiting"
     );
     let mut late = None;
     for count in waiters {
-        for manner in Manner::ALL {
-            let measured = match measure(manner, count, lasting).await {
+        for mode in WaitMode::ALL {
+            let measured = match measure(mode, count, duration).await {
                 Err(error) if error.downcast_ref::<NoServer>().is_some() => {
                     println!("skipped: {error}");
                     return Ok(());
@@ -43,22 +43,20 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
             let at = |share| quantile(&measured.delays, share);
             println!(
                 "{count:>7}  {:20} {:>7} {:>20.1?} {:>8.1?} {:>8.1?} {:>10.0}",
-                manner.word(),
+                mode.label(),
                 measured.delays.len(),
                 at(0.5),
                 at(0.99),
                 at(1.0),
                 measured.requests_per_second
             );
-            if manner != Manner::Blind && at(1.0) > BOUND {
+            if mode != WaitMode::Polling && at(1.0) > MAX_DELAY {
                 late = Some(at(1.0));
             }
         }
     }
     match late {
-        Some(late) => {
-            Err(format!("noticed after {late:?}, later than the guaranteed {BOUND:?}").into())
-        }
+        Some(late) => Err(format!("noticed after {late:?}, later than the guaranteed {MAX_DELAY:?}").into()),
         None => Ok(()),
     }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::{Clock, Error, Lease, Leasehold};
-use leasehold_harness::Trouble;
-use leasehold_harness::workloads::lock_process::Answer;
+use leasehold_harness::BoxError;
+use leasehold_harness::workloads::lock_process::Response;
 
 /// Executes lock commands from stdin, one per line.
 #[derive(Debug, Args)]
@@ -18,47 +18,47 @@ pub(crate) struct Arguments {
     store: String,
 }
 
-pub(crate) fn run(arguments: Arguments) -> Result<(), Trouble> {
+pub(crate) fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { store } = arguments;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let client = runtime.block_on(Leasehold::connect(&store))?;
     let mut lease: Option<Lease> = None;
-    say("ready", &[]);
-    for order in std::io::stdin().lock().lines() {
-        let order = order?;
-        let words: Vec<&str> = order.split(' ').collect();
-        runtime.block_on(obey(&client, &words, &mut lease))?;
+    respond("ready", &[]);
+    for action in std::io::stdin().lock().lines() {
+        let action = action?;
+        let args: Vec<&str> = action.split(' ').collect();
+        runtime.block_on(execute(&client, &args, &mut lease))?;
     }
     Ok(())
 }
 
-async fn obey(client: &Leasehold, words: &[&str], lease: &mut Option<Lease>) -> Result<(), Trouble> {
-    match words {
+async fn execute(client: &Leasehold, args: &[&str], lease: &mut Option<Lease>) -> Result<(), BoxError> {
+    match args {
         ["acquire" | "try" | "anchor", name, ttl, rest @ ..] => {
             let lock = client.lock(name).ttl(Duration::from_millis(ttl.parse()?));
             let lock = if rest.contains(&"fair") { lock.fair() } else { lock };
-            let lock = if words[0] == "anchor" { lock.anchored() } else { lock };
+            let lock = if args[0] == "anchor" { lock.anchored() } else { lock };
             let least = rest.iter().find_map(|word| word.strip_prefix("at-least="));
             let lock = match least {
                 Some(ms) => lock.at_least(Duration::from_millis(ms.parse()?)),
                 None => lock,
             };
-            let got = if words[0] == "try" { lock.attempt().await } else { lock.acquire().await };
+            let got = if args[0] == "try" { lock.attempt().await } else { lock.acquire().await };
             match got {
                 Ok(got) => {
-                    say("granted", &[("token", got.token().to_string()), ("left", millis(&got))]);
+                    respond("granted", &[("token", got.token().to_string()), ("left", millis(&got))]);
                     *lease = Some(got);
                 }
-                Err(Error::Busy(_)) => say("busy", &[]),
-                Err(error) => say("failed", &[("code", error.code().to_string())]),
+                Err(Error::Busy(_)) => respond("busy", &[]),
+                Err(error) => respond("failed", &[("code", error.code().to_string())]),
             }
         }
         ["release"] => {
             // Take the time first: a waiter may wake before the response arrives.
             let before = Clock::system().now();
             match lease.take().ok_or("nothing is held")?.release().await {
-                Ok(()) => say_at("released", before, &[]),
-                Err(error) => say("failed", &[("code", error.code().to_string())]),
+                Ok(()) => respond_at("released", before, &[]),
+                Err(error) => respond("failed", &[("code", error.code().to_string())]),
             }
         }
         ["check"] => check(lease.as_ref().ok_or("nothing is held")?),
@@ -71,27 +71,27 @@ async fn obey(client: &Leasehold, words: &[&str], lease: &mut Option<Lease>) -> 
             let life = client.life().await?.ok_or("this store has no liveness descriptor")?;
             rustix::io::fcntl_setfd(&life, rustix::io::FdFlags::empty())?;
             let child = std::process::Command::new("sleep").arg(seconds).stdout(Stdio::null()).spawn()?;
-            say("started", &[("pid", child.id().to_string())]);
+            respond("started", &[("pid", child.id().to_string())]);
         }
         ["fork-check"] => fork_check(client, lease)?,
         ["close"] => {
             client.clone().close().await?;
-            say("closed", &[]);
+            respond("closed", &[]);
         }
-        _ => return Err(format!("unknown command {words:?}").into()),
+        _ => return Err(format!("unknown command {args:?}").into()),
     }
     Ok(())
 }
 
 fn check(lease: &Lease) {
     match lease.check() {
-        Ok(token) => say("held", &[("token", token.to_string()), ("left", millis(lease))]),
-        Err(lost) => say("lost", &[("reason", format!("{:?}", lost.reason))]),
+        Ok(token) => respond("held", &[("token", token.to_string()), ("left", millis(lease))]),
+        Err(lost) => respond("lost", &[("reason", format!("{:?}", lost.reason))]),
     }
 }
 
 /// Forks, and reports the state of the lease and client in the child, then of the lease in the parent.
-fn fork_check(client: &Leasehold, lease: &mut Option<Lease>) -> Result<(), Trouble> {
+fn fork_check(client: &Leasehold, lease: &mut Option<Lease>) -> Result<(), BoxError> {
     let child = fork();
     if child == 0 {
         check(lease.as_ref().ok_or("nothing is held")?);
@@ -101,7 +101,7 @@ fn fork_check(client: &Leasehold, lease: &mut Option<Lease>) -> Result<(), Troub
             Poll::Ready(Err(error)) => error.code().to_string(),
             other => format!("{other:?}").replace(' ', "_"),
         };
-        say("client", &[("code", code)]);
+        respond("client", &[("code", code)]);
         drop(lease.take());
         std::process::exit(0);
     }
@@ -124,12 +124,12 @@ fn millis(lease: &Lease) -> String {
     lease.remaining().as_millis().to_string()
 }
 
-fn say(word: &str, facts: &[(&str, String)]) {
-    say_at(word, Clock::system().now(), facts);
+fn respond(word: &str, fields: &[(&str, String)]) {
+    respond_at(word, Clock::system().now(), fields);
 }
 
-fn say_at(word: &str, at: leasehold::BootTime, facts: &[(&str, String)]) {
-    let line = Answer::line(word, at, facts);
+fn respond_at(word: &str, at: leasehold::BootTime, fields: &[(&str, String)]) {
+    let line = Response::line(word, at, fields);
     // Ignore errors: the reader may have exited.
     drop(writeln!(std::io::stdout().lock(), "{line}"));
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use leasehold_harness::workloads::once::{Plan, once};
 
 /// Many processes run each of many jobs once, while being killed and frozen at random.
@@ -27,13 +27,13 @@ pub(crate) struct Arguments {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { processes, seconds, ttl_ms, keep, seed } = arguments;
     let folder = tempfile::tempdir()?;
     let place = keep.as_deref().unwrap_or(folder.path());
     std::fs::create_dir_all(place)?;
-    let (lasting, ttl) = (Duration::from_secs(seconds), Duration::from_millis(ttl_ms));
-    let outcome = once(&Plan { processes, lasting, ttl, seed }, place).await?;
+    let (duration, ttl) = (Duration::from_secs(seconds), Duration::from_millis(ttl_ms));
+    let outcome = once(&Plan { processes, duration, ttl, seed }, place).await?;
     println!("{outcome}");
-    outcome.judge(seconds)
+    outcome.verify(seconds)
 }

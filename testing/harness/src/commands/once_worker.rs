@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::{BootTime, Clock, Code, Error, Leasehold, OnceOutcome, OnceRun};
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use leasehold_harness::workloads::once::{name, resource, store};
-use leasehold_harness::workloads::resource::{Had, Resource};
+use leasehold_harness::workloads::resource::{EffectOutcome, Resource};
 
 /// How long to wait for another process's run.
-const PATIENCE: Duration = Duration::from_secs(2);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest step of the work, before and after its effect, in microseconds.
-const MOST_STEP: u64 = 8_000;
+const MAX_STEP_MICROS: u64 = 8_000;
 
 /// Runs numbered jobs once each until its deadline.
 #[derive(Debug, Args)]
@@ -32,28 +32,28 @@ pub(crate) struct Arguments {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { folder, ttl_ms, until_ns, seed } = arguments;
     fastrand::seed(seed);
     let (clock, until) = (Clock::system(), BootTime::from_nanos(until_ns));
     let client = Leasehold::builder().timeout(Duration::from_secs(20)).connect(&store(&folder)).await?;
-    let books = RefCell::new(Resource::open(&resource(&folder))?);
+    let records = RefCell::new(Resource::open(&resource(&folder))?);
     // A late starter skips the finished jobs.
-    let mut key = books.borrow().last_done()?;
+    let mut key = records.borrow().last_done()?;
     while clock.now() < until {
         let once = client.once(name(key)).ttl(Duration::from_millis(ttl_ms));
-        let work = async |run: &OnceRun| pay(&books, key, run).await;
+        let work = async |run: &OnceRun| pay(&records, key, run).await;
         let outcome =
-            if fastrand::bool() { once.run(work).await } else { once.run_within(PATIENCE, work).await };
+            if fastrand::bool() { once.run(work).await } else { once.run_within(WAIT_TIMEOUT, work).await };
         match outcome {
             Ok(OnceOutcome::Ran(result)) => {
                 result?;
-                books.borrow().done(key)?;
+                records.borrow().done(key)?;
                 key += 1;
             }
             // The process that ran it may have been killed before recording it.
             Ok(OnceOutcome::AlreadyDone { .. }) => {
-                books.borrow().done(key)?;
+                records.borrow().done(key)?;
                 key += 1;
             }
             Ok(OnceOutcome::InProgress(_)) => pause(20_000).await,
@@ -68,14 +68,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
 }
 
 /// Does one job, pausing between steps so that it can be killed there.
-async fn pay(books: &RefCell<Resource>, key: u64, run: &OnceRun) -> Result<Had, Trouble> {
-    books.borrow().starts(key)?;
-    pause(MOST_STEP).await;
-    let had = books.borrow_mut().effect(key, run.token())?;
-    pause(MOST_STEP).await;
-    Ok(had)
+async fn pay(records: &RefCell<Resource>, key: u64, run: &OnceRun) -> Result<EffectOutcome, BoxError> {
+    records.borrow().starts(key)?;
+    pause(MAX_STEP_MICROS).await;
+    let outcome = records.borrow_mut().effect(key, run.token())?;
+    pause(MAX_STEP_MICROS).await;
+    Ok(outcome)
 }
 
-async fn pause(most: u64) {
-    tokio::time::sleep(Duration::from_micros(fastrand::u64(0..=most))).await;
+async fn pause(max: u64) {
+    tokio::time::sleep(Duration::from_micros(fastrand::u64(0..=max))).await;
 }

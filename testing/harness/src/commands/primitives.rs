@@ -3,9 +3,9 @@
 use clap::Args;
 use leasehold_conformance::Check;
 use leasehold_harness::linearizability::{
-    NAMES, Site, cluster, etcd, etcd_with_faults, memory_with_faults, mysql, mysql_with_faults, postgres,
-    postgres_with_faults, prove_from, quorum, quorum_with_faults, redis, redis_with_faults, sqlite,
-    zookeeper, zookeeper_with_faults,
+    Backend, NAMES, check_seeds, cluster, etcd, etcd_with_faults, memory_with_faults, mysql,
+    mysql_with_faults, postgres, postgres_with_faults, quorum, quorum_with_faults, redis, redis_with_faults,
+    sqlite, zookeeper, zookeeper_with_faults,
 };
 use leasehold_harness::servers::database::Database;
 
@@ -53,41 +53,41 @@ pub(crate) fn run(arguments: Arguments) -> Check {
         mysql: on_mysql,
         seed,
     } = arguments;
-    say(&memory_with_faults(), seed, memory, true)?;
-    say(&sqlite(), seed, on_sqlite, false)?;
+    check_and_report(&memory_with_faults(), seed, memory, true)?;
+    check_and_report(&sqlite(), seed, on_sqlite, false)?;
     if on_redis > 0 {
-        say(&redis()?, seed, on_redis, false)?;
-        say(&redis_with_faults()?, seed, on_redis, true)?;
-        say(&cluster()?, seed, on_redis, false)?;
+        check_and_report(&redis()?, seed, on_redis, false)?;
+        check_and_report(&redis_with_faults()?, seed, on_redis, true)?;
+        check_and_report(&cluster()?, seed, on_redis, false)?;
     }
     if on_quorum > 0 {
-        say(&quorum()?, seed, on_quorum, false)?;
-        say(&quorum_with_faults()?, seed, on_quorum, true)?;
+        check_and_report(&quorum()?, seed, on_quorum, false)?;
+        check_and_report(&quorum_with_faults()?, seed, on_quorum, true)?;
     }
     if on_etcd > 0 {
-        say(&etcd()?, seed, on_etcd, false)?;
-        say(&etcd_with_faults()?, seed, on_etcd, true)?;
+        check_and_report(&etcd()?, seed, on_etcd, false)?;
+        check_and_report(&etcd_with_faults()?, seed, on_etcd, true)?;
     }
     if on_zookeeper > 0 {
-        say(&zookeeper()?, seed, on_zookeeper, false)?;
-        say(&zookeeper_with_faults()?, seed, on_zookeeper, true)?;
+        check_and_report(&zookeeper()?, seed, on_zookeeper, false)?;
+        check_and_report(&zookeeper_with_faults()?, seed, on_zookeeper, true)?;
     }
     if on_postgres > 0 {
-        say(&postgres()?, seed, on_postgres, false)?;
-        say(&postgres_with_faults()?, seed, on_postgres, true)?;
+        check_and_report(&postgres()?, seed, on_postgres, false)?;
+        check_and_report(&postgres_with_faults()?, seed, on_postgres, true)?;
     }
     if on_mysql > 0 {
-        say(&mysql(Database::MariaDb)?, seed, on_mysql, false)?;
-        say(&mysql_with_faults(Database::MariaDb)?, seed, on_mysql, true)?;
+        check_and_report(&mysql(Database::MariaDb)?, seed, on_mysql, false)?;
+        check_and_report(&mysql_with_faults(Database::MariaDb)?, seed, on_mysql, true)?;
     }
     Ok(())
 }
 
-fn say(site: &impl Site, seed: u64, histories: u64, faults: bool) -> Check {
+fn check_and_report(backend: &impl Backend, seed: u64, histories: u64, faults: bool) -> Check {
     if histories == 0 {
         return Ok(());
     }
-    let traffic = prove_from(site, seed, histories.div_ceil(NAMES as u64))?;
-    println!("{}, from seed {seed}: {traffic}", site.name());
-    traffic.judge(faults)
+    let coverage = check_seeds(backend, seed, histories.div_ceil(NAMES as u64))?;
+    println!("{}, from seed {seed}: {coverage}", backend.name());
+    coverage.verify(faults)
 }

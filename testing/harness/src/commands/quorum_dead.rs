@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use leasehold::{Clock, Code, Leasehold};
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use leasehold_harness::servers::Server;
 use leasehold_harness::servers::nodes::Nodes;
 use leasehold_harness::servers::redis::Redis;
@@ -36,97 +36,100 @@ const GRACE: Duration = Duration::from_millis(500);
 
 /// How nodes die.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Death {
+enum NodeFailure {
     /// They are stopped once the client has connections to them.
     Stopped,
     /// They are killed once the client has connected.
     Killed,
     /// They are down before the client connects.
-    Never,
+    NeverStarted,
 }
 
-const SCENES: [(&str, usize, Death); 6] = [
-    ("five live", 0, Death::Never),
-    ("one stopped", 1, Death::Stopped),
-    ("one killed", 1, Death::Killed),
-    ("one absent", 1, Death::Never),
-    ("two stopped", 2, Death::Stopped),
-    ("two killed", 2, Death::Killed),
+const SCENARIOS: [(&str, usize, NodeFailure); 6] = [
+    ("five live", 0, NodeFailure::NeverStarted),
+    ("one stopped", 1, NodeFailure::Stopped),
+    ("one killed", 1, NodeFailure::Killed),
+    ("one absent", 1, NodeFailure::NeverStarted),
+    ("two stopped", 2, NodeFailure::Stopped),
+    ("two killed", 2, NodeFailure::Killed),
 ];
 
-struct Scene {
+struct Scenario {
     what: &'static str,
     client: Leasehold,
-    took: Vec<Duration>,
+    latencies: Vec<Duration>,
     _nodes: Nodes,
 }
 
 /// Starts five nodes and a client, with `dead` nodes failed.
-async fn five(dead: usize, death: Death) -> Result<(Nodes, Leasehold), Trouble> {
+async fn start_nodes(dead: usize, failure: NodeFailure) -> Result<(Nodes, Leasehold), BoxError> {
     let mut nodes = Nodes::start(5, &Redis::default())?;
-    if death == Death::Never {
+    if failure == NodeFailure::NeverStarted {
         nodes.servers[..dead].iter_mut().for_each(Server::kill);
     }
     let builder = Leasehold::builder().timeout(TIMEOUT);
     let client = builder.connect(&nodes.url("?restart_delay=0s")).await?;
     client.lock("x").ttl(TTL).acquire().await?.release().await?;
     for server in &mut nodes.servers[..dead] {
-        match death {
-            Death::Stopped => server.signal(Signal::STOP)?,
-            Death::Killed => server.kill(),
-            Death::Never => {}
+        match failure {
+            NodeFailure::Stopped => server.signal(Signal::STOP)?,
+            NodeFailure::Killed => server.kill(),
+            NodeFailure::NeverStarted => {}
         }
     }
     Ok((nodes, client))
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { seconds, turn, seed: _ } = arguments;
     let clock = Clock::system();
-    let mut scenes = Vec::new();
-    for (what, dead, death) in SCENES {
-        let (nodes, client) = five(dead, death).await?;
-        scenes.push(Scene { what, client, took: Vec::new(), _nodes: nodes });
+    let mut scenarios = Vec::new();
+    for (what, dead, failure) in SCENARIOS {
+        let (nodes, client) = start_nodes(dead, failure).await?;
+        scenarios.push(Scenario { what, client, latencies: Vec::new(), _nodes: nodes });
     }
     let end = clock.now().after(Duration::from_secs(seconds));
     while clock.now() < end {
-        for Scene { client, took, .. } in &mut scenes {
+        for Scenario { client, latencies, .. } in &mut scenarios {
             for _ in 0..turn {
                 let start = clock.now();
                 client.lock("x").ttl(TTL).acquire().await?.release().await?;
-                took.push(clock.now().since(start));
+                latencies.push(clock.now().since(start));
             }
         }
     }
-    scenes.iter_mut().for_each(|scene| scene.took.sort());
-    let at = |scene: &Scene, share| quantile(&scene.took, share).as_secs_f64() * 1000.0;
-    for scene in &scenes {
+    scenarios.iter_mut().for_each(|scenario| scenario.latencies.sort());
+    let at = |scenario: &Scenario, fraction| quantile(&scenario.latencies, fraction).as_secs_f64() * 1000.0;
+    for scenario in &scenarios {
         println!(
             "{:<16} {:>7} pairs  p50 {:>6.3} ms ({:.2} of five live)  p99 {:>6.3} ms ({:.2})  longest {:>8.3} ms",
-            scene.what,
-            scene.took.len(),
-            at(scene, 0.5),
-            at(scene, 0.5) / at(&scenes[0], 0.5),
-            at(scene, 0.99),
-            at(scene, 0.99) / at(&scenes[0], 0.99),
-            at(scene, 1.0),
+            scenario.what,
+            scenario.latencies.len(),
+            at(scenario, 0.5),
+            at(scenario, 0.5) / at(&scenarios[0], 0.5),
+            at(scenario, 0.99),
+            at(scenario, 0.99) / at(&scenarios[0], 0.99),
+            at(scenario, 1.0),
         );
     }
-    for death in [Death::Stopped, Death::Killed] {
-        let (_nodes, client) = five(3, death).await?;
+    for failure in [NodeFailure::Stopped, NodeFailure::Killed] {
+        let (_nodes, client) = start_nodes(3, failure).await?;
         let lock = client.lock("x").ttl(TTL);
         for (how, within) in [("a try", None), ("a wait of 3 s", Some(DEADLINE))] {
             let start = clock.now();
-            let told = match within {
+            let result = match within {
                 None => lock.attempt().await,
                 Some(within) => lock.acquire_within(within).await,
             };
-            let Err(error) = told else { return Err("the lock was granted with three dead nodes".into()) };
-            let took = clock.now().since(start);
-            println!("three {death:?}: {how} fails after {took:.1?} without a quorum");
-            if error.code() != Code::QUORUM || took > DEADLINE + GRACE {
-                return Err(format!("with three dead nodes, the acquire failed after {took:?}: {error}").into());
+            let Err(error) = result else { return Err("the lock was granted with three dead nodes".into()) };
+            let latencies = clock.now().since(start);
+            println!("three {failure:?}: {how} fails after {latencies:.1?} without a quorum");
+            if error.code() != Code::QUORUM || latencies > DEADLINE + GRACE {
+                return Err(format!(
+                    "with three dead nodes, the acquire failed after {latencies:?}: {error}"
+                )
+                .into());
             }
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum as _};
 use leasehold_conformance::Check;
 use leasehold_harness::servers::standalone::Kind;
-use leasehold_harness::workloads::soak::{Judged, soak};
+use leasehold_harness::workloads::soak::{SoakResult, soak};
 
 /// Runs a long mixed workload on all stores at once.
 #[derive(Debug, Args)]
@@ -22,10 +22,10 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: Arguments) -> Check {
     let Arguments { on, seconds, seed } = arguments;
     let kinds = if on.is_empty() { Kind::value_variants().to_vec() } else { on };
-    let judged = soak(&kinds, Duration::from_secs(seconds), seed)?;
-    judged.iter().for_each(|one| println!("{one}"));
-    judged.iter().try_for_each(Judged::check)?;
-    let tenures: u64 = judged.iter().map(|one| one.tenures).sum();
-    println!("in all: {tenures} leases on {} stores in parallel; no resource grew", judged.len());
+    let results = soak(&kinds, Duration::from_secs(seconds), seed)?;
+    results.iter().for_each(|one| println!("{one}"));
+    results.iter().try_for_each(SoakResult::check)?;
+    let leases: u64 = results.iter().map(|one| one.leases).sum();
+    println!("in all: {leases} leases on {} stores in parallel; no resource grew", results.len());
     Ok(())
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use leasehold_conformance::{Check, ensure};
 use leasehold_harness::chaos::runner::{
-    CLUSTER, ETCD, FAULTS, Fault, MARIADB, MYSQL, POSTGRES, QUORUM, SENTINEL, SPLIT, ZOOKEEPER,
+    CLUSTER, ETCD, Fault, MARIADB, MYSQL, PARTITIONS, POSTGRES, QUORUM, REDIS, SENTINEL, ZOOKEEPER,
 };
-use leasehold_harness::chaos::torture::{Ordeal, torture};
-use leasehold_harness::faults::host::Hardship;
+use leasehold_harness::chaos::torture::{TestCase, torture};
+use leasehold_harness::faults::host::HostFault;
 use leasehold_harness::servers::standalone::Kind;
 
 /// Cycles through every known fault of a store.
@@ -16,7 +16,7 @@ use leasehold_harness::servers::standalone::Kind;
 pub(crate) struct Arguments {
     /// The store to test.
     #[arg(value_enum)]
-    store: Whose,
+    store: Target,
     /// The duration.
     #[arg(long, default_value_t = 600)]
     seconds: u64,
@@ -30,7 +30,7 @@ pub(crate) struct Arguments {
 
 /// The kinds of stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Whose {
+enum Target {
     Sqlite,
     Redis,
     Quorum,
@@ -43,12 +43,12 @@ enum Whose {
     Mysql,
 }
 
-impl Whose {
+impl Target {
     /// Returns the store's server faults, partitions and client-side faults.
-    fn ordeals(self) -> Vec<Ordeal> {
+    fn cases(self) -> Vec<TestCase> {
         let (faults, network, clients): (&[Fault], Option<&str>, Option<Kind>) = match self {
             Self::Sqlite => (&[], None, Some(Kind::Sqlite)),
-            Self::Redis => (FAULTS, None, Some(Kind::Redis)),
+            Self::Redis => (REDIS, None, Some(Kind::Redis)),
             Self::Quorum => (QUORUM, Some("quorum"), None),
             Self::Sentinel => (SENTINEL, Some("sentinel"), None),
             Self::Cluster => (CLUSTER, Some("cluster"), None),
@@ -59,17 +59,17 @@ impl Whose {
             Self::Mysql => (MYSQL, None, Some(Kind::Mysql)),
         };
         let splits =
-            SPLIT.iter().filter(|fault| network.is_some_and(|network| fault.name.starts_with(network)));
-        let faults = faults.iter().chain(splits).map(Ordeal::Fault);
-        let hosts = clients.map(|kind| Hardship::ALL.map(|hardship| Ordeal::Host(kind, hardship)));
-        faults.chain(clients.map(Ordeal::Clients)).chain(hosts.into_iter().flatten()).collect()
+            PARTITIONS.iter().filter(|fault| network.is_some_and(|network| fault.name.starts_with(network)));
+        let faults = faults.iter().chain(splits).map(TestCase::Fault);
+        let hosts = clients.map(|kind| HostFault::ALL.map(|host_fault| TestCase::Host(kind, host_fault)));
+        faults.chain(clients.map(TestCase::Clients)).chain(hosts.into_iter().flatten()).collect()
     }
 }
 
 pub(crate) fn run(arguments: Arguments) -> Check {
     let Arguments { store, seconds, at_once, seed } = arguments;
-    let page = torture(&store.ordeals(), Duration::from_secs(seconds), at_once, seed)?;
-    println!("{page}");
-    ensure!(page.is_good(), "a guarantee was violated");
+    let summary = torture(&store.cases(), Duration::from_secs(seconds), at_once, seed)?;
+    println!("{summary}");
+    ensure!(summary.passed(), "a guarantee was violated");
     Ok(())
 }

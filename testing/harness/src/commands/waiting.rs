@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use leasehold_harness::Trouble;
+use leasehold_harness::BoxError;
 use leasehold_harness::servers::redis::Redis;
-use leasehold_harness::workloads::waiting::{Manner, Plan, measure};
+use leasehold_harness::workloads::waiting::{Plan, WaitMode, measure};
 use leasehold_witness::handover::quantile;
 
 /// Compares notification with polling, for one holder and several waiters with a client each.
@@ -32,16 +32,16 @@ pub(crate) struct Arguments {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
+pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let Arguments { waiters, seconds, hand_offs, hold_us, poll_ms, seed: _ } = arguments;
     let server = Redis::default().start()?;
-    let polls = Manner::Polls(Duration::from_millis(poll_ms));
+    let polls = WaitMode::Polls(Duration::from_millis(poll_ms));
     for waiters in waiters {
-        let (hold, lasting) = (Duration::from_micros(hold_us), Duration::from_secs(seconds));
-        let plan = Plan { waiters, hold, hand_offs, lasting };
-        let told = measure(&server, Manner::Told, plan).await?;
+        let (hold, duration) = (Duration::from_micros(hold_us), Duration::from_secs(seconds));
+        let plan = Plan { waiters, hold, handoffs: hand_offs, duration };
+        let notified = measure(&server, WaitMode::Notified, plan).await?;
         let polled = measure(&server, polls, plan).await?;
-        println!("{waiters:>3} wait: notified           {told}");
+        println!("{waiters:>3} wait: notified           {notified}");
         println!("          polls every {poll_ms:>3} ms  {polled}");
         let times = |of: &[Duration], others: &[Duration], share| {
             quantile(others, share).as_secs_f64() / quantile(of, share).as_secs_f64()
@@ -49,13 +49,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
         println!(
             "          polling takes {:.1} times as long (p99 {:.1}), its waits last {:.1} times as long (p99 {:.1}), \
              and it sends {:.1} times the commands",
-            times(&told.gaps, &polled.gaps, 0.5),
-            times(&told.gaps, &polled.gaps, 0.99),
-            times(&told.waits, &polled.waits, 0.5),
-            times(&told.waits, &polled.waits, 0.99),
-            polled.sent / told.sent,
+            times(&notified.gaps, &polled.gaps, 0.5),
+            times(&notified.gaps, &polled.gaps, 0.99),
+            times(&notified.waits, &polled.waits, 0.5),
+            times(&notified.waits, &polled.waits, 0.99),
+            polled.sent / notified.sent,
         );
-        if told.gaps.is_empty() || polled.gaps.is_empty() {
+        if notified.gaps.is_empty() || polled.gaps.is_empty() {
             return Err("no handoff happened".into());
         }
     }

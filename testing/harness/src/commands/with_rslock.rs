@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use leasehold::Clock;
-use leasehold_harness::Trouble;
-use leasehold_harness::interop::journal::Visitor;
+use leasehold_harness::BoxError;
+use leasehold_harness::interop::journal::JournalWriter;
 use rslock::{LockError, LockManager};
 
 const NAME: &str = "rslock";
@@ -22,27 +22,27 @@ const LOCK: &str = include_str!("../../../../Cargo.lock");
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
-    order: Order,
+    action: Action,
 }
 
 #[derive(Debug, Subcommand)]
-enum Order {
+enum Action {
     Contend { url: String, key: String, seconds: f64, journal: PathBuf, hold_ms: u64 },
     Hold { url: String, key: String },
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
-    let acquired = match arguments.order {
-        Order::Hold { url, key } => {
+pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
+    let acquired = match arguments.action {
+        Action::Hold { url, key } => {
             let lock = manager(&url).lock(key.as_str(), TTL).await?;
             ready()?;
             lock.release().await;
             1
         }
-        Order::Contend { url, key, seconds, journal, hold_ms } => {
+        Action::Contend { url, key, seconds, journal, hold_ms } => {
             let (clock, manager) = (Clock::system(), manager(&url));
-            let mut visitor = Visitor::open(&journal, NAME)?;
+            let mut writer = JournalWriter::open(&journal, NAME)?;
             ready()?;
             let until = clock.now().after(Duration::from_secs_f64(seconds));
             let mut acquired = 0;
@@ -53,9 +53,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
                     Err(error) => return Err(error.into()),
                 };
                 acquired += 1;
-                visitor.enter(None)?;
+                writer.enter(None)?;
                 tokio::time::sleep(Duration::from_millis(hold_ms)).await;
-                visitor.leave()?;
+                writer.leave()?;
                 lock.release().await;
                 tokio::time::sleep(Duration::from_micros(fastrand::u64(5_000..20_000))).await;
             }
@@ -75,8 +75,11 @@ fn manager(url: &str) -> LockManager {
 }
 
 /// Reports readiness and waits for the start signal.
-fn ready() -> Result<(), Trouble> {
-    println!("{{\"client\": \"{NAME}\", \"version\": \"{}\"}}", version().ok_or("the crate is not in Cargo.lock")?);
+fn ready() -> Result<(), BoxError> {
+    println!(
+        "{{\"client\": \"{NAME}\", \"version\": \"{}\"}}",
+        version().ok_or("the crate is not in Cargo.lock")?
+    );
     std::io::stdin().lock().read_line(&mut String::new())?;
     Ok(())
 }

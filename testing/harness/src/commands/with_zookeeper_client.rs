@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use leasehold::Clock;
-use leasehold_harness::Trouble;
-use leasehold_harness::interop::journal::Visitor;
+use leasehold_harness::BoxError;
+use leasehold_harness::interop::journal::JournalWriter;
 use zookeeper_client::{Acls, Client, CreateMode, LockClient, LockOptions, LockPrefix};
 
 const NAME: &str = "zookeeper-client";
@@ -23,38 +23,38 @@ const LOCK: &str = include_str!("../../../../Cargo.lock");
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
-    order: Order,
+    action: Action,
 }
 
 #[derive(Debug, Subcommand)]
-enum Order {
+enum Action {
     Contend { url: String, key: String, seconds: f64, journal: PathBuf, hold_ms: u64 },
     Hold { url: String, key: String },
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
-    let acquired = match arguments.order {
-        Order::Hold { url, key } => {
+pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
+    let acquired = match arguments.action {
+        Action::Hold { url, key } => {
             let client = connect(&url).await?;
             let lock = lock(&client, &key).await?;
             ready()?;
-            give_back(lock).await?;
+            release(lock).await?;
             1
         }
-        Order::Contend { url, key, seconds, journal, hold_ms } => {
+        Action::Contend { url, key, seconds, journal, hold_ms } => {
             let (clock, client) = (Clock::system(), connect(&url).await?);
-            let mut visitor = Visitor::open(&journal, NAME)?;
+            let mut writer = JournalWriter::open(&journal, NAME)?;
             ready()?;
             let until = clock.now().after(Duration::from_secs_f64(seconds));
             let mut acquired = 0;
             while clock.now() < until {
                 let lock = lock(&client, &key).await?;
                 acquired += 1;
-                visitor.enter(None)?;
+                writer.enter(None)?;
                 tokio::time::sleep(Duration::from_millis(hold_ms)).await;
-                visitor.leave()?;
-                give_back(lock).await?;
+                writer.leave()?;
+                release(lock).await?;
                 tokio::time::sleep(Duration::from_micros(fastrand::u64(5_000..20_000))).await;
             }
             acquired
@@ -64,24 +64,27 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Trouble> {
     Ok(())
 }
 
-async fn connect(url: &str) -> Result<Client, Trouble> {
+async fn connect(url: &str) -> Result<Client, BoxError> {
     Ok(Client::connector().with_session_timeout(TTL).connect(url).await?)
 }
 
-async fn lock<'a>(client: &'a Client, key: &str) -> Result<LockClient<'a>, Trouble> {
+async fn lock<'a>(client: &'a Client, key: &str) -> Result<LockClient<'a>, BoxError> {
     let acls = Acls::anyone_all();
     let options = LockOptions::new(acls).with_ancestor_options(CreateMode::Container.with_acls(acls))?;
     Ok(client.lock(LockPrefix::new_curator(key, PREFIX)?, b"", options).await?)
 }
 
 /// Deletes the lock node now. Dropping the lock would delete it only later.
-async fn give_back(lock: LockClient<'_>) -> Result<(), Trouble> {
+async fn release(lock: LockClient<'_>) -> Result<(), BoxError> {
     Ok(lock.client().delete(lock.lock_path(), None).await?)
 }
 
 /// Reports readiness and waits for the start signal.
-fn ready() -> Result<(), Trouble> {
-    println!("{{\"client\": \"{NAME}\", \"version\": \"{}\"}}", version().ok_or("the crate is not in Cargo.lock")?);
+fn ready() -> Result<(), BoxError> {
+    println!(
+        "{{\"client\": \"{NAME}\", \"version\": \"{}\"}}",
+        version().ok_or("the crate is not in Cargo.lock")?
+    );
     std::io::stdin().lock().read_line(&mut String::new())?;
     Ok(())
 }

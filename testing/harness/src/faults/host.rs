@@ -17,11 +17,11 @@ use crate::servers::NoServer;
 use crate::servers::clock::{self, ToldClock};
 
 /// The maximum clock step in either direction, in nanoseconds.
-const FARTHEST: i64 = 3_600_000_000_000;
+const MAX_CLOCK_STEP: i64 = 3_600_000_000_000;
 
 /// A host fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Hardship {
+pub enum HostFault {
     /// The clients' cgroup is frozen.
     Frozen,
     /// The clients' cgroup gets 1% of a CPU.
@@ -30,7 +30,7 @@ pub enum Hardship {
     Stepped,
 }
 
-impl Hardship {
+impl HostFault {
     /// All host faults.
     pub const ALL: [Self; 3] = [Self::Frozen, Self::Starved, Self::Stepped];
 
@@ -47,44 +47,44 @@ impl Hardship {
 
 /// The environment for the processes that a host fault affects.
 #[derive(Debug)]
-pub struct Quarters {
-    hardship: Hardship,
-    means: Means,
+pub struct HostEnv {
+    host_fault: HostFault,
+    mechanism: Mechanism,
 }
 
 #[derive(Debug)]
-enum Means {
+enum Mechanism {
     Group(Cgroup),
     Clock { clock: ToldClock, library: std::path::PathBuf, folder: tempfile::TempDir },
 }
 
-impl Quarters {
+impl HostEnv {
     /// Creates the cgroup or fake clock.
     ///
     /// # Errors
     ///
     /// Fails if this machine does not support it.
-    pub fn open(hardship: Hardship) -> Result<Self, NoServer> {
-        let means = match hardship {
-            Hardship::Frozen => Means::Group(Cgroup::with(FREEZE)?),
-            Hardship::Starved => Means::Group(Cgroup::with(STARVE)?),
-            Hardship::Stepped => {
+    pub fn open(host_fault: HostFault) -> Result<Self, NoServer> {
+        let mechanism = match host_fault {
+            HostFault::Frozen => Mechanism::Group(Cgroup::with(FREEZE)?),
+            HostFault::Starved => Mechanism::Group(Cgroup::with(STARVE)?),
+            HostFault::Stepped => {
                 let folder = tempfile::tempdir()?;
-                Means::Clock {
+                Mechanism::Clock {
                     clock: ToldClock::in_folder(folder.path())?,
                     library: clock::library()?,
                     folder,
                 }
             }
         };
-        Ok(Self { hardship, means })
+        Ok(Self { host_fault, mechanism })
     }
 
     /// Returns a command that runs `program` in this environment.
     pub(crate) fn command(&self, program: &Path) -> Command {
-        match &self.means {
-            Means::Group(group) => group.command(program),
-            Means::Clock { library, folder, .. } => {
+        match &self.mechanism {
+            Mechanism::Group(group) => group.command(program),
+            Mechanism::Clock { library, folder, .. } => {
                 let mut command = Command::new(program);
                 clock::preload(&mut command, library, folder.path());
                 command
@@ -94,29 +94,29 @@ impl Quarters {
 
     /// Injects the fault repeatedly until `until`, every third time for longer than a TTL. Returns a record
     /// of each injection.
-    pub(crate) async fn strike(&self, ttl: Duration, until: BootTime, seed: u64) -> io::Result<Vec<Record>> {
-        let (clock, mut dice) = (Clock::system(), fastrand::Rng::with_seed(seed ^ self.hardship as u64));
+    pub(crate) async fn inject(&self, ttl: Duration, until: BootTime, seed: u64) -> io::Result<Vec<Record>> {
+        let (clock, mut rng) = (Clock::system(), fastrand::Rng::with_seed(seed ^ self.host_fault as u64));
         let pass = |ttls: f64| clock.sleep_until(clock.now().after(ttl.mul_f64(ttls)).min(until));
-        let mut strokes = Vec::new();
+        let mut records = Vec::new();
         loop {
-            pass(0.2 + 0.3 * dice.f64()).await;
+            pass(0.2 + 0.3 * rng.f64()).await;
             if clock.now() >= until {
-                return Ok(strokes);
+                return Ok(records);
             }
-            let what = Happened::Fault(FaultKind::Other(self.hardship.name().to_owned()));
-            strokes.push(Record { at: clock.now(), process: 0, claim: 0, what });
-            let far = dice.i64(FARTHEST / 100..FARTHEST);
-            self.deal(Some(if strokes.len() % 2 == 0 { far } else { -far }))?;
-            pass(if strokes.len() % 3 == 2 { 1.3 } else { 0.3 * dice.f64() }).await;
-            self.deal(None)?;
+            let what = Happened::Fault(FaultKind::Other(self.host_fault.name().to_owned()));
+            records.push(Record { at: clock.now(), process: 0, claim: 0, what });
+            let offset = rng.i64(MAX_CLOCK_STEP / 100..MAX_CLOCK_STEP);
+            self.set_active(Some(if records.len() % 2 == 0 { offset } else { -offset }))?;
+            pass(if records.len() % 3 == 2 { 1.3 } else { 0.3 * rng.f64() }).await;
+            self.set_active(None)?;
         }
     }
 
     /// Starts the fault, with this step for a clock, or ends it for `None`.
-    fn deal(&self, stroke: Option<i64>) -> io::Result<()> {
-        match &self.means {
-            Means::Group(group) => group.hold_back(stroke.is_some()),
-            Means::Clock { clock, .. } => clock.step(stroke.unwrap_or(0)),
+    fn set_active(&self, step: Option<i64>) -> io::Result<()> {
+        match &self.mechanism {
+            Mechanism::Group(group) => group.set_active(step.is_some()),
+            Mechanism::Clock { clock, .. } => clock.step(step.unwrap_or(0)),
         }
     }
 }

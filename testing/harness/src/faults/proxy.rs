@@ -85,7 +85,7 @@ pub struct Counts {
 }
 
 #[derive(Debug, Default)]
-struct Tally {
+struct Counters {
     connections: AtomicU64,
     requests: AtomicU64,
     replies: AtomicU64,
@@ -97,13 +97,13 @@ struct Shared {
     target: Mutex<SocketAddr>,
     mode: watch::Sender<Mode>,
     /// Incremented by each cut, which closes all older connections.
-    age: watch::Sender<u64>,
+    generation: watch::Sender<u64>,
     eat_next: AtomicU64,
     /// A scheduled fault, and how many requests pass before it.
     fault: Mutex<Option<(u64, Fault)>>,
-    dice: Mutex<fastrand::Rng>,
+    rng: Mutex<fastrand::Rng>,
     odds: Mutex<Odds>,
-    tally: Tally,
+    counters: Counters,
 }
 
 impl Shared {
@@ -115,7 +115,7 @@ impl Shared {
     }
 
     fn cut(&self) {
-        self.age.send_modify(|age| *age += 1);
+        self.generation.send_modify(|generation| *generation += 1);
     }
 
     /// Counts one request toward the scheduled fault, and returns the fault if it is due.
@@ -152,12 +152,12 @@ impl Proxy {
         let shared = Arc::new(Shared {
             target: Mutex::new(target),
             mode: watch::Sender::new(Mode::Pass),
-            age: watch::Sender::new(0),
+            generation: watch::Sender::new(0),
             eat_next: AtomicU64::new(0),
             fault: Mutex::new(None),
-            dice: Mutex::new(fastrand::Rng::with_seed(seed)),
+            rng: Mutex::new(fastrand::Rng::with_seed(seed)),
             odds: Mutex::default(),
-            tally: Tally::default(),
+            counters: Counters::default(),
         });
         let (stop, stopped) = oneshot::channel();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -206,7 +206,7 @@ impl Proxy {
     }
 
     /// Switches to another server, like a DNS change, and closes existing connections.
-    pub fn lead_to(&self, target: SocketAddr) {
+    pub fn redirect_to(&self, target: SocketAddr) {
         *lock(&self.shared.target) = target;
         self.cut();
     }
@@ -219,7 +219,7 @@ impl Proxy {
     /// Returns the traffic counters.
     #[must_use]
     pub fn counts(&self) -> Counts {
-        let Tally { connections, requests, replies, eaten } = &self.shared.tally;
+        let Counters { connections, requests, replies, eaten } = &self.shared.counters;
         let read = |count: &AtomicU64| count.load(Ordering::SeqCst);
         Counts {
             connections: read(connections),
@@ -251,14 +251,14 @@ async fn serve(shared: Arc<Shared>, listener: std::net::TcpListener) {
         if *shared.mode.borrow() == Mode::Refuse {
             continue;
         }
-        shared.tally.connections.fetch_add(1, Ordering::SeqCst);
+        shared.counters.connections.fetch_add(1, Ordering::SeqCst);
         tokio::spawn(connect(shared.clone(), client));
     }
 }
 
 async fn connect(shared: Arc<Shared>, client: TcpStream) {
-    let mut age = shared.age.subscribe();
-    age.mark_unchanged();
+    let mut generation = shared.generation.subscribe();
+    generation.mark_unchanged();
     let target = *lock(&shared.target);
     let Ok(server) = TcpStream::connect(target).await else { return };
     // Disable Nagle's algorithm: latency matters here, not throughput.
@@ -267,37 +267,37 @@ async fn connect(shared: Arc<Shared>, client: TcpStream) {
     let (from_server, to_server) = server.into_split();
     // Connections opened during `FreezeOld` are exempt from it.
     let newer = shared.mode.subscribe();
-    let old = Old { mode: newer, was: *shared.mode.borrow() == Mode::FreezeOld };
+    let gate = FreezeGate { mode: newer, exempt: *shared.mode.borrow() == Mode::FreezeOld };
     let lose_reply = AtomicBool::new(false);
-    let pump = |way, from, to| {
+    let pump = |direction, from, to| {
         let (sender, in_flight) = mpsc::channel(WINDOW);
-        let receiving = receive(&shared, way, from, sender, old.clone(), &lose_reply);
-        let delivering = deliver(&shared, way, in_flight, to);
+        let receiving = receive(&shared, direction, from, sender, gate.clone(), &lose_reply);
+        let delivering = deliver(&shared, direction, in_flight, to);
         async { tokio::join!(receiving, delivering).0 }
     };
     tokio::select! {
-        () = pump(Way::Request, from_client, to_server) => {}
-        () = pump(Way::Reply, from_server, to_client) => {}
-        _ = age.changed() => {}
+        () = pump(Direction::Request, from_client, to_server) => {}
+        () = pump(Direction::Reply, from_server, to_client) => {}
+        _ = generation.changed() => {}
     }
 }
 
 /// Tracks whether `FreezeOld` applies to a connection.
 #[derive(Debug, Clone)]
-struct Old {
+struct FreezeGate {
     mode: watch::Receiver<Mode>,
     /// Whether the connection was opened during `FreezeOld`, and so is exempt.
-    was: bool,
+    exempt: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Way {
+enum Direction {
     Request,
     Reply,
 }
 
 /// Bytes that were read and are not yet delivered.
-struct Piece {
+struct Chunk {
     bytes: Vec<u8>,
     /// The mode when they were read.
     mode: Mode,
@@ -308,17 +308,17 @@ struct Piece {
 /// Reads one direction of a connection, until the sender closes it or a piece is dropped.
 async fn receive(
     shared: &Shared,
-    way: Way,
+    direction: Direction,
     mut from: OwnedReadHalf,
-    in_flight: mpsc::Sender<Piece>,
-    mut old: Old,
+    in_flight: mpsc::Sender<Chunk>,
+    mut gate: FreezeGate,
     lose_reply: &AtomicBool,
 ) {
     let mut buffer = vec![0; CHUNK];
     while let Ok(length @ 1..) = from.read(&mut buffer).await {
-        let (count, fault) = match way {
-            Way::Request => (&shared.tally.requests, shared.due_fault()),
-            Way::Reply => (&shared.tally.replies, None),
+        let (count, fault) = match direction {
+            Direction::Request => (&shared.counters.requests, shared.due_fault()),
+            Direction::Reply => (&shared.counters.replies, None),
         };
         count.fetch_add(1, Ordering::SeqCst);
         match fault {
@@ -327,30 +327,37 @@ async fn receive(
             Some(Fault::LostReply) => lose_reply.store(true, Ordering::SeqCst),
             None => {}
         }
-        thaw(&mut old).await;
-        let mode = *old.mode.borrow();
-        if (way == Way::Reply && lose_reply.load(Ordering::SeqCst)) || eaten(shared, way, mode) {
-            shared.tally.eaten.fetch_add(1, Ordering::SeqCst);
+        wait_while_frozen(&mut gate).await;
+        let mode = *gate.mode.borrow();
+        if (direction == Direction::Reply && lose_reply.load(Ordering::SeqCst))
+            || should_drop(shared, direction, mode)
+        {
+            shared.counters.eaten.fetch_add(1, Ordering::SeqCst);
             return;
         }
-        let delay = Box::pin(tokio::time::sleep(lateness(shared, mode)));
-        if in_flight.send(Piece { bytes: buffer[..length].to_vec(), mode, delay }).await.is_err() {
+        let delay = Box::pin(tokio::time::sleep(delay_for(shared, mode)));
+        if in_flight.send(Chunk { bytes: buffer[..length].to_vec(), mode, delay }).await.is_err() {
             return;
         }
     }
 }
 
 /// Writes the pieces in order, each when it is due.
-async fn deliver(shared: &Shared, way: Way, mut in_flight: mpsc::Receiver<Piece>, mut to: OwnedWriteHalf) {
-    let twin = Arc::new(Twin::default());
-    while let Some(Piece { bytes, mode, delay }) = in_flight.recv().await {
+async fn deliver(
+    shared: &Shared,
+    direction: Direction,
+    mut in_flight: mpsc::Receiver<Chunk>,
+    mut to: OwnedWriteHalf,
+) {
+    let duplicator = Arc::new(Duplicator::default());
+    while let Some(Chunk { bytes, mode, delay }) = in_flight.recv().await {
         delay.await;
         // A failed write does not end the connection, because the peer's last pieces may still be in flight in the
         // other direction. That direction ends it when it reads the close.
         let _ = match mode {
             Mode::Trickle(pause) => trickle(&mut to, &bytes, pause).await,
-            Mode::Duplicate(by) if way == Way::Request => {
-                twin.clone().repeat(*lock(&shared.target), bytes.clone(), by);
+            Mode::Duplicate(by) if direction == Direction::Request => {
+                duplicator.clone().repeat(*lock(&shared.target), bytes.clone(), by);
                 to.write_all(&bytes).await.is_ok()
             }
             _ => to.write_all(&bytes).await.is_ok(),
@@ -360,11 +367,11 @@ async fn deliver(shared: &Shared, way: Way, mut in_flight: mpsc::Receiver<Piece>
 
 /// The second connection to the server, for duplicated requests.
 #[derive(Debug, Default)]
-struct Twin(tokio::sync::Mutex<Option<TcpStream>>);
+struct Duplicator(tokio::sync::Mutex<Option<TcpStream>>);
 
-impl Twin {
+impl Duplicator {
     /// Resends a piece after `by`.
-    fn repeat(self: Arc<Self>, target: SocketAddr, piece: Vec<u8>, by: Duration) {
+    fn repeat(self: Arc<Self>, target: SocketAddr, chunk: Vec<u8>, by: Duration) {
         tokio::spawn(async move {
             tokio::time::sleep(by).await;
             let mut stream = self.0.lock().await;
@@ -374,7 +381,7 @@ impl Twin {
             let Some(open) = stream.as_mut() else { return };
             // Read and discard replies, since a server stalls if its client does not read.
             let mut replies = [0; CHUNK];
-            let sent = open.write_all(&piece).await.is_ok();
+            let sent = open.write_all(&chunk).await.is_ok();
             if !sent || matches!(open.try_read(&mut replies), Ok(0)) {
                 *stream = None;
             }
@@ -383,43 +390,46 @@ impl Twin {
 }
 
 /// Waits while the connection is frozen.
-async fn thaw(old: &mut Old) {
-    let was = old.was;
+async fn wait_while_frozen(gate: &mut FreezeGate) {
+    let exempt = gate.exempt;
     let passes = |mode: &Mode| match mode {
         Mode::Freeze => false,
-        Mode::FreezeOld => was,
+        Mode::FreezeOld => exempt,
         _ => true,
     };
     // An error means that the proxy is stopping, which closes the connection anyway.
-    drop(old.mode.wait_for(passes).await);
+    drop(gate.mode.wait_for(passes).await);
 }
 
-fn eaten(shared: &Shared, way: Way, mode: Mode) -> bool {
-    let by_mode = matches!((mode, way), (Mode::EatReplies, Way::Reply) | (Mode::EatRequests, Way::Request));
+fn should_drop(shared: &Shared, direction: Direction, mode: Mode) -> bool {
+    let by_mode = matches!(
+        (mode, direction),
+        (Mode::EatReplies, Direction::Reply) | (Mode::EatRequests, Direction::Request)
+    );
     if by_mode {
         return true;
     }
     let take = |left: u64| left.checked_sub(1);
     let next = &shared.eat_next;
-    if way == Way::Reply && next.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take).is_ok() {
+    if direction == Direction::Reply && next.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take).is_ok() {
         return true;
     }
     let odds = *lock(&shared.odds);
-    let percent = if way == Way::Reply { odds.eat_reply } else { odds.eat_request };
-    lock(&shared.dice).u8(..100) < percent
+    let percent = if direction == Direction::Reply { odds.eat_reply } else { odds.eat_request };
+    lock(&shared.rng).u8(..100) < percent
 }
 
-fn lateness(shared: &Shared, mode: Mode) -> Duration {
+fn delay_for(shared: &Shared, mode: Mode) -> Duration {
     if let Mode::Delay(by) = mode {
         return by;
     }
     let Odds { late, late_by, .. } = *lock(&shared.odds);
-    let mut dice = lock(&shared.dice);
-    if dice.u8(..100) < late { late_by.mul_f64(dice.f64()) } else { Duration::ZERO }
+    let mut rng = lock(&shared.rng);
+    if rng.u8(..100) < late { late_by.mul_f64(rng.f64()) } else { Duration::ZERO }
 }
 
-async fn trickle(to: &mut OwnedWriteHalf, piece: &[u8], pause: Duration) -> bool {
-    for byte in piece {
+async fn trickle(to: &mut OwnedWriteHalf, chunk: &[u8], pause: Duration) -> bool {
+    for byte in chunk {
         if to.write_all(&[*byte]).await.is_err() {
             return false;
         }

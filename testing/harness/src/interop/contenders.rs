@@ -7,8 +7,8 @@ use std::time::Duration;
 use leasehold::{BootTime, Clock, Error, Leasehold};
 use tokio::process::Command;
 
-use super::journal::Visitor;
-use crate::Trouble;
+use super::journal::JournalWriter;
+use crate::BoxError;
 
 /// The library's name in the journal.
 pub const LIBRARY: &str = "library";
@@ -21,7 +21,7 @@ pub(super) const BUSY: i32 = 75;
 
 /// A contender's counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Did {
+pub struct Counts {
     /// How often it had the lock.
     pub acquired: u64,
     /// How often it lost the lease.
@@ -35,36 +35,36 @@ pub(super) async fn library(
     journal: &Path,
     hold: Duration,
     until: BootTime,
-) -> Result<Did, Trouble> {
+) -> Result<Counts, BoxError> {
     let clock = Clock::system();
-    let mut visitor = Visitor::open(journal, LIBRARY)?;
+    let mut writer = JournalWriter::open(journal, LIBRARY)?;
     let lock = client.lock(name);
-    let mut did = Did::default();
+    let mut counts = Counts::default();
     while clock.now() < until {
         let lease = match lock.acquire_within(WAIT).await {
             Ok(lease) => lease,
             Err(Error::TimedOut { .. }) => continue,
             Err(error) => return Err(error.into()),
         };
-        did.acquired += 1;
-        visitor.enter(Some(lease.token()))?;
+        counts.acquired += 1;
+        writer.enter(Some(lease.token()))?;
         clock.sleep_until(clock.now().after(hold)).await;
-        visitor.leave()?;
+        writer.leave()?;
         match lease.release().await {
             Ok(()) => {}
-            Err(Error::Lost(_)) => did.lost += 1,
+            Err(Error::Lost(_)) => counts.lost += 1,
             Err(error) => return Err(error.into()),
         }
         // Pause as long as the other clients do.
         let pause = Duration::from_micros(fastrand::u64(5_000..20_000));
         clock.sleep_until(clock.now().after(pause)).await;
     }
-    Ok(did)
+    Ok(counts)
 }
 
 /// The `leasehold` command, isolated from the user's configuration.
 #[derive(Debug)]
-pub struct OurCommand<'a> {
+pub struct Cli<'a> {
     /// The path of the binary.
     pub program: PathBuf,
     /// `leasehold-harness`, whose subcommand `inside` it runs.
@@ -75,17 +75,17 @@ pub struct OurCommand<'a> {
     pub folder: &'a Path,
 }
 
-impl OurCommand<'_> {
+impl Cli<'_> {
     /// Runs the command with these arguments and returns its output.
     ///
     /// # Errors
     ///
     /// Fails if it cannot be started.
-    pub async fn say(&self, words: &[&str]) -> Result<Output, Trouble> {
+    pub async fn run_with(&self, args: &[&str]) -> Result<Output, BoxError> {
         let mut command = Command::new(&self.program);
-        command.args(words);
-        let theirs = std::env::vars_os().map(|(name, _)| name);
-        theirs.filter(|name| name.to_string_lossy().starts_with("LEASE")).for_each(|name| {
+        command.args(args);
+        let variables = std::env::vars_os().map(|(name, _)| name);
+        variables.filter(|name| name.to_string_lossy().starts_with("LEASE")).for_each(|name| {
             command.env_remove(name);
         });
         command.env("LEASEHOLD_STORE", self.url);
@@ -101,22 +101,22 @@ impl OurCommand<'_> {
         journal: &Path,
         hold: Duration,
         until: BootTime,
-    ) -> Result<Did, Trouble> {
+    ) -> Result<Counts, BoxError> {
         let clock = Clock::system();
         let (harness, journal) = (self.harness.display().to_string(), journal.display().to_string());
         let (hold, wait) = (hold.as_millis().to_string(), format!("{}s", WAIT.as_secs()));
-        let words =
+        let args =
             ["run", name, "--wait", &wait, "--busy", "fail", "--", &harness, "inside", &journal, &hold];
-        let mut did = Did::default();
+        let mut counts = Counts::default();
         while clock.now() < until {
-            let output = self.say(&words).await?;
+            let output = self.run_with(&args).await?;
             match output.status.code() {
-                Some(0) => did.acquired += 1,
+                Some(0) => counts.acquired += 1,
                 Some(BUSY) => {}
                 _ => return Err(format!("leasehold run: {}: {}", output.status, text(&output.stderr)).into()),
             }
         }
-        Ok(did)
+        Ok(counts)
     }
 }
 

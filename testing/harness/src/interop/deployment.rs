@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::NAME;
-use crate::Trouble;
+use crate::BoxError;
 use crate::servers::etcd::{self, Etcd};
 use crate::servers::nodes::Nodes;
 use crate::servers::redis::{Redis, ask};
@@ -12,7 +12,7 @@ use crate::servers::{NoServer, Server};
 
 /// A deployment that third-party clients share with Leasehold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ground {
+pub enum Deployment {
     /// One Redis.
     Redis,
     /// Redlock with five nodes.
@@ -23,12 +23,12 @@ pub enum Ground {
     Etcd,
 }
 
-impl Ground {
+impl Deployment {
     /// All deployments.
     pub const ALL: &[Self] = &[Self::Redis, Self::Quorum, Self::ZooKeeper, Self::Etcd];
 }
 
-impl fmt::Display for Ground {
+impl fmt::Display for Deployment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Redis => "redis",
@@ -49,35 +49,35 @@ pub(super) enum Servers {
 
 /// A snapshot of a held lock's key.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct KeySnapshot {
     /// The opaque contents.
-    what: String,
+    contents: String,
     /// The remaining TTL in milliseconds, if known.
-    left: Option<i64>,
+    ttl_ms: Option<i64>,
 }
 
-impl Held {
+impl KeySnapshot {
     /// Returns whether `later` has the same contents and no longer TTL.
-    pub(super) fn goes_on_as(&self, later: &Self) -> bool {
-        let Self { what, left } = self;
-        let lasts = match (left, later.left) {
-            (Some(left), Some(later)) => 0 < later && later <= *left,
-            (left, later) => left.is_none() && later.is_none(),
+    pub(super) fn is_unchanged_in(&self, later: &Self) -> bool {
+        let Self { contents, ttl_ms } = self;
+        let ttl_ok = match (ttl_ms, later.ttl_ms) {
+            (Some(ttl_ms), Some(later)) => 0 < later && later <= *ttl_ms,
+            (ttl_ms, later) => ttl_ms.is_none() && later.is_none(),
         };
-        !what.is_empty() && *what == later.what && lasts
+        !contents.is_empty() && *contents == later.contents && ttl_ok
     }
 }
 
 impl Servers {
-    pub(super) fn start(ground: Ground) -> Result<Self, NoServer> {
-        Ok(match ground {
-            Ground::Redis => Self::Redis(Nodes::start(1, &Redis::default())?),
-            Ground::Quorum => Self::Redis(Nodes::start(5, &Redis::default())?),
-            Ground::ZooKeeper => {
+    pub(super) fn start(deployment: Deployment) -> Result<Self, NoServer> {
+        Ok(match deployment {
+            Deployment::Redis => Self::Redis(Nodes::start(1, &Redis::default())?),
+            Deployment::Quorum => Self::Redis(Nodes::start(5, &Redis::default())?),
+            Deployment::ZooKeeper => {
                 // Allow sessions long enough to survive pauses on a busy machine.
                 Self::ZooKeeper(ZooKeeper::default().line("maxSessionTimeout=60000").start()?)
             }
-            Ground::Etcd => Self::Etcd(Etcd::default().start()?),
+            Deployment::Etcd => Self::Etcd(Etcd::default().start()?),
         })
     }
 
@@ -85,14 +85,14 @@ impl Servers {
     pub(super) fn url(&self) -> String {
         match self {
             Self::Redis(nodes) if nodes.servers.len() > 1 => nodes.url("?restart_delay=0s"),
-            Self::Redis(_) => self.theirs(),
+            Self::Redis(_) => self.third_party_address(),
             Self::ZooKeeper(server) => zookeeper::url(server),
             Self::Etcd(server) => etcd::url(server),
         }
     }
 
     /// Returns the address for third-party clients.
-    pub(super) fn theirs(&self) -> String {
+    pub(super) fn third_party_address(&self) -> String {
         match self {
             Self::Redis(nodes) => {
                 let each = nodes.servers.iter().map(|server| format!("redis://{}", server.address()));
@@ -117,45 +117,46 @@ impl Servers {
     }
 
     /// Returns the server's name and version.
-    pub(super) fn version(&self) -> Result<String, Trouble> {
-        let (name, said, before) = match self {
+    pub(super) fn version(&self) -> Result<String, BoxError> {
+        let (name, reply, before) = match self {
             Self::Redis(nodes) => {
                 ("redis-server", ask(&nodes.servers[0], &["INFO", "server"])?, "redis_version:")
             }
             Self::ZooKeeper(server) => ("zookeeper", zookeeper::ask(server, "srvr")?, "Zookeeper version: "),
             Self::Etcd(server) => {
-                let said = etcd::ask(server, "/v3/maintenance/status", "{}")?;
-                ("etcd", said.replace([',', '{'], "\n"), "\"version\":")
+                let reply = etcd::ask(server, "/v3/maintenance/status", "{}")?;
+                ("etcd", reply.replace([',', '{'], "\n"), "\"version\":")
             }
         };
-        let version = said.lines().find_map(|line| line.trim_start().strip_prefix(before));
+        let version = reply.lines().find_map(|line| line.trim_start().strip_prefix(before));
         let version = version.and_then(|version| version.split(['-', ',']).next());
         let version = version.ok_or("the server reports no version")?.trim_matches('"');
         Ok(format!("{name} {version}"))
     }
 
     /// Reads the lock's state directly from the server.
-    pub(super) fn held(&self) -> Result<Held, Trouble> {
+    pub(super) fn snapshot(&self) -> Result<KeySnapshot, BoxError> {
         let key = self.key();
         match self {
             Self::Redis(nodes) => {
                 let server = &nodes.servers[0];
                 // Compare digests, since the value may be binary.
                 let digest = "return redis.sha1hex(redis.call('GET', KEYS[1]))";
-                let what = ask(server, &["EVAL", digest, "1", &key])?;
-                let left = ask(server, &["PTTL", &key])?;
-                let left = left.trim().strip_prefix(':').ok_or_else(|| format!("invalid PTTL reply: {left}"))?;
-                Ok(Held { what, left: Some(left.parse()?) })
+                let contents = ask(server, &["EVAL", digest, "1", &key])?;
+                let ttl_ms = ask(server, &["PTTL", &key])?;
+                let ttl_ms =
+                    ttl_ms.trim().strip_prefix(':').ok_or_else(|| format!("invalid PTTL reply: {ttl_ms}"))?;
+                Ok(KeySnapshot { contents, ttl_ms: Some(ttl_ms.parse()?) })
             }
             Self::ZooKeeper(server) => {
-                let said = zookeeper::ask(server, "dump")?;
+                let reply = zookeeper::ask(server, "dump")?;
                 let below = format!("{key}/");
-                let nodes = said.lines().map(str::trim).filter(|line| line.starts_with(&below));
-                Ok(Held { what: nodes.collect::<Vec<_>>().join("\n"), left: None })
+                let nodes = reply.lines().map(str::trim).filter(|line| line.starts_with(&below));
+                Ok(KeySnapshot { contents: nodes.collect::<Vec<_>>().join("\n"), ttl_ms: None })
             }
             Self::Etcd(server) => {
-                let what = etcd::keys_from(server, &format!("{key}/"))?.join("\n");
-                Ok(Held { what, left: None })
+                let contents = etcd::keys_from(server, &format!("{key}/"))?.join("\n");
+                Ok(KeySnapshot { contents, ttl_ms: None })
             }
         }
     }
@@ -167,12 +168,17 @@ mod tests {
 
     #[test]
     fn snapshot_detects_a_modified_key() {
-        let held = |what: &str, left| Held { what: what.to_owned(), left };
-        assert!(held("a", Some(5)).goes_on_as(&held("a", Some(4))));
-        assert!(held("a", None).goes_on_as(&held("a", None)));
-        for later in [held("b", Some(4)), held("a", Some(6)), held("a", Some(0)), held("a", None)] {
-            assert!(!held("a", Some(5)).goes_on_as(&later), "{later:?}");
+        let snapshot = |contents: &str, ttl_ms| KeySnapshot { contents: contents.to_owned(), ttl_ms };
+        assert!(snapshot("a", Some(5)).is_unchanged_in(&snapshot("a", Some(4))));
+        assert!(snapshot("a", None).is_unchanged_in(&snapshot("a", None)));
+        for later in
+            [snapshot("b", Some(4)), snapshot("a", Some(6)), snapshot("a", Some(0)), snapshot("a", None)]
+        {
+            assert!(!snapshot("a", Some(5)).is_unchanged_in(&later), "{later:?}");
         }
-        assert!(!held("", None).goes_on_as(&held("", None)), "a free lock must not count as unchanged");
+        assert!(
+            !snapshot("", None).is_unchanged_in(&snapshot("", None)),
+            "a free lock must not count as unchanged"
+        );
     }
 }

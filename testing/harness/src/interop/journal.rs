@@ -13,16 +13,16 @@ use std::path::Path;
 use leasehold::Token;
 
 /// The maximum number of violations of each kind to print.
-const TOLD: usize = 5;
+const MAX_PRINTED: usize = 5;
 
 /// A writer of the journal.
 #[derive(Debug)]
-pub struct Visitor {
+pub struct JournalWriter {
     journal: File,
     who: String,
 }
 
-impl Visitor {
+impl JournalWriter {
     /// Opens the journal for the client `who`, whose name must not contain spaces.
     ///
     /// # Errors
@@ -60,11 +60,11 @@ impl Visitor {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Verdict {
     /// Critical sections per client.
-    pub visits: BTreeMap<String, u64>,
+    pub entries: BTreeMap<String, u64>,
     /// Entries made while another client was inside.
     pub overlaps: Vec<String>,
     /// Other violations: a token that did not increase, a malformed line, or an unmatched entry or exit.
-    pub oddities: Vec<String>,
+    pub anomalies: Vec<String>,
 }
 
 impl Verdict {
@@ -75,10 +75,10 @@ impl Verdict {
         let mut inside: Vec<(&str, &str)> = Vec::new();
         let mut last: Option<Token> = None;
         for (at, line) in (1..).zip(journal.lines()) {
-            let words: Vec<&str> = line.split(' ').collect();
-            match words[..] {
+            let fields: Vec<&str> = line.split(' ').collect();
+            match fields[..] {
                 ["+", who, pid, ref token @ ..] if token.len() < 2 => {
-                    *verdict.visits.entry(who.to_owned()).or_default() += 1;
+                    *verdict.entries.entry(who.to_owned()).or_default() += 1;
                     if let Some((other, _)) = inside.first() {
                         verdict.overlaps.push(format!("line {at}: {who} entered while {other} was inside"));
                     }
@@ -86,42 +86,44 @@ impl Verdict {
                     let Some(text) = token.first() else { continue };
                     let token = text.parse().ok().and_then(Token::new);
                     if token.is_none() || token <= last {
-                        verdict.oddities.push(format!("line {at}: the token {text} of {who} did not increase"));
+                        verdict
+                            .anomalies
+                            .push(format!("line {at}: the token {text} of {who} did not increase"));
                     }
                     last = last.max(token);
                 }
                 ["-", who, pid] => match inside.iter().position(|one| *one == (who, pid)) {
-                    Some(place) => _ = inside.remove(place),
-                    None => verdict.oddities.push(format!("line {at}: {who} was not inside")),
+                    Some(index) => _ = inside.remove(index),
+                    None => verdict.anomalies.push(format!("line {at}: {who} was not inside")),
                 },
-                _ => verdict.oddities.push(format!("line {at} is malformed: {line}")),
+                _ => verdict.anomalies.push(format!("line {at} is malformed: {line}")),
             }
         }
-        verdict.oddities.extend(inside.iter().map(|(who, _)| format!("{who} never left")));
+        verdict.anomalies.extend(inside.iter().map(|(who, _)| format!("{who} never left")));
         verdict
     }
 
     /// Returns a client's number of critical sections.
     #[must_use]
-    pub fn visits(&self, who: &str) -> u64 {
-        self.visits.get(who).copied().unwrap_or(0)
+    pub fn entries(&self, who: &str) -> u64 {
+        self.entries.get(who).copied().unwrap_or(0)
     }
 
     /// Returns whether there was no violation.
     #[must_use]
-    pub fn is_good(&self) -> bool {
-        self.overlaps.is_empty() && self.oddities.is_empty()
+    pub fn passed(&self) -> bool {
+        self.overlaps.is_empty() && self.anomalies.is_empty()
     }
 }
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { visits: _, overlaps, oddities } = self;
-        write!(f, "{} overlaps, {} anomalies", overlaps.len(), oddities.len())?;
+        let Self { entries: _, overlaps, anomalies } = self;
+        write!(f, "{} overlaps, {} anomalies", overlaps.len(), anomalies.len())?;
         overlaps
             .iter()
-            .take(TOLD)
-            .chain(oddities.iter().take(TOLD))
+            .take(MAX_PRINTED)
+            .chain(anomalies.iter().take(MAX_PRINTED))
             .try_for_each(|one| write!(f, "\n  {one}"))
     }
 }
@@ -133,8 +135,8 @@ mod tests {
     #[test]
     fn sequential_entries_pass_and_are_counted() {
         let verdict = Verdict::of("+ a 1 7\n- a 1\n+ b 2\n- b 2\n+ a 1 9\n- a 1\n");
-        assert!(verdict.is_good(), "{verdict}");
-        assert_eq!((verdict.visits("a"), verdict.visits("b"), verdict.visits("c")), (2, 1, 0));
+        assert!(verdict.passed(), "{verdict}");
+        assert_eq!((verdict.entries("a"), verdict.entries("b"), verdict.entries("c")), (2, 1, 0));
     }
 
     #[test]
@@ -142,7 +144,7 @@ mod tests {
         for ends in ["- a 1\n- b 2\n", "- b 2\n- a 1\n"] {
             let verdict = Verdict::of(&format!("+ a 1\n+ b 2\n{ends}"));
             assert_eq!(verdict.overlaps, ["line 2: b entered while a was inside"]);
-            assert_eq!(verdict.oddities, [""; 0]);
+            assert_eq!(verdict.anomalies, [""; 0]);
         }
         // Two processes with the same name are distinct clients.
         assert_eq!(Verdict::of("+ a 1\n+ a 2\n- a 1\n- a 2\n").overlaps.len(), 1);
@@ -150,7 +152,7 @@ mod tests {
 
     #[test]
     fn anomalies_are_reported() {
-        for (journal, told) in [
+        for (journal, expected) in [
             ("+ a 1 7\n- a 1\n+ a 1 7\n- a 1\n", "line 3: the token 7 of a did not increase"),
             ("+ a 1 x\n- a 1\n", "line 1: the token x of a did not increase"),
             ("+ a 1\n", "a never left"),
@@ -160,8 +162,8 @@ mod tests {
             ("+ a 1 2 3\n", "line 1 is malformed: + a 1 2 3"),
         ] {
             let verdict = Verdict::of(journal);
-            assert_eq!(verdict.oddities, [told], "{journal}");
-            assert!(!verdict.is_good());
+            assert_eq!(verdict.anomalies, [expected], "{journal}");
+            assert!(!verdict.passed());
         }
     }
 
@@ -169,12 +171,13 @@ mod tests {
     fn written_journal_round_trips() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("journal");
-        let (mut a, mut b) = (Visitor::open(&path, "a").unwrap(), Visitor::open(&path, "b").unwrap());
+        let (mut a, mut b) =
+            (JournalWriter::open(&path, "a").unwrap(), JournalWriter::open(&path, "b").unwrap());
         a.enter(Token::new(7)).unwrap();
         b.enter(None).unwrap();
         a.leave().unwrap();
         b.leave().unwrap();
         let verdict = Verdict::of(&std::fs::read_to_string(&path).unwrap());
-        assert_eq!((verdict.visits("a"), verdict.overlaps.len(), verdict.oddities.len()), (1, 1, 0));
+        assert_eq!((verdict.entries("a"), verdict.overlaps.len(), verdict.anomalies.len()), (1, 1, 0));
     }
 }

@@ -7,39 +7,39 @@ use std::time::Duration;
 use leasehold::{BootTime, Clock, Leasehold};
 use tokio::task::JoinSet;
 
-use crate::Trouble;
+use crate::BoxError;
 use crate::servers::Server;
-use crate::servers::redis::{Redis, ask, ask_at, socket};
+use crate::servers::redis::{Redis, ask, ask_socket, socket};
 
 /// The guaranteed maximum time from release to acquisition.
-pub const BOUND: Duration = Duration::from_secs(1);
+pub const MAX_DELAY: Duration = Duration::from_secs(1);
 /// The baseline's poll interval: the default of redis-py's lock.
-const BLIND: Duration = Duration::from_millis(100);
+const BASELINE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The acquire timeout.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How waiters detect the release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Manner {
+pub enum WaitMode {
     /// Leasehold with keyspace events.
     Events,
     /// Leasehold without keyspace events, so it polls.
-    Looks,
+    NoEvents,
     /// The baseline: repeated `SET NX`.
-    Blind,
+    Polling,
 }
 
-impl Manner {
+impl WaitMode {
     /// All methods.
-    pub const ALL: [Self; 3] = [Self::Events, Self::Looks, Self::Blind];
+    pub const ALL: [Self; 3] = [Self::Events, Self::NoEvents, Self::Polling];
 
     /// Returns a short label.
     #[must_use]
-    pub const fn word(self) -> &'static str {
+    pub const fn label(self) -> &'static str {
         match self {
             Self::Events => "leasehold, events",
-            Self::Looks => "leasehold, no events",
-            Self::Blind => "SET NX every 100ms",
+            Self::NoEvents => "leasehold, no events",
+            Self::Polling => "SET NX every 100ms",
         }
     }
 }
@@ -53,18 +53,18 @@ pub struct Measured {
     pub requests_per_second: f64,
 }
 
-/// Repeatedly has `waiters` clients wait for a third-party lock, for `lasting`.
+/// Repeatedly has `waiters` clients wait for a third-party lock, for `duration`.
 ///
 /// # Errors
 ///
 /// Fails if Redis is not installed or a waiter fails to acquire the lock.
-pub async fn measure(manner: Manner, waiters: usize, lasting: Duration) -> Result<Measured, Trouble> {
-    let events = if manner == Manner::Events { "Kgx" } else { "" };
+pub async fn measure(mode: WaitMode, waiters: usize, duration: Duration) -> Result<Measured, BoxError> {
+    let events = if mode == WaitMode::Events { "Kgx" } else { "" };
     let server = Redis::default().line(format!("notify-keyspace-events \"{events}\"")).start()?;
     let clock = Clock::system();
-    let until = clock.now().after(lasting);
+    let until = clock.now().after(duration);
     let mut clients = Vec::new();
-    if manner != Manner::Blind {
+    if mode != WaitMode::Polling {
         let url = format!("redis+unix://{}", socket(&server).display());
         for _ in 0..waiters {
             clients.push(Leasehold::connect(&url).await?);
@@ -73,15 +73,15 @@ pub async fn measure(manner: Manner, waiters: usize, lasting: Duration) -> Resul
     let (mut measured, mut requests, mut waited) = (Measured::default(), 0, Duration::ZERO);
     while measured.delays.is_empty() || clock.now() < until {
         ask(&server, &["SET", "lock:job", "their-secret"])?;
-        let round = match manner {
-            Manner::Blind => Round::blind(&server, waiters),
-            Manner::Events | Manner::Looks => Round::ours(&clients),
+        let round = match mode {
+            WaitMode::Polling => Round::polling(&server, waiters),
+            WaitMode::Events | WaitMode::NoEvents => Round::ours(&clients),
         };
         // Let all waiters start, then release at a random point between polls.
         tokio::time::sleep(Duration::from_millis(400)).await;
-        let (before, from) = (requests_of(&server, manner)?, clock.now());
+        let (before, from) = (requests_of(&server, mode)?, clock.now());
         tokio::time::sleep(Duration::from_millis(fastrand::u64(700..1400))).await;
-        requests += requests_of(&server, manner)? - before;
+        requests += requests_of(&server, mode)? - before;
         waited += clock.now().since(from);
         let released = clock.now();
         ask(&server, &["DEL", "lock:job"])?;
@@ -97,7 +97,7 @@ pub async fn measure(manner: Manner, waiters: usize, lasting: Duration) -> Resul
 
 /// The waiters for one release. Each returns the time at which it acquired the lock.
 struct Round {
-    tasks: JoinSet<Result<BootTime, Trouble>>,
+    tasks: JoinSet<Result<BootTime, BoxError>>,
 }
 
 impl Round {
@@ -106,7 +106,7 @@ impl Round {
         for client in clients {
             let (lock, clock) = (client.lock("job"), client.clock().clone());
             tasks.spawn(async move {
-                let lease = lock.acquire_within(PATIENCE).await?;
+                let lease = lock.acquire_within(WAIT_TIMEOUT).await?;
                 let at = clock.now();
                 lease.release().await?;
                 Ok(at)
@@ -115,7 +115,7 @@ impl Round {
         Self { tasks }
     }
 
-    fn blind(server: &Server, waiters: usize) -> Self {
+    fn polling(server: &Server, waiters: usize) -> Self {
         let over = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
         for at in 0..waiters {
@@ -123,15 +123,16 @@ impl Round {
             tasks.spawn(async move {
                 let me = at.to_string();
                 // Stagger the pollers.
-                tokio::time::sleep(BLIND.mul_f64(fastrand::f64())).await;
+                tokio::time::sleep(BASELINE_POLL_INTERVAL.mul_f64(fastrand::f64())).await;
                 while !over.load(Ordering::SeqCst) {
-                    if ask_at(&socket, &["SET", "lock:job", &me, "NX", "PX", "60000"])?.starts_with("+OK") {
+                    if ask_socket(&socket, &["SET", "lock:job", &me, "NX", "PX", "60000"])?.starts_with("+OK")
+                    {
                         over.store(true, Ordering::SeqCst);
-                        let had = clock.now();
-                        ask_at(&socket, &["DEL", "lock:job"])?;
-                        return Ok(had);
+                        let acquired = clock.now();
+                        ask_socket(&socket, &["DEL", "lock:job"])?;
+                        return Ok(acquired);
                     }
-                    tokio::time::sleep(BLIND).await;
+                    tokio::time::sleep(BASELINE_POLL_INTERVAL).await;
                 }
                 // Another waiter acquired it first.
                 Ok(BootTime::from_nanos(u64::MAX))
@@ -141,7 +142,7 @@ impl Round {
     }
 
     /// Waits for all waiters and returns the earliest acquisition time.
-    async fn first(mut self) -> Result<BootTime, Trouble> {
+    async fn first(mut self) -> Result<BootTime, BoxError> {
         let mut first = BootTime::from_nanos(u64::MAX);
         while let Some(done) = self.tasks.join_next().await {
             first = first.min(done??);
@@ -151,11 +152,11 @@ impl Round {
 }
 
 /// Counts the waiters' requests so far. A script counts once, whatever commands it runs.
-fn requests_of(server: &Server, manner: Manner) -> Result<u64, Trouble> {
-    let told = ask(server, &["INFO", "commandstats"])?;
-    let sent: &[&str] = if manner == Manner::Blind { &["set"] } else { &["eval", "evalsha", "subscribe"] };
+fn requests_of(server: &Server, mode: WaitMode) -> Result<u64, BoxError> {
+    let info = ask(server, &["INFO", "commandstats"])?;
+    let sent: &[&str] = if mode == WaitMode::Polling { &["set"] } else { &["eval", "evalsha", "subscribe"] };
     let mut requests = 0;
-    for line in told.lines() {
+    for line in info.lines() {
         let counted = line.strip_prefix("cmdstat_").and_then(|line| line.split_once(":calls="));
         if let Some((command, rest)) = counted.filter(|(command, _)| sent.contains(command)) {
             let calls = rest.split(',').next().unwrap_or_default();
@@ -171,11 +172,11 @@ mod tests {
 
     #[tokio::test]
     async fn every_wait_mode_acquires_the_lock() {
-        for manner in Manner::ALL {
-            match measure(manner, 3, Duration::ZERO).await {
-                Ok(measured) => assert_eq!(measured.delays.len(), 1, "{manner:?}"),
+        for mode in WaitMode::ALL {
+            match measure(mode, 3, Duration::ZERO).await {
+                Ok(measured) => assert_eq!(measured.delays.len(), 1, "{mode:?}"),
                 Err(error) if error.to_string().starts_with("missing ") => eprintln!("skipped: {error}"),
-                Err(error) => panic!("{manner:?}: {error}"),
+                Err(error) => panic!("{mode:?}: {error}"),
             }
         }
     }

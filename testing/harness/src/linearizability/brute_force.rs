@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::model::{Hold, Kind, Step, Want};
+use super::model::{Kind, LeaseId, Mode, Step};
 use super::wgl::{NEVER, Operation, Stamp, search};
 
 /// All kinds, with few permits.
@@ -12,7 +12,7 @@ pub(super) const KINDS: [Kind; 5] =
 
 /// Returns whether any order is valid, by trying them all.
 pub(super) fn allowed(kind: Kind, operations: &[Operation]) -> bool {
-    let known: Vec<&Operation> = operations.iter().filter(|one| !lurks(one)).collect();
+    let known: Vec<&Operation> = operations.iter().filter(|one| !uncertain(one)).collect();
     let (must, may): (Vec<&Operation>, Vec<&Operation>) = known.iter().partition(|one| one.to != NEVER);
     // Try every subset of the optional operations.
     (0..1_u32 << may.len()).any(|some| {
@@ -22,8 +22,8 @@ pub(super) fn allowed(kind: Kind, operations: &[Operation]) -> bool {
     })
 }
 
-fn lurks(operation: &Operation) -> bool {
-    matches!(operation.step, Step::Lurks { .. })
+fn uncertain(operation: &Operation) -> bool {
+    matches!(operation.step, Step::Uncertain { .. })
 }
 
 /// Returns whether `rest` can follow `before` in some order.
@@ -53,40 +53,40 @@ fn orders<'a>(
 }
 
 /// Returns the holders after these operations.
-fn holders(before: &[&Operation]) -> Vec<(Hold, Want, u64)> {
-    let mut found: Vec<(Hold, Want, u64)> = Vec::new();
+fn holders(before: &[&Operation]) -> Vec<(LeaseId, Mode, u64)> {
+    let mut found: Vec<(LeaseId, Mode, u64)> = Vec::new();
     for (at, operation) in before.iter().enumerate() {
-        let Step::Granted { hold, want, token } = operation.step else { continue };
+        let Step::Granted { lease_id, mode, token } = operation.step else { continue };
         let later = || before[at + 1..].iter().map(|other| other.step);
-        if later().any(|step| step == Step::Ended { hold }) {
+        if later().any(|step| step == Step::Ended { lease_id }) {
             continue;
         }
         let mut changed = later().filter_map(|step| match step {
-            Step::Changed { hold: other, want, token } if other == hold => Some((want, token)),
+            Step::Changed { lease_id: other, mode, token } if other == lease_id => Some((mode, token)),
             _ => None,
         });
-        let (want, token) = changed.next_back().unwrap_or((want, token));
-        found.push((hold, want, token));
+        let (mode, token) = changed.next_back().unwrap_or((mode, token));
+        found.push((lease_id, mode, token));
     }
     found
 }
 
-fn excludes(kind: Kind, one: Want, other: Want) -> bool {
+fn excludes(kind: Kind, one: Mode, other: Mode) -> bool {
     match kind {
         Kind::Mutex | Kind::Once => true,
         Kind::ReadWrite => !matches!(
             (one, other),
-            (Want::Read, Want::Read | Want::Upgradeable) | (Want::Upgradeable, Want::Read)
+            (Mode::Read, Mode::Read | Mode::Upgradeable) | (Mode::Upgradeable, Mode::Read)
         ),
         Kind::Permits(_) => false,
         Kind::Reentrant => one != other,
     }
 }
 
-fn fit(kind: Kind, wants: &[Want]) -> bool {
-    let taken: u32 = wants.iter().map(|want| if let Want::Permits(some) = want { *some } else { 0 }).sum();
+fn fit(kind: Kind, modes: &[Mode]) -> bool {
+    let taken: u32 = modes.iter().map(|mode| if let Mode::Permits(some) = mode { *some } else { 0 }).sum();
     let pairs =
-        wants.iter().enumerate().flat_map(|(at, one)| wants[..at].iter().map(move |other| (one, other)));
+        modes.iter().enumerate().flat_map(|(at, one)| modes[..at].iter().map(move |other| (one, other)));
     let excluded = pairs.into_iter().any(|(one, other)| excludes(kind, *one, *other));
     !excluded && if let Kind::Permits(all) = kind { taken <= all } else { true }
 }
@@ -99,8 +99,8 @@ fn follows(
     rest: &[&Operation],
 ) -> bool {
     let held = holders(before);
-    let wants = |others: &mut dyn Iterator<Item = Want>, mine: Want| -> Vec<Want> {
-        held.iter().map(|(_, want, _)| *want).chain(others).chain([mine]).collect()
+    let modes = |others: &mut dyn Iterator<Item = Mode>, mine: Mode| -> Vec<Mode> {
+        held.iter().map(|(_, mode, _)| *mode).chain(others).chain([mine]).collect()
     };
     let given = before.iter().filter_map(|operation| match operation.step {
         Step::Granted { token, .. } | Step::Changed { token, .. } => Some(token),
@@ -113,106 +113,106 @@ fn follows(
         _ => None,
     });
     let done = turns.next_back().unwrap_or(false);
-    let mine = |hold: Hold| held.iter().find(|(other, ..)| *other == hold);
+    let mine = |lease_id: LeaseId| held.iter().find(|(other, ..)| *other == lease_id);
     match next.step {
-        Step::Granted { hold, want, token } => {
+        Step::Granted { lease_id, mode, token } => {
             let again = kind == Kind::Reentrant && !held.is_empty();
             let right = if again { held.iter().all(|(.., has)| *has == token) } else { token > highest };
-            right && !done && mine(hold).is_none() && fit(kind, &wants(&mut std::iter::empty(), want))
+            right && !done && mine(lease_id).is_none() && fit(kind, &modes(&mut std::iter::empty(), mode))
         }
-        Step::Busy { want } => {
+        Step::Busy { mode } => {
             // The linearization point must precede the end of every remaining operation.
             let moment = rest.iter().map(|operation| operation.to).min().unwrap_or(NEVER);
             let others = all.iter().filter(|other| other.from <= moment).filter_map(|other| {
                 let to_come = rest.iter().any(|one| std::ptr::eq(*one, other));
                 match other.step {
-                    Step::Granted { want, .. } | Step::Changed { want, .. } if to_come => Some(want),
-                    Step::Lurks { want } if other.to >= next.from => Some(want),
+                    Step::Granted { mode, .. } | Step::Changed { mode, .. } if to_come => Some(mode),
+                    Step::Uncertain { mode } if other.to >= next.from => Some(mode),
                     _ => None,
                 }
             });
-            let others: Vec<Want> = others.collect();
+            let others: Vec<Mode> = others.collect();
             let own = kind == Kind::Reentrant && !others.is_empty();
-            !done && (own || !fit(kind, &wants(&mut others.into_iter(), want)))
+            !done && (own || !fit(kind, &modes(&mut others.into_iter(), mode)))
         }
-        Step::Holds { hold, token } => mine(hold).is_some_and(|(.., has)| *has == token),
-        Step::Changed { hold, want, token } => {
-            let Some((_, had, old)) = mine(hold).copied() else { return false };
-            let grows =
-                had != Want::Write && (want == Want::Write || had == Want::Read && want != Want::Read);
-            let others: Vec<Want> = held
+        Step::Holds { lease_id, token } => mine(lease_id).is_some_and(|(.., has)| *has == token),
+        Step::Changed { lease_id, mode, token } => {
+            let Some((_, old_mode, old)) = mine(lease_id).copied() else { return false };
+            let grows = old_mode != Mode::Write
+                && (mode == Mode::Write || old_mode == Mode::Read && mode != Mode::Read);
+            let others: Vec<Mode> = held
                 .iter()
-                .filter(|(other, ..)| *other != hold)
-                .map(|(_, want, _)| *want)
-                .chain([want])
+                .filter(|(other, ..)| *other != lease_id)
+                .map(|(_, mode, _)| *mode)
+                .chain([mode])
                 .collect();
             fit(kind, &others) && if grows { token > highest } else { token == old }
         }
-        Step::Ended { hold } => mine(hold).is_some(),
-        Step::Done { hold } => !done && mine(hold).is_some(),
+        Step::Ended { lease_id } => mine(lease_id).is_some(),
+        Step::Done { lease_id } => !done && mine(lease_id).is_some(),
         Step::AlreadyDone | Step::Forgotten => done,
         Step::NotDone | Step::DoneLate => !done,
-        Step::Lurks { .. } => false,
+        Step::Uncertain { .. } => false,
     }
 }
 
 /// Returns a random request for a lock of this kind.
-pub(super) fn some_want(dice: &mut fastrand::Rng, kind: Kind) -> Want {
+pub(super) fn random_mode(rng: &mut fastrand::Rng, kind: Kind) -> Mode {
     match kind {
-        Kind::Mutex | Kind::Once => Want::All,
-        Kind::ReadWrite => [Want::Read, Want::Upgradeable, Want::Write][dice.usize(..3)],
-        Kind::Permits(all) => Want::Permits(dice.u32(1..=all)),
-        Kind::Reentrant => Want::Scope(dice.u32(1..3)),
+        Kind::Mutex | Kind::Once => Mode::All,
+        Kind::ReadWrite => [Mode::Read, Mode::Upgradeable, Mode::Write][rng.usize(..3)],
+        Kind::Permits(all) => Mode::Permits(rng.u32(1..=all)),
+        Kind::Reentrant => Mode::Scope(rng.u32(1..3)),
     }
 }
 
 /// Returns a random step over a few leases.
-fn some_step(dice: &mut fastrand::Rng, kind: Kind) -> Step {
-    let (hold, token, want) = (dice.u32(1..4), dice.u64(1..5), some_want(dice, kind));
+fn random_step(rng: &mut fastrand::Rng, kind: Kind) -> Step {
+    let (lease_id, token, mode) = (rng.u32(1..4), rng.u64(1..5), random_mode(rng, kind));
     let turns = kind == Kind::Once;
-    match dice.u8(..20) {
-        0..8 => Step::Granted { hold, want, token },
-        8..10 => Step::Busy { want },
-        10..12 => Step::Holds { hold, token },
-        12 if kind == Kind::ReadWrite => Step::Changed { hold, want, token },
-        13 => Step::Lurks { want },
-        14 if turns => Step::Done { hold },
+    match rng.u8(..20) {
+        0..8 => Step::Granted { lease_id, mode, token },
+        8..10 => Step::Busy { mode },
+        10..12 => Step::Holds { lease_id, token },
+        12 if kind == Kind::ReadWrite => Step::Changed { lease_id, mode, token },
+        13 => Step::Uncertain { mode },
+        14 if turns => Step::Done { lease_id },
         15 if turns => Step::AlreadyDone,
         16 if turns => Step::Forgotten,
-        17 if turns => [Step::NotDone, Step::DoneLate][dice.usize(..2)],
-        _ => Step::Ended { hold },
+        17 if turns => [Step::NotDone, Step::DoneLate][rng.usize(..2)],
+        _ => Step::Ended { lease_id },
     }
 }
 
 /// Generates a valid history: a legal sequence of steps, each widened to an interval.
-pub(super) fn true_history(dice: &mut fastrand::Rng, kind: Kind, most: usize) -> Vec<Operation> {
+pub(super) fn valid_history(rng: &mut fastrand::Rng, kind: Kind, max: usize) -> Vec<Operation> {
     let mut operations: Vec<Operation> = Vec::new();
     let mut next = (1, 1);
     for _ in 0..400 {
-        if operations.len() == most {
+        if operations.len() == max {
             break;
         }
         let at = 100 + 10 * Stamp::try_from(operations.len()).unwrap();
         let before: Vec<&Operation> = operations.iter().collect();
         let held = holders(&before);
-        let mut step = some_step(dice, kind);
+        let mut step = random_step(rng, kind);
         // Use plausible IDs and tokens, so that enough candidates are legal.
-        match (&mut step, held.get(dice.usize(..held.len().max(1)))) {
-            (Step::Granted { hold, token, .. }, of) => {
-                *hold = next.0;
+        match (&mut step, held.get(rng.usize(..held.len().max(1)))) {
+            (Step::Granted { lease_id, token, .. }, of) => {
+                *lease_id = next.0;
                 *token = of.filter(|_| kind == Kind::Reentrant).map_or(next.1, |(.., token)| *token);
             }
-            (Step::Holds { hold, token }, Some((has, _, under))) => (*hold, *token) = (*has, *under),
-            (Step::Changed { hold, want, token }, Some((has, had, under))) => {
-                *hold = *has;
-                *token = if *had != Want::Write && *had < *want { next.1 } else { *under };
+            (Step::Holds { lease_id, token }, Some((has, _, under))) => (*lease_id, *token) = (*has, *under),
+            (Step::Changed { lease_id, mode, token }, Some((has, old_mode, under))) => {
+                *lease_id = *has;
+                *token = if *old_mode != Mode::Write && *old_mode < *mode { next.1 } else { *under };
             }
-            (Step::Ended { hold } | Step::Done { hold }, Some((has, ..))) => *hold = *has,
+            (Step::Ended { lease_id } | Step::Done { lease_id }, Some((has, ..))) => *lease_id = *has,
             _ => {}
         }
         let operation = Operation { from: at, to: at, step };
         let rest = [&operation];
-        if !lurks(&operation) && follows(kind, &operations, &before, &operation, &rest) {
+        if !uncertain(&operation) && follows(kind, &operations, &before, &operation, &rest) {
             if let Step::Granted { token, .. } | Step::Changed { token, .. } = step {
                 next = (next.0 + 1, next.1.max(token + 1));
             }
@@ -220,52 +220,52 @@ pub(super) fn true_history(dice: &mut fastrand::Rng, kind: Kind, most: usize) ->
         }
     }
     for operation in &mut operations {
-        operation.from -= dice.u32(..25);
-        operation.to += dice.u32(..25);
-        if matches!(operation.step, Step::Ended { .. } | Step::Forgotten) && dice.u8(..4) == 0 {
+        operation.from -= rng.u32(..25);
+        operation.to += rng.u32(..25);
+        if matches!(operation.step, Step::Ended { .. } | Step::Forgotten) && rng.u8(..4) == 0 {
             operation.to = NEVER;
         }
     }
-    if dice.u8(..4) == 0 {
-        let (from, want) = (dice.u32(90..160), some_want(dice, kind));
-        operations.push(Operation { from, to: from + dice.u32(..80), step: Step::Lurks { want } });
+    if rng.u8(..4) == 0 {
+        let (from, mode) = (rng.u32(90..160), random_mode(rng, kind));
+        operations.push(Operation { from, to: from + rng.u32(..80), step: Step::Uncertain { mode } });
     }
     operations
 }
 
 /// Generates arbitrary operations.
-fn wild_history(dice: &mut fastrand::Rng, kind: Kind) -> Vec<Operation> {
-    let operation = |dice: &mut fastrand::Rng| {
-        let from = dice.u32(..30);
-        let step = some_step(dice, kind);
+fn arbitrary_history(rng: &mut fastrand::Rng, kind: Kind) -> Vec<Operation> {
+    let operation = |rng: &mut fastrand::Rng| {
+        let from = rng.u32(..30);
+        let step = random_step(rng, kind);
         let open =
-            dice.u8(..6) == 0 && matches!(step, Step::Ended { .. } | Step::Lurks { .. } | Step::Forgotten);
-        Operation { from, to: if open { NEVER } else { from + dice.u32(..12) }, step }
+            rng.u8(..6) == 0 && matches!(step, Step::Ended { .. } | Step::Uncertain { .. } | Step::Forgotten);
+        Operation { from, to: if open { NEVER } else { from + rng.u32(..12) }, step }
     };
-    (0..dice.usize(1..=6)).map(|_| operation(dice)).collect()
+    (0..rng.usize(1..=6)).map(|_| operation(rng)).collect()
 }
 
 #[test]
 fn search_agrees_with_brute_force() {
-    let mut met: BTreeMap<(Kind, bool), u32> = BTreeMap::new();
+    let mut seen: BTreeMap<(Kind, bool), u32> = BTreeMap::new();
     for seed in 0..20_000 {
-        let mut dice = fastrand::Rng::with_seed(seed);
-        let kind = KINDS[dice.usize(..KINDS.len())];
-        let mut operations = match dice.u8(..3) {
-            0 => wild_history(&mut dice, kind),
-            _ => true_history(&mut dice, kind, 6),
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let kind = KINDS[rng.usize(..KINDS.len())];
+        let mut operations = match rng.u8(..3) {
+            0 => arbitrary_history(&mut rng, kind),
+            _ => valid_history(&mut rng, kind, 6),
         };
-        if dice.u8(..3) > 0 {
+        if rng.u8(..3) > 0 {
             // Nearly valid histories are the hardest to check.
-            let at = dice.usize(..operations.len());
-            operations[at].from = dice.u32(..=operations[at].from);
-            operations.swap_remove(dice.usize(..operations.len()));
+            let at = rng.usize(..operations.len());
+            operations[at].from = rng.u32(..=operations[at].from);
+            operations.swap_remove(rng.usize(..operations.len()));
         }
         let (found, brute) = (search(kind, &operations, 100_000), allowed(kind, &operations));
         assert_eq!(found.is_allowed(), brute, "seed {seed}: {kind:?} {operations:#?} {found:?}");
-        *met.entry((kind, brute)).or_default() += 1;
+        *seen.entry((kind, brute)).or_default() += 1;
     }
-    println!("20000 small histories: {met:?}");
-    assert_eq!(met.len(), KINDS.len() * 2, "{met:?}");
-    assert!(met.values().all(|times| *times >= 300), "each verdict must be met often: {met:?}");
+    println!("20000 small histories: {seen:?}");
+    assert_eq!(seen.len(), KINDS.len() * 2, "{seen:?}");
+    assert!(seen.values().all(|times| *times >= 300), "each verdict must be met often: {seen:?}");
 }

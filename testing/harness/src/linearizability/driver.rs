@@ -7,10 +7,10 @@ use futures_util::future::join_all;
 use leasehold::{Clock, Error, Lease, Leasehold, Lock, LockModeSupport, Lost, Queueing, Result, Scope};
 use leasehold_conformance::{Check, Failure, drop_after};
 
-use super::host_faults::{afterwards, fate};
-use super::model::{Hold, Kind, Want};
-use super::record::{Recorder, Records, Told};
-use super::environment::{HOSTS, Host, MOST, Scene};
+use super::environment::{Environment, HOSTS, Host, TIME_LIMIT_TTLS};
+use super::host_faults::{check_locks_are_freed, inject_host_fault};
+use super::model::{Kind, LeaseId, Mode};
+use super::record::{EventKind, Recorder, Records};
 
 /// How many tasks a host has.
 const TASKS: usize = 2;
@@ -26,17 +26,17 @@ pub const NAMES: usize = 2;
 
 /// The results of one run.
 #[derive(Debug)]
-pub struct Ran {
+pub struct RunResult {
     /// The recorded events.
     pub records: Records,
     /// The primitives that the store supports.
-    pub offered: Vec<Kind>,
+    pub supported: Vec<Kind>,
     /// Whether the store supports upgrades and downgrades.
     pub changes: bool,
     /// How often a host was cut off for a while.
     pub cuts: u64,
     /// How many requests and replies were lost, late or refused.
-    pub mishaps: u64,
+    pub message_faults: u64,
     /// The simulated time that passed.
     pub passed: Duration,
 }
@@ -46,36 +46,36 @@ pub struct Ran {
 /// # Errors
 ///
 /// Fails if a program gets an unexpected error or never finishes.
-pub(super) async fn run(scene: &Scene, seed: u64) -> Check<Ran> {
-    let mut dice = fastrand::Rng::with_seed(seed);
-    let changes = scene.hosts[0].client.capabilities().reshaping;
-    let (offered, has_line) = offer(&scene.hosts[0].client);
-    let kinds: Vec<Kind> = (0..NAMES).map(|_| offered[dice.usize(..offered.len())]).collect();
-    let scopes: Vec<Vec<Scope>> = scene.hosts.iter().map(|host| scopes(&host.client)).collect();
-    let recorder = Recorder::new(scene.clock.clone(), kinds.clone());
-    let troubles = RefCell::new(Vec::new());
+pub(super) async fn run(env: &Environment, seed: u64) -> Check<RunResult> {
+    let mut rng = fastrand::Rng::with_seed(seed);
+    let changes = env.hosts[0].client.capabilities().reshaping;
+    let (supported, has_queue) = supported_kinds(&env.hosts[0].client);
+    let kinds: Vec<Kind> = (0..NAMES).map(|_| supported[rng.usize(..supported.len())]).collect();
+    let scopes: Vec<Vec<Scope>> = env.hosts.iter().map(|host| scopes(&host.client)).collect();
+    let recorder = Recorder::new(env.clock.clone(), kinds.clone());
+    let errors = RefCell::new(Vec::new());
     let cuts = RefCell::new(0);
     let program = |host: usize| {
-        let host = &scene.hosts[host];
-        let fair = dice.u8(..4) == 0 && has_line;
+        let host = &env.hosts[host];
+        let fair = rng.u8(..4) == 0 && has_queue;
         let tasks: Vec<_> = (0..TASKS)
             .map(|_| Task {
                 host,
                 kinds: &kinds,
                 scopes: &scopes[host.number],
                 recorder: &recorder,
-                troubles: &troubles,
-                clock: &scene.clock,
-                ttl: scene.ttl,
+                errors: &errors,
+                clock: &env.clock,
+                ttl: env.ttl,
                 fair,
-                dice: dice.fork(),
+                rng: rng.fork(),
             })
             .collect();
-        let fate = fate(scene, host, &recorder, &cuts, dice.fork());
+        let inject_host_fault = inject_host_fault(env, host, &recorder, &cuts, rng.fork());
         async move {
             let mut dead = host.dead.subscribe();
             let work = async {
-                tokio::join!(join_all(tasks.into_iter().map(Task::run)), fate);
+                tokio::join!(join_all(tasks.into_iter().map(Task::run)), inject_host_fault);
             };
             tokio::select! {
                 biased;
@@ -85,43 +85,43 @@ pub(super) async fn run(scene: &Scene, seed: u64) -> Check<Ran> {
         }
     };
     let programs: Vec<_> = (0..HOSTS).map(program).collect();
-    let mut ticks = dice.fork();
+    let mut ticks = rng.fork();
     let all = async {
         join_all(programs).await;
-        afterwards(scene, &kinds, &recorder).await
+        check_locks_are_freed(env, &kinds, &recorder).await
     };
-    let too_late = scene.clock.now().after(scene.ttl * MOST);
+    let too_late = env.clock.now().after(env.ttl * TIME_LIMIT_TTLS);
     tokio::select! {
         done = all => done?,
-        () = scene.pass_time(&mut ticks) => {}
-        () = scene.clock.sleep_until(too_late) => {
-            let story = story(&recorder.records());
-            return Err(Failure::new(format!("a task never finished\n{story}")));
+        () = env.advance_clock(&mut ticks) => {}
+        () = env.clock.sleep_until(too_late) => {
+            let replay = format_history(&recorder.records());
+            return Err(Failure::new(format!("a task never finished\n{replay}")));
         }
     }
-    if let Some(trouble) = troubles.take().into_iter().next() {
-        return Err(trouble);
+    if let Some(error) = errors.take().into_iter().next() {
+        return Err(error);
     }
     let cuts = cuts.take();
-    let (records, mishaps, passed) = (recorder.records(), scene.mishaps(), scene.moved.get());
-    Ok(Ran { records, offered, changes, cuts, mishaps, passed })
+    let (records, message_faults, passed) = (recorder.records(), env.message_faults(), env.moved.get());
+    Ok(RunResult { records, supported, changes, cuts, message_faults, passed })
 }
 
 /// Returns the primitives that the store supports, and whether it has a queue. Redlock has neither shared
 /// locks nor markers.
-fn offer(client: &Leasehold) -> (Vec<Kind>, bool) {
-    let may = client.capabilities();
-    let has = |kind: &Kind| match kind {
+fn supported_kinds(client: &Leasehold) -> (Vec<Kind>, bool) {
+    let capabilities = client.capabilities();
+    let held = |kind: &Kind| match kind {
         Kind::Mutex | Kind::Reentrant => true,
-        Kind::ReadWrite | Kind::Permits(_) => may.shares == LockModeSupport::Any,
+        Kind::ReadWrite | Kind::Permits(_) => capabilities.shares == LockModeSupport::Any,
         // Every store with permits also has markers.
-        Kind::Once => may.shares == LockModeSupport::Any,
+        Kind::Once => capabilities.shares == LockModeSupport::Any,
     };
-    (KINDS.into_iter().filter(has).collect(), may.queueing != Queueing::Never)
+    (KINDS.into_iter().filter(held).collect(), capabilities.queueing != Queueing::Never)
 }
 
 /// Formats the whole history for a failure message.
-pub(super) fn story(records: &Records) -> String {
+pub(super) fn format_history(records: &Records) -> String {
     let lines = records.events.iter().enumerate().map(|(at, event)| format!("{at:>4} {event}\n"));
     let deaths = records.deaths.iter().map(|(host, at, _)| format!("host {host} died before event {at}\n"));
     let kinds = records.kinds.iter().enumerate().map(|(name, kind)| format!("name {name} is {kind:?}\n"));
@@ -129,13 +129,13 @@ pub(super) fn story(records: &Records) -> String {
 }
 
 /// Returns the exclusive request for a primitive.
-pub(super) const fn most(kind: Kind) -> Want {
+pub(super) const fn exclusive_mode(kind: Kind) -> Mode {
     match kind {
-        Kind::Mutex | Kind::Once => Want::All,
-        Kind::ReadWrite => Want::Write,
-        Kind::Permits(all) => Want::Permits(all),
+        Kind::Mutex | Kind::Once => Mode::All,
+        Kind::ReadWrite => Mode::Write,
+        Kind::Permits(all) => Mode::Permits(all),
         // A scope that no task uses.
-        Kind::Reentrant => Want::Scope(1000),
+        Kind::Reentrant => Mode::Scope(1000),
     }
 }
 
@@ -144,20 +144,20 @@ pub(super) fn scopes(client: &Leasehold) -> Vec<Scope> {
     (0..SCOPES).map(|number| client.scope(format!("scope {number}"))).collect()
 }
 
-pub(super) fn lock(client: &Leasehold, scopes: &[Scope], kind: Kind, want: Want, name: usize) -> Check<Lock> {
-    let name = called(name);
-    match (kind, want) {
-        (Kind::Mutex | Kind::Once, Want::All) => Ok(client.lock(name)),
-        (Kind::ReadWrite, Want::Read) => Ok(client.rwlock(name).read()),
-        (Kind::ReadWrite, Want::Upgradeable) => Ok(client.rwlock(name).upgradeable()),
-        (Kind::ReadWrite, Want::Write) => Ok(client.rwlock(name).write()),
-        (Kind::Permits(all), Want::Permits(some)) => Ok(client.semaphore(name, all).permits(some)),
-        (Kind::Reentrant, Want::Scope(scope)) => Ok(scopes[scope as usize % SCOPES].lock(name)),
-        _ => Err(Failure::new(format!("{kind:?} does not support {want:?}"))),
+pub(super) fn lock(client: &Leasehold, scopes: &[Scope], kind: Kind, mode: Mode, name: usize) -> Check<Lock> {
+    let name = name_of(name);
+    match (kind, mode) {
+        (Kind::Mutex | Kind::Once, Mode::All) => Ok(client.lock(name)),
+        (Kind::ReadWrite, Mode::Read) => Ok(client.rwlock(name).read()),
+        (Kind::ReadWrite, Mode::Upgradeable) => Ok(client.rwlock(name).upgradeable()),
+        (Kind::ReadWrite, Mode::Write) => Ok(client.rwlock(name).write()),
+        (Kind::Permits(all), Mode::Permits(some)) => Ok(client.semaphore(name, all).permits(some)),
+        (Kind::Reentrant, Mode::Scope(scope)) => Ok(scopes[scope as usize % SCOPES].lock(name)),
+        _ => Err(Failure::new(format!("{kind:?} does not support {mode:?}"))),
     }
 }
 
-pub(super) fn called(name: usize) -> String {
+pub(super) fn name_of(name: usize) -> String {
     format!("name:{name}")
 }
 
@@ -167,90 +167,90 @@ pub(super) struct Task<'a> {
     pub(super) kinds: &'a [Kind],
     scopes: &'a [Scope],
     pub(super) recorder: &'a Recorder,
-    troubles: &'a RefCell<Vec<Failure>>,
+    errors: &'a RefCell<Vec<Failure>>,
     pub(super) clock: &'a Clock,
     pub(super) ttl: Duration,
     fair: bool,
-    pub(super) dice: fastrand::Rng,
+    pub(super) rng: fastrand::Rng,
 }
 
 /// A task's lease.
-struct Has {
+struct HeldLease {
     name: usize,
-    hold: Hold,
+    lease_id: LeaseId,
     lease: Lease,
     /// The mode originally granted, and the current mode.
-    got: Want,
-    takes: Want,
+    granted_mode: Mode,
+    current_mode: Mode,
 }
 
 impl Task<'_> {
     async fn run(mut self) {
         for _ in 0..ROUNDS {
             self.pause(0.4).await;
-            if let Err(trouble) = self.round().await {
-                self.troubles.borrow_mut().push(trouble);
+            if let Err(error) = self.round().await {
+                self.errors.borrow_mut().push(error);
                 return;
             }
         }
     }
 
     async fn round(&mut self) -> Check {
-        let name = self.dice.usize(..self.kinds.len());
+        let name = self.rng.usize(..self.kinds.len());
         let kind = self.kinds[name];
         if kind == Kind::Once {
             return self.once(name).await;
         }
-        if self.kinds.iter().all(|kind| *kind == Kind::Mutex) && self.dice.u8(..4) == 0 {
-            return self.all_of_them().await;
+        if self.kinds.iter().all(|kind| *kind == Kind::Mutex) && self.rng.u8(..4) == 0 {
+            return self.lock_all().await;
         }
-        let want = self.some_want(kind);
-        let Some(mut has) = self.acquire(name, want).await? else { return Ok(()) };
-        self.hold(&mut has).await?;
+        let mode = self.random_mode(kind);
+        let Some(mut held) = self.acquire(name, mode).await? else { return Ok(()) };
+        self.hold(&mut held).await?;
         if kind == Kind::Reentrant
-            && self.dice.bool()
-            && let Some(mut again) = self.acquire(name, want).await?
+            && self.rng.bool()
+            && let Some(mut again) = self.acquire(name, mode).await?
         {
             self.hold(&mut again).await?;
-            if self.dice.bool() {
-                std::mem::swap(&mut has, &mut again);
+            if self.rng.bool() {
+                std::mem::swap(&mut held, &mut again);
             }
             self.end(again).await?;
-            self.hold(&mut has).await?;
+            self.hold(&mut held).await?;
         }
-        self.end(has).await
+        self.end(held).await
     }
 
-    pub(super) fn tell(&self, name: usize, hold: Hold, told: Told) {
-        self.recorder.tell(name, self.host.number, hold, told);
+    pub(super) fn record(&self, name: usize, lease_id: LeaseId, what: EventKind) {
+        self.recorder.record(name, self.host.number, lease_id, what);
     }
 
-    fn some_want(&mut self, kind: Kind) -> Want {
+    fn random_mode(&mut self, kind: Kind) -> Mode {
         match kind {
-            Kind::Mutex | Kind::Once => Want::All,
-            Kind::ReadWrite => [Want::Read, Want::Read, Want::Upgradeable, Want::Write][self.dice.usize(..4)],
-            Kind::Permits(all) => Want::Permits(self.dice.u32(1..=all)),
+            Kind::Mutex | Kind::Once => Mode::All,
+            Kind::ReadWrite => [Mode::Read, Mode::Read, Mode::Upgradeable, Mode::Write][self.rng.usize(..4)],
+            Kind::Permits(all) => Mode::Permits(self.rng.u32(1..=all)),
             Kind::Reentrant => {
                 let host = u32::try_from(self.host.number * SCOPES).unwrap_or_default();
-                Want::Scope(host + self.dice.u32(0..2))
+                Mode::Scope(host + self.rng.u32(0..2))
             }
         }
     }
 
     /// Sleeps for a random time of up to `longest` TTLs.
     pub(super) async fn pause(&mut self, longest: f64) {
-        let long = self.ttl.mul_f64(self.dice.f64() * longest);
+        let long = self.ttl.mul_f64(self.rng.f64() * longest);
         self.clock.sleep_until(self.clock.now().after(long)).await;
     }
 
     /// Awaits a future, or sometimes cancels it at a random point.
-    pub(super) async fn perhaps<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
-        match self.dice.u8(..8) {
-            0 => drop_after(self.dice.usize(..4), future).await,
+    pub(super) async fn maybe_cancel<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
+        match self.rng.u8(..8) {
+            0 => drop_after(self.rng.usize(..4), future).await,
             1 => {
-                let until = self.clock.now().after(self.ttl.mul_f64(self.dice.f64()));
+                let until = self.clock.now().after(self.ttl.mul_f64(self.rng.f64()));
                 tokio::select! {
-                    answer = future => Some(answer),
+                    response = future => Some(response),
                     () = self.clock.sleep_until(until) => None,
                 }
             }
@@ -258,118 +258,124 @@ impl Task<'_> {
         }
     }
 
-    async fn acquire(&mut self, name: usize, want: Want) -> Check<Option<Has>> {
-        let lock = lock(&self.host.client, self.scopes, self.kinds[name], want, name)?.ttl(self.ttl);
+    async fn acquire(&mut self, name: usize, mode: Mode) -> Check<Option<HeldLease>> {
+        let lock = lock(&self.host.client, self.scopes, self.kinds[name], mode, name)?.ttl(self.ttl);
         let lock = if self.fair { lock.fair() } else { lock };
-        let hold = self.recorder.asks(name, self.host.number, want);
-        let within = self.ttl.mul_f64(self.dice.f64() * 2.0);
-        let answer: Option<Result<Lease>> = match self.dice.u8(..10) {
-            0..2 => self.perhaps(lock.attempt()).await,
+        let lease_id = self.recorder.begin_acquire(name, self.host.number, mode);
+        let within = self.ttl.mul_f64(self.rng.f64() * 2.0);
+        let response: Option<Result<Lease>> = match self.rng.u8(..10) {
+            0..2 => self.maybe_cancel(lock.attempt()).await,
             2..4 => {
-                let lease = self.perhaps(lock.try_acquire()).await;
+                let lease = self.maybe_cancel(lock.try_acquire()).await;
                 let busy = || Error::Busy(Box::new(leasehold::Busy::unknown(lock_name(name), None)));
-                lease.map(|answer| answer.and_then(|lease| lease.ok_or_else(busy)))
+                lease.map(|response| response.and_then(|lease| lease.ok_or_else(busy)))
             }
-            4..7 => self.perhaps(lock.acquire_within(within)).await,
-            _ => self.perhaps(lock.acquire()).await,
+            4..7 => self.maybe_cancel(lock.acquire_within(within)).await,
+            _ => self.maybe_cancel(lock.acquire()).await,
         };
-        match answer {
+        match response {
             Some(Ok(lease)) => {
-                self.tell(name, hold, Told::Granted(lease.token().get(), lease.remaining()));
-                return Ok(Some(Has { name, hold, lease, got: want, takes: want }));
+                self.record(name, lease_id, EventKind::Granted(lease.token().get(), lease.remaining()));
+                return Ok(Some(HeldLease { name, lease_id, lease, granted_mode: mode, current_mode: mode }));
             }
-            Some(Err(Error::Busy(_))) => self.tell(name, hold, Told::Busy),
-            None | Some(Err(Error::TimedOut { .. } | Error::Store(_))) => self.tell(name, hold, Told::GaveUp),
-            Some(Err(error)) => return Err(Failure::new(format!("an acquire of #{hold} failed: {error}"))),
+            Some(Err(Error::Busy(_))) => self.record(name, lease_id, EventKind::Busy),
+            None | Some(Err(Error::TimedOut { .. } | Error::Store(_))) => {
+                self.record(name, lease_id, EventKind::GaveUp)
+            }
+            Some(Err(error)) => {
+                return Err(Failure::new(format!("an acquire of #{lease_id} failed: {error}")));
+            }
         }
         Ok(None)
     }
 
-    async fn hold(&mut self, has: &mut Has) -> Check {
-        for _ in 0..self.dice.u8(..4) {
-            let longest = if self.dice.u8(..6) == 0 { 1.5 } else { 0.25 };
+    async fn hold(&mut self, held: &mut HeldLease) -> Check {
+        for _ in 0..self.rng.u8(..4) {
+            let longest = if self.rng.u8(..6) == 0 { 1.5 } else { 0.25 };
             self.pause(longest).await;
-            if self.dice.u8(..6) == 0 {
+            if self.rng.u8(..6) == 0 {
                 // The check below observes the result.
-                drop(self.perhaps(has.lease.ensure(self.ttl / 2)).await);
+                drop(self.maybe_cancel(held.lease.ensure(self.ttl / 2)).await);
             }
-            self.look(has);
-            if self.kinds[has.name] == Kind::ReadWrite && self.dice.u8(..2) == 0 {
-                self.change(has).await?;
-                self.look(has);
+            self.check_lease(held);
+            if self.kinds[held.name] == Kind::ReadWrite && self.rng.u8(..2) == 0 {
+                self.change(held).await?;
+                self.check_lease(held);
             }
         }
         Ok(())
     }
 
-    fn look(&self, has: &Has) {
-        let checked: Result<_, Lost> = has.lease.check();
+    fn check_lease(&self, held: &HeldLease) {
+        let checked: Result<_, Lost> = held.lease.check();
         match checked {
-            Ok(token) => self.tell(has.name, has.hold, Told::Holds(token.get(), has.lease.remaining())),
-            Err(_) => self.tell(has.name, has.hold, Told::Lost),
+            Ok(token) => {
+                self.record(held.name, held.lease_id, EventKind::Holds(token.get(), held.lease.remaining()))
+            }
+            Err(_) => self.record(held.name, held.lease_id, EventKind::Lost),
         }
     }
 
     /// Upgrades or downgrades.
-    async fn change(&mut self, has: &mut Has) -> Check {
-        let (name, hold) = (has.name, has.hold);
-        let up = has.takes == Want::Upgradeable && self.dice.u8(..3) > 0;
-        let wanted = match has.takes {
-            Want::Upgradeable if up => Want::Write,
-            Want::Write if has.got == Want::Upgradeable => Want::Upgradeable,
-            _ => Want::Read,
+    async fn change(&mut self, held: &mut HeldLease) -> Check {
+        let (name, lease_id) = (held.name, held.lease_id);
+        let up = held.current_mode == Mode::Upgradeable && self.rng.u8(..3) > 0;
+        let wanted = match held.current_mode {
+            Mode::Upgradeable if up => Mode::Write,
+            Mode::Write if held.granted_mode == Mode::Upgradeable => Mode::Upgradeable,
+            _ => Mode::Read,
         };
-        let within = self.ttl.mul_f64(self.dice.f64() * 2.0);
-        let verb = self.dice.u8(..3);
-        self.tell(name, hold, Told::Changing(wanted));
-        let lease = &mut has.lease;
-        let answer = match (up, verb) {
-            (false, _) => self.perhaps(lease.downgrade()).await.map(|done| done.map(|()| true)),
+        let within = self.ttl.mul_f64(self.rng.f64() * 2.0);
+        let method = self.rng.u8(..3);
+        self.record(name, lease_id, EventKind::Changing(wanted));
+        let lease = &mut held.lease;
+        let response = match (up, method) {
+            (false, _) => self.maybe_cancel(lease.downgrade()).await.map(|done| done.map(|()| true)),
             (true, 0) => {
-                self.perhaps(lease.try_upgrade()).await.map(|done| done.map(|token| token.is_some()))
+                self.maybe_cancel(lease.try_upgrade()).await.map(|done| done.map(|token| token.is_some()))
             }
-            (true, 1) => self.perhaps(lease.upgrade_within(within)).await.map(|done| done.map(|_| true)),
-            (true, _) => self.perhaps(lease.upgrade()).await.map(|done| done.map(|_| true)),
+            (true, 1) => self.maybe_cancel(lease.upgrade_within(within)).await.map(|done| done.map(|_| true)),
+            (true, _) => self.maybe_cancel(lease.upgrade()).await.map(|done| done.map(|_| true)),
         };
-        let refused = matches!(answer, Some(Err(Error::Unsupported(_))));
-        if (!up && !refused) || matches!(answer, Some(Ok(true))) {
-            has.takes = wanted;
+        let refused = matches!(response, Some(Err(Error::Unsupported(_))));
+        if (!up && !refused) || matches!(response, Some(Ok(true))) {
+            held.current_mode = wanted;
         }
-        let told = match answer {
-            Some(Ok(true)) => Told::Changed(has.lease.token().get()),
-            Some(Ok(false) | Err(Error::TimedOut { .. } | Error::Busy(_))) => Told::NotChanged,
-            None | Some(Err(Error::Store(_) | Error::Lost(_))) => Told::ChangeUnknown,
+        let what = match response {
+            Some(Ok(true)) => EventKind::Changed(held.lease.token().get()),
+            Some(Ok(false) | Err(Error::TimedOut { .. } | Error::Busy(_))) => EventKind::NotChanged,
+            None | Some(Err(Error::Store(_) | Error::Lost(_))) => EventKind::ChangeUnknown,
             // This is reported before any request is sent.
-            Some(Err(Error::Unsupported(_))) => Told::NotChanged,
-            Some(Err(error)) => return Err(Failure::new(format!("a change of #{hold} failed: {error}"))),
+            Some(Err(Error::Unsupported(_))) => EventKind::NotChanged,
+            Some(Err(error)) => return Err(Failure::new(format!("a change of #{lease_id} failed: {error}"))),
         };
-        self.tell(name, hold, told);
+        self.record(name, lease_id, what);
         Ok(())
     }
 
-    async fn end(&mut self, has: Has) -> Check {
-        let Has { name, hold, lease, got: _, takes: _ } = has;
-        match self.dice.u8(..10) {
+    async fn end(&mut self, held: HeldLease) -> Check {
+        let HeldLease { name, lease_id, lease, granted_mode: _, current_mode: _ } = held;
+        match self.rng.u8(..10) {
             // Not for a reentrant lock, whose other holds would keep the lease alive.
             0 if self.kinds[name] != Kind::Reentrant => {
-                self.tell(name, hold, Told::Left);
+                self.record(name, lease_id, EventKind::Abandoned);
                 lease.keep();
             }
             1..3 => {
-                self.tell(name, hold, Told::LetGo);
+                self.record(name, lease_id, EventKind::ReleaseUnknown);
                 drop(lease);
             }
             _ => {
-                self.tell(name, hold, Told::Releasing);
-                let told = match self.perhaps(lease.release()).await {
-                    Some(Ok(())) => Told::Released,
-                    Some(Err(Error::Lost(_))) => Told::ReleasedTooLate,
-                    None | Some(Err(Error::Store(_))) => Told::LetGo,
+                self.record(name, lease_id, EventKind::Releasing);
+                let what = match self.maybe_cancel(lease.release()).await {
+                    Some(Ok(())) => EventKind::Released,
+                    Some(Err(Error::Lost(_))) => EventKind::ReleasedTooLate,
+                    None | Some(Err(Error::Store(_))) => EventKind::ReleaseUnknown,
                     Some(Err(error)) => {
-                        return Err(Failure::new(format!("the release of #{hold} failed: {error}")));
+                        return Err(Failure::new(format!("the release of #{lease_id} failed: {error}")));
                     }
                 };
-                self.tell(name, hold, told);
+                self.record(name, lease_id, what);
             }
         }
         Ok(())
@@ -378,5 +384,5 @@ impl Task<'_> {
 
 fn lock_name(name: usize) -> leasehold::LockName {
     #[expect(clippy::unwrap_used, reason = "a plain word and a number make a name")]
-    leasehold::LockName::parse(&called(name)).unwrap()
+    leasehold::LockName::parse(&name_of(name)).unwrap()
 }

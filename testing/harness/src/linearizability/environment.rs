@@ -12,7 +12,7 @@ use leasehold::{Clock, Leasehold, Ledger, Store};
 use leasehold_conformance::{Chaos, Check, Failure, Odds};
 use tokio::sync::watch;
 
-use super::history::Lingers;
+use super::history::ExpiryBounds;
 
 /// The number of contending hosts. One more runs the final check.
 pub(super) const HOSTS: usize = 3;
@@ -21,16 +21,16 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The ttl of leases in real time.
 const REAL_TTL: Duration = Duration::from_millis(400);
 /// The time limit of a run in TTLs, enough for all other tasks to hold a lock in turn.
-pub(super) const MOST: u32 = 200;
+pub(super) const TIME_LIMIT_TTLS: u32 = 200;
 /// The maximum step of the simulated clock.
 const TICK: Duration = Duration::from_millis(60);
 
 /// A store under test, which creates a fresh environment for each run.
-pub trait Site: Sync {
+pub trait Backend: Sync {
     /// Returns the display name.
     fn name(&self) -> &str;
     /// Creates a fresh environment.
-    fn open(&self, seed: u64) -> impl Future<Output = Check<Scene>>;
+    fn open(&self, seed: u64) -> impl Future<Output = Check<Environment>>;
     /// How many runs go on at once.
     fn at_once(&self) -> usize;
 }
@@ -45,11 +45,11 @@ pub struct Host {
 }
 
 /// All that a run needs.
-pub struct Scene {
+pub struct Environment {
     pub(super) hosts: Vec<Host>,
     pub(super) clock: Clock,
     pub(super) ttl: Duration,
-    pub(super) lingers: Option<Lingers>,
+    pub(super) expiry_bounds: Option<ExpiryBounds>,
     /// The simulated time that has passed.
     pub(super) moved: Cell<Duration>,
     /// Dropped last.
@@ -62,7 +62,7 @@ impl fmt::Debug for Host {
     }
 }
 
-impl fmt::Debug for Scene {
+impl fmt::Debug for Environment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Scene").field("hosts", &self.hosts).field("ttl", &self.ttl).finish_non_exhaustive()
     }
@@ -87,7 +87,7 @@ impl<F> fmt::Debug for WithFaults<F> {
     }
 }
 
-impl<F: Fn(Clock) -> Arc<dyn Store> + Sync> Site for WithFaults<F> {
+impl<F: Fn(Clock) -> Arc<dyn Store> + Sync> Backend for WithFaults<F> {
     fn name(&self) -> &str {
         self.name
     }
@@ -96,7 +96,7 @@ impl<F: Fn(Clock) -> Arc<dyn Store> + Sync> Site for WithFaults<F> {
         4
     }
 
-    async fn open(&self, seed: u64) -> Check<Scene> {
+    async fn open(&self, seed: u64) -> Check<Environment> {
         let clock = Clock::frozen();
         let store = (self.fresh)(clock.clone());
         let ttl = Duration::from_secs(1);
@@ -105,9 +105,10 @@ impl<F: Fn(Clock) -> Arc<dyn Store> + Sync> Site for WithFaults<F> {
         // Each engine drains its commands before the clock advances, so it lags by a tick or two. The last
         // renewal may also be delayed.
         let lease = ttl + late + TICK * 4;
-        let lingers = Some(Lingers { lease, claim: lease.max(leasehold_core::WAITER_TTL + TICK * 4) });
+        let expiry_bounds =
+            Some(ExpiryBounds { lease, claim: lease.max(leasehold_core::WAITER_TTL + TICK * 4) });
         let hosts = hosts.collect();
-        Ok(Scene { hosts, clock, ttl, lingers, moved: Cell::default(), _guard: Box::new(()) })
+        Ok(Environment { hosts, clock, ttl, expiry_bounds, moved: Cell::default(), _guard: Box::new(()) })
     }
 }
 
@@ -146,7 +147,7 @@ impl<F> fmt::Debug for ByUrl<F> {
     }
 }
 
-impl<F, G> Site for ByUrl<F>
+impl<F, G> Backend for ByUrl<F>
 where
     F: Fn(u64) -> Check<(String, G)> + Sync,
     G: 'static,
@@ -159,7 +160,7 @@ where
         self.at_once
     }
 
-    async fn open(&self, seed: u64) -> Check<Scene> {
+    async fn open(&self, seed: u64) -> Check<Environment> {
         let (url, guard) = (self.url)(seed)?;
         let mut hosts = Vec::new();
         for number in 0..=HOSTS {
@@ -168,19 +169,26 @@ where
         }
         let clock = hosts[0].client.clock().clone();
         let ttl = self.ttl.max(*hosts[0].client.capabilities().ttl.start());
-        Ok(Scene { hosts, clock, ttl, lingers: None, moved: Cell::default(), _guard: Box::new(guard) })
+        Ok(Environment {
+            hosts,
+            clock,
+            ttl,
+            expiry_bounds: None,
+            moved: Cell::default(),
+            _guard: Box::new(guard),
+        })
     }
 }
 
 /// An external store in real time, with injected message faults.
-pub struct FarWithFaults<F> {
+pub struct RemoteWithFaults<F> {
     name: &'static str,
     open: F,
     at_once: usize,
     ttl: Duration,
 }
 
-impl<F> FarWithFaults<F>
+impl<F> RemoteWithFaults<F>
 where
     F: Fn(u64, Clock) -> Check<Arc<dyn Store>> + Sync,
 {
@@ -196,13 +204,13 @@ where
     }
 }
 
-impl<F> fmt::Debug for FarWithFaults<F> {
+impl<F> fmt::Debug for RemoteWithFaults<F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FarWithFaults").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
-impl<F> Site for FarWithFaults<F>
+impl<F> Backend for RemoteWithFaults<F>
 where
     F: Fn(u64, Clock) -> Check<Arc<dyn Store>> + Sync,
 {
@@ -214,22 +222,29 @@ where
         self.at_once
     }
 
-    async fn open(&self, seed: u64) -> Check<Scene> {
+    async fn open(&self, seed: u64) -> Check<Environment> {
         let (clock, ttl) = (Clock::system(), self.ttl);
         let mut hosts = Vec::new();
         for number in 0..=HOSTS {
             let store = (self.open)(seed, clock.clone())?;
             hosts.push(faulty_host(number, store, &clock, ttl.mul_f64(1.2), seed));
         }
-        Ok(Scene { hosts, clock, ttl, lingers: None, moved: Cell::default(), _guard: Box::new(()) })
+        Ok(Environment {
+            hosts,
+            clock,
+            ttl,
+            expiry_bounds: None,
+            moved: Cell::default(),
+            _guard: Box::new(()),
+        })
     }
 }
 
 /// Creates a host with message faults. The last host runs the final check and gets none.
 fn faulty_host(number: usize, store: Arc<dyn Store>, clock: &Clock, late: Duration, seed: u64) -> Host {
-    let stir = seed.wrapping_mul(31).wrapping_add(number as u64);
+    let host_seed = seed.wrapping_mul(31).wrapping_add(number as u64);
     let odds = if number < HOSTS { odds(late) } else { Odds::default() };
-    let chaos = Arc::new(Chaos::new(store, clock.clone(), odds, stir));
+    let chaos = Arc::new(Chaos::new(store, clock.clone(), odds, host_seed));
     let builder = Leasehold::builder().clock(clock.clone()).timeout(TIMEOUT);
     let client = builder.store(Arc::clone(&chaos) as Arc<dyn Store>);
     Host { number, client, chaos: Some(chaos), dead: watch::Sender::new(false) }
@@ -239,9 +254,9 @@ fn nothing(_: &dyn Ledger) -> BoxFuture<'_, leasehold::Result<()>> {
     async { Ok(()) }.boxed()
 }
 
-impl Scene {
+impl Environment {
     /// Advances a simulated clock forever, each time after all engines have drained their commands.
-    pub(super) async fn pass_time(&self, dice: &mut fastrand::Rng) {
+    pub(super) async fn advance_clock(&self, rng: &mut fastrand::Rng) {
         if self.clock.runs() {
             return std::future::pending().await;
         }
@@ -249,7 +264,7 @@ impl Scene {
             self.settle().await;
             // Yield explicitly, since closed clients respond at once.
             tokio::task::yield_now().await;
-            let tick = TICK.mul_f64(dice.f64());
+            let tick = TICK.mul_f64(rng.f64());
             self.moved.set(self.moved.get() + tick);
             self.clock.advance(tick);
         }
@@ -275,19 +290,19 @@ impl Scene {
                 chaos.with_odds(Odds::default());
             }
         }
-        let mut dice = fastrand::Rng::with_seed(1);
+        let mut rng = fastrand::Rng::with_seed(1);
         let close = join_all(self.hosts.iter().map(|host| host.client.clone().close()));
         tokio::select! {
             closed = close => Ok(closed.into_iter().collect::<leasehold::Result<()>>()?),
-            () = self.pass_time(&mut dice) => Ok(()),
-            () = self.clock.sleep_until(self.clock.now().after(self.ttl * MOST)) => {
+            () = self.advance_clock(&mut rng) => Ok(()),
+            () = self.clock.sleep_until(self.clock.now().after(self.ttl * TIME_LIMIT_TTLS)) => {
                 Err(Failure::new("an idle client did not close"))
             }
         }
     }
 
     /// Returns the number of injected message faults.
-    pub(super) fn mishaps(&self) -> u64 {
+    pub(super) fn message_faults(&self) -> u64 {
         self.hosts.iter().filter_map(|host| host.chaos.as_ref()).map(|chaos| chaos.befell()).sum()
     }
 }

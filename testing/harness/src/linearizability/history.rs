@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold::BootTime;
 
-use super::model::{Hold, Kind, Step, Want};
-use super::record::{Event, Records, Told};
+use super::model::{Kind, LeaseId, Mode, Step};
+use super::record::{Event, EventKind, Records};
 use super::wgl::{NEVER, Operation, Stamp};
 
 /// The history of one lock.
@@ -22,7 +22,7 @@ pub struct History {
 
 /// Upper bounds on how long abandoned state stays in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Lingers {
+pub struct ExpiryBounds {
     /// For a lease, counted from its last known renewal.
     pub lease: Duration,
     /// For an abandoned claim.
@@ -31,21 +31,22 @@ pub struct Lingers {
 
 /// Splits a run into one history per lock. All its leases must have used `ttl`.
 #[must_use]
-pub fn histories(records: &Records, ttl: Duration, lingers: Option<Lingers>) -> Vec<History> {
+pub fn histories(records: &Records, ttl: Duration, expiry_bounds: Option<ExpiryBounds>) -> Vec<History> {
     let Records { kinds, events, deaths } = records;
     let of = |name: usize, kind: Kind| {
-        let mut told: BTreeMap<Hold, Vec<(Stamp, &Event)>> = BTreeMap::new();
+        let mut by_lease: BTreeMap<LeaseId, Vec<(Stamp, &Event)>> = BTreeMap::new();
         for (at, event) in events.iter().enumerate().filter(|(_, event)| event.name == name) {
-            told.entry(event.hold).or_default().push((stamp(at), event));
+            by_lease.entry(event.lease_id).or_default().push((stamp(at), event));
         }
-        let times = Times { events, ttl, lingers };
+        let times = Times { events, ttl, expiry_bounds };
         let mut history = History { kind, operations: Vec::new(), broken: Vec::new() };
-        for (hold, told) in told {
-            let host = told[0].1.host;
+        for (lease_id, lease_events) in by_lease {
+            let host = lease_events[0].1.host;
             let death =
                 deaths.iter().find(|(dead, ..)| *dead == host).map(|(_, at, time)| (stamp(*at), *time));
-            let mut story = Story { hold, told: &told, times: &times, death, history: &mut history };
-            story.tell();
+            let mut replay =
+                Replay { lease_id, lease_events: &lease_events, times: &times, death, history: &mut history };
+            replay.record();
         }
         history
     };
@@ -60,7 +61,7 @@ fn stamp(at: usize) -> Stamp {
 struct Times<'a> {
     events: &'a [Event],
     ttl: Duration,
-    lingers: Option<Lingers>,
+    expiry_bounds: Option<ExpiryBounds>,
 }
 
 impl Times<'_> {
@@ -81,36 +82,37 @@ impl Times<'_> {
     /// Counts the `forget` calls that may have taken effect between `from` and `to`.
     fn forgotten(&self, name: usize, from: Stamp, to: Stamp) -> usize {
         let of_it = || self.events.iter().enumerate().filter(|(_, event)| event.name == name);
-        let asked = of_it().filter(|(at, event)| event.told == Told::Forgetting && stamp(*at) < to);
+        let asked = of_it().filter(|(at, event)| event.what == EventKind::Forgetting && stamp(*at) < to);
         let between = |(asked, event): &(usize, &Event)| {
-            let answer = of_it().find(|(at, other)| at > asked && other.hold == event.hold);
-            answer.is_none_or(|(at, answer)| stamp(at) > from || answer.told == Told::MayHaveForgotten)
+            let response = of_it().find(|(at, other)| at > asked && other.lease_id == event.lease_id);
+            response
+                .is_none_or(|(at, response)| stamp(at) > from || response.what == EventKind::MayHaveForgotten)
         };
         asked.filter(between).count()
     }
 }
 
 /// One acquire, and the lease that it may have led to.
-struct Story<'a> {
-    hold: Hold,
-    told: &'a [(Stamp, &'a Event)],
+struct Replay<'a> {
+    lease_id: LeaseId,
+    lease_events: &'a [(Stamp, &'a Event)],
     times: &'a Times<'a>,
     death: Option<(Stamp, BootTime)>,
     history: &'a mut History,
 }
 
 /// The state of a lease while its events are replayed.
-struct Life {
+struct LeaseState {
     /// Until when it was guaranteed to be valid.
-    promised: BootTime,
+    valid_until: BootTime,
     /// When the holder was notified of its loss.
     lost: Option<BootTime>,
     token: u64,
     /// The start of an unconfirmed upgrade, which may have taken effect briefly.
-    wished: Option<(Stamp, Want)>,
+    pending_upgrade: Option<(Stamp, Mode)>,
 }
 
-impl Story<'_> {
+impl Replay<'_> {
     fn push(&mut self, from: Stamp, to: Stamp, step: Step) {
         // The interval may lie entirely between two consecutive events.
         let to = to.max(from);
@@ -118,62 +120,62 @@ impl Story<'_> {
     }
 
     fn broken(&mut self, at: Stamp, why: &str) {
-        self.history.broken.push(format!("event {at}, #{}: {why}", self.hold));
+        self.history.broken.push(format!("event {at}, #{}: {why}", self.lease_id));
     }
 
-    fn claim_lingers(&self, since: BootTime) -> Stamp {
-        self.times.within(since, self.times.lingers.map(|lingers| lingers.claim))
+    fn claim_expiry(&self, since: BootTime) -> Stamp {
+        self.times.within(since, self.times.expiry_bounds.map(|expiry_bounds| expiry_bounds.claim))
     }
 
-    fn lease_lingers(&self, since: BootTime) -> Stamp {
-        self.times.within(since, self.times.lingers.map(|lingers| lingers.lease))
+    fn lease_expiry(&self, since: BootTime) -> Stamp {
+        self.times.within(since, self.times.expiry_bounds.map(|expiry_bounds| expiry_bounds.lease))
     }
 
-    fn tell(&mut self) {
-        let (asked, first) = self.told[0];
-        if first.told == Told::Forgetting {
-            return match self.told.get(1).map(|(to, answer)| (*to, answer.told)) {
-                Some((to, Told::Forgot)) => self.push(asked, to, Step::Forgotten),
-                Some((to, Told::NothingToForget)) => self.push(asked, to, Step::NotDone),
+    fn record(&mut self) {
+        let (asked, first) = self.lease_events[0];
+        if first.what == EventKind::Forgetting {
+            return match self.lease_events.get(1).map(|(to, response)| (*to, response.what)) {
+                Some((to, EventKind::Forgot)) => self.push(asked, to, Step::Forgotten),
+                Some((to, EventKind::NothingToForget)) => self.push(asked, to, Step::NotDone),
                 _ => self.push(asked, NEVER, Step::Forgotten),
             };
         }
-        let Told::Asked(want) = first.told else {
+        let EventKind::Requested(mode) = first.what else {
             return self.broken(asked, "a result came before its request");
         };
-        let Some((answered, answer)) = self.told.get(1).copied() else {
+        let Some((answered, response)) = self.lease_events.get(1).copied() else {
             // There was no response: the host died or the run ended.
-            let to = self.death.map_or(NEVER, |(_, died)| self.claim_lingers(died));
+            let to = self.death.map_or(NEVER, |(_, died)| self.claim_expiry(died));
             if let Some((_, died)) = self.death {
-                self.may_have_lost_one(asked, (first.at, died), want);
+                self.allow_late_grant(asked, (first.at, died), mode);
             }
-            return self.lurks(asked, to, want);
+            return self.uncertain(asked, to, mode);
         };
-        match answer.told {
-            Told::Granted(token, remaining) => {
-                self.push(asked, answered, Step::Granted { hold: self.hold, want, token });
-                if matches!(want, Want::Read | Want::Upgradeable | Want::Permits(_)) {
-                    self.may_have_lost_one(asked, (first.at, answer.at), want);
+        match response.what {
+            EventKind::Granted(token, remaining) => {
+                self.push(asked, answered, Step::Granted { lease_id: self.lease_id, mode, token });
+                if matches!(mode, Mode::Read | Mode::Upgradeable | Mode::Permits(_)) {
+                    self.allow_late_grant(asked, (first.at, response.at), mode);
                 }
                 // A lease may already have expired when the caller receives it.
                 let ended = remaining.is_zero();
-                let promised = if ended { BootTime::default() } else { answer.at.after(remaining) };
-                self.live(Life { promised, lost: None, token, wished: None }, want);
+                let valid_until = if ended { BootTime::default() } else { response.at.after(remaining) };
+                self.replay_lease(LeaseState { valid_until, lost: None, token, pending_upgrade: None }, mode);
             }
-            Told::Busy => {
-                self.push(asked, answered, Step::Busy { want });
-                self.may_have_lost_one(asked, (first.at, answer.at), want);
+            EventKind::Busy => {
+                self.push(asked, answered, Step::Busy { mode });
+                self.allow_late_grant(asked, (first.at, response.at), mode);
             }
-            Told::AlreadyDone => {
+            EventKind::AlreadyDone => {
                 self.push(asked, answered, Step::AlreadyDone);
                 // The caller may have acquired the lock, read the marker and released it.
-                let to = self.claim_lingers(answer.at);
-                self.lurks(asked, to, want);
+                let to = self.claim_expiry(response.at);
+                self.uncertain(asked, to, mode);
             }
-            Told::GaveUp => {
-                let to = self.claim_lingers(answer.at);
-                self.lurks(asked, to, want);
-                self.may_have_lost_one(asked, (first.at, answer.at), want);
+            EventKind::GaveUp => {
+                let to = self.claim_expiry(response.at);
+                self.uncertain(asked, to, mode);
+                self.allow_late_grant(asked, (first.at, response.at), mode);
             }
             _ => self.broken(answered, "this is not a result of an acquire"),
         }
@@ -181,111 +183,121 @@ impl Story<'_> {
 
     /// Accounts for a grant that arrived too late to use (after half its TTL, if the request was retried). It
     /// coexists with the same acquire's next claim until it is released.
-    fn may_have_lost_one(&mut self, asked: Stamp, (from, to): (BootTime, BootTime), want: Want) {
+    fn allow_late_grant(&mut self, asked: Stamp, (from, to): (BootTime, BootTime), mode: Mode) {
         if to.since(from) >= self.times.ttl.mul_f64(0.45) {
-            let to = self.claim_lingers(to);
-            self.lurks(asked, to, want);
+            let to = self.claim_expiry(to);
+            self.uncertain(asked, to, mode);
         }
     }
 
-    fn lurks(&mut self, from: Stamp, to: Stamp, want: Want) {
-        self.push(from, to, Step::Lurks { want });
+    fn uncertain(&mut self, from: Stamp, to: Stamp, mode: Mode) {
+        self.push(from, to, Step::Uncertain { mode });
     }
 
     /// Records that the lease ended in this interval. Until then it may block even its own scope.
-    fn ended(&mut self, from: Stamp, to: Stamp, want: Want) {
-        self.push(from, to, Step::Ended { hold: self.hold });
+    fn ended(&mut self, from: Stamp, to: Stamp, mode: Mode) {
+        self.push(from, to, Step::Ended { lease_id: self.lease_id });
         if self.history.kind == Kind::Reentrant {
-            self.lurks(from, to, want);
+            self.uncertain(from, to, mode);
         }
     }
 
-    fn live(&mut self, mut life: Life, mut want: Want) {
-        let hold = self.hold;
-        let told = &self.told[2..];
-        for (index, (at, event)) in told.iter().enumerate() {
+    fn replay_lease(&mut self, mut state: LeaseState, mut mode: Mode) {
+        let lease_id = self.lease_id;
+        let lease_events = &self.lease_events[2..];
+        for (index, (at, event)) in lease_events.iter().enumerate() {
             let (at, now) = (*at, event.at);
-            let next = told.get(index + 1).copied();
-            match event.told {
-                Told::Holds(token, remaining) => {
-                    if life.lost.is_some() {
+            let next = lease_events.get(index + 1).copied();
+            match event.what {
+                EventKind::Holds(token, remaining) => {
+                    if state.lost.is_some() {
                         self.broken(at, "the lease is held again after it was lost");
                     }
-                    life.promised = life.promised.max(now.after(remaining));
-                    self.grew_unheard(at, token, want, &mut life);
-                    self.push(at, at, Step::Holds { hold, token });
+                    state.valid_until = state.valid_until.max(now.after(remaining));
+                    self.infer_unconfirmed_upgrade(at, token, mode, &mut state);
+                    self.push(at, at, Step::Holds { lease_id, token });
                 }
-                Told::Lost => self.lose(at, now, &mut life),
-                Told::Changing(wanted) => {
-                    let less = wanted < want;
-                    match next.map(|(to, answer)| (to, answer.told)) {
-                        Some((to, Told::Changed(token))) => {
+                EventKind::Lost => self.lose(at, now, &mut state),
+                EventKind::Changing(wanted) => {
+                    let less = wanted < mode;
+                    match next.map(|(to, response)| (to, response.what)) {
+                        Some((to, EventKind::Changed(token))) => {
                             if less {
-                                self.grew_unheard(to, token, want, &mut life);
+                                self.infer_unconfirmed_upgrade(to, token, mode, &mut state);
                             }
-                            life.wished = None;
-                            self.push(at, to, Step::Changed { hold, want: wanted, token });
-                            (want, life.token) = (wanted, token);
+                            state.pending_upgrade = None;
+                            self.push(at, to, Step::Changed { lease_id, mode: wanted, token });
+                            (mode, state.token) = (wanted, token);
                         }
                         // A downgrade counts from the call on, whether or not the store received it.
                         _ if less => {
-                            self.push(at, NEVER, Step::Changed { hold, want: wanted, token: life.token });
-                            want = wanted;
+                            self.push(
+                                at,
+                                NEVER,
+                                Step::Changed { lease_id, mode: wanted, token: state.token },
+                            );
+                            mode = wanted;
                         }
                         _ => {
-                            self.push(at, NEVER, Step::Lurks { want: wanted });
-                            life.wished.get_or_insert((at, wanted));
+                            self.push(at, NEVER, Step::Uncertain { mode: wanted });
+                            state.pending_upgrade.get_or_insert((at, wanted));
                         }
                     }
                 }
-                Told::Changed(_) | Told::NotChanged | Told::ChangeUnknown => {}
-                Told::Releasing | Told::Finishing => {
-                    return self.release(at, event, next, &mut life, want);
+                EventKind::Changed(_) | EventKind::NotChanged | EventKind::ChangeUnknown => {}
+                EventKind::Releasing | EventKind::Finishing => {
+                    return self.release(at, event, next, &mut state, mode);
                 }
-                Told::LetGo => {
-                    let from = self.times.from(life.promised).min(at);
-                    let to = self.lease_lingers(life.lost.unwrap_or(now));
-                    return self.ended(from, to, want);
+                EventKind::ReleaseUnknown => {
+                    let from = self.times.from(state.valid_until).min(at);
+                    let to = self.lease_expiry(state.lost.unwrap_or(now));
+                    return self.ended(from, to, mode);
                 }
-                Told::Left => {
-                    let from = self.times.from(life.promised);
-                    let to = self.lease_lingers(now);
-                    return self.ended(from, to, want);
+                EventKind::Abandoned => {
+                    let from = self.times.from(state.valid_until);
+                    let to = self.lease_expiry(now);
+                    return self.ended(from, to, mode);
                 }
-                Told::Asked(_) | Told::Forgetting | Told::Granted(..) | Told::Busy | Told::GaveUp => {
+                EventKind::Requested(_)
+                | EventKind::Forgetting
+                | EventKind::Granted(..)
+                | EventKind::Busy
+                | EventKind::GaveUp => {
                     self.broken(at, "the lease was requested again");
                 }
-                Told::Released
-                | Told::ReleasedTooLate
-                | Told::Finished
-                | Told::AlreadyDone
-                | Told::Forgot
-                | Told::NothingToForget
-                | Told::MayHaveForgotten => {
+                EventKind::Released
+                | EventKind::ReleasedTooLate
+                | EventKind::Finished
+                | EventKind::AlreadyDone
+                | EventKind::Forgot
+                | EventKind::NothingToForget
+                | EventKind::MayHaveForgotten => {
                     self.broken(at, "this result has no request");
                 }
             }
         }
-        let from = self.times.from(life.promised);
-        let since = life.lost.or(self.death.map(|(_, time)| time));
-        let to = since.map_or(NEVER, |since| self.lease_lingers(since));
-        self.ended(from, to, want);
+        let from = self.times.from(state.valid_until);
+        let since = state.lost.or(self.death.map(|(_, time)| time));
+        let to = since.map_or(NEVER, |since| self.lease_expiry(since));
+        self.ended(from, to, mode);
     }
 
     /// Handles a higher token than expected: an unconfirmed upgrade was granted and then reverted at once.
-    fn grew_unheard(&mut self, at: Stamp, token: u64, want: Want, life: &mut Life) {
-        let Some((since, wished)) = life.wished.filter(|_| token > life.token) else { return };
-        let hold = self.hold;
-        self.push(since, at, Step::Changed { hold, want: wished, token });
-        self.push(since, NEVER, Step::Changed { hold, want, token });
-        (life.token, life.wished) = (token, None);
+    fn infer_unconfirmed_upgrade(&mut self, at: Stamp, token: u64, mode: Mode, state: &mut LeaseState) {
+        let Some((since, pending_upgrade)) = state.pending_upgrade.filter(|_| token > state.token) else {
+            return;
+        };
+        let lease_id = self.lease_id;
+        self.push(since, at, Step::Changed { lease_id, mode: pending_upgrade, token });
+        self.push(since, NEVER, Step::Changed { lease_id, mode, token });
+        (state.token, state.pending_upgrade) = (token, None);
     }
 
-    fn lose(&mut self, at: Stamp, now: BootTime, life: &mut Life) {
-        if now < life.promised && life.lost.is_none() {
+    fn lose(&mut self, at: Stamp, now: BootTime, state: &mut LeaseState) {
+        if now < state.valid_until && state.lost.is_none() {
             self.broken(at, "the lease was lost before its expiry without a release");
         }
-        life.lost.get_or_insert(now);
+        state.lost.get_or_insert(now);
     }
 
     fn release(
@@ -293,35 +305,35 @@ impl Story<'_> {
         at: Stamp,
         event: &Event,
         next: Option<(Stamp, &Event)>,
-        life: &mut Life,
-        want: Want,
+        state: &mut LeaseState,
+        mode: Mode,
     ) {
-        let hold = self.hold;
-        let (now, finishing) = (event.at, event.told == Told::Finishing);
-        match next.map(|(to, answer)| (to, answer.told)) {
-            Some((to, Told::Released)) => {
-                if life.lost.is_some() {
+        let lease_id = self.lease_id;
+        let (now, finishing) = (event.at, event.what == EventKind::Finishing);
+        match next.map(|(to, response)| (to, response.what)) {
+            Some((to, EventKind::Released)) => {
+                if state.lost.is_some() {
                     self.broken(to, "the release succeeded after the lease was lost");
                 }
-                self.ended(at, to, want);
+                self.ended(at, to, mode);
             }
-            Some((to, Told::Finished)) => {
-                let late = self.times.events[to as usize].at >= life.promised;
-                self.push(at, to, if late { Step::DoneLate } else { Step::Done { hold } });
+            Some((to, EventKind::Finished)) => {
+                let late = self.times.events[to as usize].at >= state.valid_until;
+                self.push(at, to, if late { Step::DoneLate } else { Step::Done { lease_id } });
                 self.may_mark_again(event, at, to);
                 // The result of the release is not reported.
-                let until = self.lease_lingers(self.times.events[to as usize].at);
-                self.ended(at, until, want);
+                let until = self.lease_expiry(self.times.events[to as usize].at);
+                self.ended(at, until, mode);
             }
-            answer => {
-                if let Some((to, Told::ReleasedTooLate)) = answer {
-                    self.lose(to, self.times.events[to as usize].at, life);
+            response => {
+                if let Some((to, EventKind::ReleasedTooLate)) = response {
+                    self.lose(to, self.times.events[to as usize].at, state);
                 }
-                let from = self.times.from(life.promised).min(at);
-                let dead = self.death.filter(|_| answer.is_none()).map(|(_, time)| time);
-                let since = life.lost.or(dead).unwrap_or(now);
-                let to = self.lease_lingers(since);
-                self.ended(from, to, want);
+                let from = self.times.from(state.valid_until).min(at);
+                let dead = self.death.filter(|_| response.is_none()).map(|(_, time)| time);
+                let since = state.lost.or(dead).unwrap_or(now);
+                let to = self.lease_expiry(since);
+                self.ended(from, to, mode);
                 if finishing {
                     // The marker may have been written, or may be written later.
                     self.push(at, NEVER, Step::DoneLate);

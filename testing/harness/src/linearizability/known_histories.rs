@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use super::model::Rules;
+use super::model::Model;
 use super::wgl::{NEVER, Operation, Stamp, Verdict, search};
 
 /// An operation on a register that starts empty.
 #[derive(Debug, Clone, Copy)]
-enum Does {
+enum RegisterOp {
     Read(Option<u32>),
     Write(u32),
     /// Compare-and-swap: the expected value, the new value and whether it succeeded.
@@ -18,67 +18,67 @@ enum Does {
 #[derive(Clone, Copy)]
 struct Register;
 
-impl Rules for Register {
+impl Model for Register {
     type State = Option<u32>;
-    type Step = Does;
-    type Want = ();
+    type Step = RegisterOp;
+    type Mode = ();
 
-    fn step(self, state: &Option<u32>, step: Does, _: impl Iterator<Item = ()>) -> Option<Option<u32>> {
+    fn step(self, state: &Option<u32>, step: RegisterOp, _: impl Iterator<Item = ()>) -> Option<Option<u32>> {
         match step {
-            Does::Read(value) => (value == *state).then_some(*state),
-            Does::Write(value) => Some(Some(value)),
-            Does::Swap(from, to, true) => (*state == Some(from)).then_some(Some(to)),
-            Does::Swap(from, _, false) => (*state != Some(from)).then_some(*state),
+            RegisterOp::Read(value) => (value == *state).then_some(*state),
+            RegisterOp::Write(value) => Some(Some(value)),
+            RegisterOp::Swap(from, to, true) => (*state == Some(from)).then_some(Some(to)),
+            RegisterOp::Swap(from, _, false) => (*state != Some(from)).then_some(*state),
         }
     }
 
-    fn only_looks(step: Does) -> bool {
-        matches!(step, Does::Read(_) | Does::Swap(_, _, false))
+    fn is_read_only(step: RegisterOp) -> bool {
+        matches!(step, RegisterOp::Read(_) | RegisterOp::Swap(_, _, false))
     }
 }
 
 /// Parses one word per event, each starting with the process number. `4r` starts a read, `4=3` returns 3 and
 /// `4=-` returns nothing. `4w2` starts writing 2, and `4c23` starts swapping 2 for 3. `4.` is success and
 /// `4!` a failed swap. An operation that never completes may take effect at any later time, or not at all.
-fn history(words: &str) -> Vec<Operation<Does>> {
+fn history(words: &str) -> Vec<Operation<RegisterOp>> {
     let mut operations = Vec::new();
-    let mut open: BTreeMap<u32, (Stamp, Does)> = BTreeMap::new();
+    let mut open: BTreeMap<u32, (Stamp, RegisterOp)> = BTreeMap::new();
     for (at, word) in (0..).zip(words.split_whitespace()) {
         let (process, event) = word.split_at(word.find(|sign: char| !sign.is_ascii_digit()).unwrap());
         let process = process.parse().unwrap();
         let values: Vec<u32> = event.chars().filter_map(|sign| sign.to_digit(10)).collect();
         let started = match event.as_bytes()[0] {
-            b'r' => Some(Does::Read(None)),
-            b'w' => Some(Does::Write(values[0])),
-            b'c' => Some(Does::Swap(values[0], values[1], true)),
+            b'r' => Some(RegisterOp::Read(None)),
+            b'w' => Some(RegisterOp::Write(values[0])),
+            b'c' => Some(RegisterOp::Swap(values[0], values[1], true)),
             _ => None,
         };
-        if let Some(does) = started {
-            assert!(open.insert(process, (at, does)).is_none(), "{word} at {at}");
+        if let Some(op) = started {
+            assert!(open.insert(process, (at, op)).is_none(), "{word} at {at}");
             continue;
         }
-        let (from, does) = open.remove(&process).unwrap_or_else(|| panic!("{word} at {at}"));
-        let step = match (event.as_bytes()[0], does) {
-            (b'=', Does::Read(_)) => Does::Read(values.first().copied()),
-            (b'!', Does::Swap(from, to, _)) => Does::Swap(from, to, false),
-            (b'.', Does::Write(_) | Does::Swap(..)) => does,
+        let (from, op) = open.remove(&process).unwrap_or_else(|| panic!("{word} at {at}"));
+        let step = match (event.as_bytes()[0], op) {
+            (b'=', RegisterOp::Read(_)) => RegisterOp::Read(values.first().copied()),
+            (b'!', RegisterOp::Swap(from, to, _)) => RegisterOp::Swap(from, to, false),
+            (b'.', RegisterOp::Write(_) | RegisterOp::Swap(..)) => op,
             _ => panic!("{word} at {at}"),
         };
         operations.push(Operation { from, to: at, step });
     }
-    let unknown = open.into_values().filter(|(_, does)| !matches!(does, Does::Read(_)));
+    let unknown = open.into_values().filter(|(_, op)| !matches!(op, RegisterOp::Read(_)));
     operations.extend(unknown.map(|(from, step)| Operation { from, to: NEVER, step }));
     operations
 }
 
-fn judged(words: &str) -> Verdict {
+fn verdict_of(words: &str) -> Verdict {
     search(Register, &history(words), 1_000_000)
 }
 
 #[test]
 fn accepts_known_linearizable_histories() {
     for words in [SECOND, SEVENTH] {
-        let verdict = judged(words);
+        let verdict = verdict_of(words);
         assert!(verdict.is_allowed(), "{verdict:?}");
     }
 }
@@ -86,7 +86,7 @@ fn accepts_known_linearizable_histories() {
 #[test]
 fn rejects_known_non_linearizable_histories() {
     for words in [FIRST, THIRD] {
-        let verdict = judged(words);
+        let verdict = verdict_of(words);
         assert!(matches!(verdict, Verdict::Forbidden { .. }), "{verdict:?}");
     }
 }

@@ -3,7 +3,7 @@
 use std::hash::Hash;
 
 /// Identifies a lease within a history.
-pub type Hold = u32;
+pub type LeaseId = u32;
 
 /// A lock primitive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -22,7 +22,7 @@ pub enum Kind {
 
 /// A requested lock mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Want {
+pub enum Mode {
     /// Exclusive access, for a mutex or a run-once job.
     All,
     /// To read.
@@ -37,10 +37,10 @@ pub enum Want {
     Scope(u32),
 }
 
-impl Want {
+impl Mode {
     /// Returns whether changing from `self` to `other` is an upgrade.
-    fn grows_to(self, other: Self) -> bool {
-        let size = |want| match want {
+    fn is_upgrade_to(self, other: Self) -> bool {
+        let size = |mode| match mode {
             Self::Read => 0,
             Self::Upgradeable => 1,
             Self::All | Self::Write | Self::Permits(_) | Self::Scope(_) => 2,
@@ -55,42 +55,42 @@ pub enum Step {
     /// The lock was granted.
     Granted {
         /// The new lease's ID.
-        hold: Hold,
+        lease_id: LeaseId,
         /// What was asked for.
-        want: Want,
+        mode: Mode,
         /// The token.
         token: u64,
     },
     /// A non-blocking acquire found the lock busy.
     Busy {
         /// What was asked for.
-        want: Want,
+        mode: Mode,
     },
     /// A holder's check succeeded.
     Holds {
         /// The lease.
-        hold: Hold,
+        lease_id: LeaseId,
         /// The reported token.
         token: u64,
     },
     /// A holder upgraded or downgraded.
     Changed {
         /// The lease.
-        hold: Hold,
+        lease_id: LeaseId,
         /// The new mode.
-        want: Want,
+        mode: Mode,
         /// The token from here on.
         token: u64,
     },
     /// A lease ended.
     Ended {
         /// The lease.
-        hold: Hold,
+        lease_id: LeaseId,
     },
     /// The holder marked the run-once job as done.
     Done {
         /// The lease.
-        hold: Hold,
+        lease_id: LeaseId,
     },
     /// A marker write that was in flight when its lease ended took effect. At most one marker exists at a
     /// time.
@@ -103,35 +103,35 @@ pub enum Step {
     NotDone,
     /// An abandoned or uncertain claim that may still wait or hold. It is never part of an order, but can
     /// justify a `Busy`.
-    Lurks {
+    Uncertain {
         /// What was asked for.
-        want: Want,
+        mode: Mode,
     },
 }
 
 /// A sequential specification.
-pub trait Rules: Copy {
+pub trait Model: Copy {
     /// The state between steps, which starts at its default.
     type State: Clone + Eq + Hash + Default;
     /// A state transition.
     type Step: Copy;
     /// What a pending step waits for. It may affect other steps' results.
-    type Want;
+    type Mode;
 
-    /// Returns the state after `step`, or `None` if the step is illegal. `in_line` lists what others may be
+    /// Returns the state after `step`, or `None` if the step is illegal. `waiting` lists what others may be
     /// waiting for at that point.
     fn step(
         self,
         state: &Self::State,
         step: Self::Step,
-        in_line: impl Iterator<Item = Self::Want> + Clone,
+        waiting: impl Iterator<Item = Self::Mode> + Clone,
     ) -> Option<Self::State>;
 
     /// Returns whether the step is read-only.
-    fn only_looks(step: Self::Step) -> bool;
+    fn is_read_only(step: Self::Step) -> bool;
 
     /// Returns what the step waits for while it is pending.
-    fn waits_for(_step: Self::Step) -> Option<Self::Want> {
+    fn waits_for(_step: Self::Step) -> Option<Self::Mode> {
         None
     }
 
@@ -145,7 +145,7 @@ pub trait Rules: Copy {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct State {
     /// Each holder's ID, mode and token, sorted by ID.
-    holders: Vec<(Hold, Want, u64)>,
+    holders: Vec<(LeaseId, Mode, u64)>,
     /// The highest token so far.
     last: u64,
     done: bool,
@@ -153,68 +153,68 @@ pub struct State {
 
 impl Kind {
     /// Returns whether all these modes can be held at once.
-    fn together(self, wants: impl Iterator<Item = Want> + Clone) -> bool {
-        let count = wants.clone().count();
-        let of = |wanted| wants.clone().filter(|want| *want == wanted).count();
+    fn are_compatible(self, modes: impl Iterator<Item = Mode> + Clone) -> bool {
+        let count = modes.clone().count();
+        let of = |wanted| modes.clone().filter(|mode| *mode == wanted).count();
         match self {
             Self::Mutex | Self::Once => count <= 1,
-            Self::ReadWrite => count <= 1 || (of(Want::Write) == 0 && of(Want::Upgradeable) <= 1),
+            Self::ReadWrite => count <= 1 || (of(Mode::Write) == 0 && of(Mode::Upgradeable) <= 1),
             Self::Permits(all) => {
-                let taken = wants.map(|want| if let Want::Permits(some) = want { some } else { all });
+                let taken = modes.map(|mode| if let Mode::Permits(some) = mode { some } else { all });
                 taken.sum::<u32>() <= all
             }
-            Self::Reentrant => wants.clone().all(|want| wants.clone().next() == Some(want)),
+            Self::Reentrant => modes.clone().all(|mode| modes.clone().next() == Some(mode)),
         }
     }
 }
 
-impl Rules for Kind {
+impl Model for Kind {
     type State = State;
     type Step = Step;
-    type Want = Want;
+    type Mode = Mode;
 
-    fn step(self, state: &State, step: Step, in_line: impl Iterator<Item = Want> + Clone) -> Option<State> {
-        let wants = state.holders.iter().map(|(_, want, _)| *want);
-        let place = |hold: Hold| state.holders.iter().position(|(other, ..)| *other == hold);
+    fn step(self, state: &State, step: Step, waiting: impl Iterator<Item = Mode> + Clone) -> Option<State> {
+        let modes = state.holders.iter().map(|(_, mode, _)| *mode);
+        let index_of = |lease_id: LeaseId| state.holders.iter().position(|(other, ..)| *other == lease_id);
         let mut next = state.clone();
         match step {
-            Step::Granted { hold, want, token } => {
+            Step::Granted { lease_id, mode, token } => {
                 let again = self == Self::Reentrant && !state.holders.is_empty();
-                let right = if again { token == state.last } else { token > state.last };
-                let fits = self.together(wants.chain([want])) && place(hold).is_none();
-                if !right || !fits || state.done {
+                let token_ok = if again { token == state.last } else { token > state.last };
+                let fits = self.are_compatible(modes.chain([mode])) && index_of(lease_id).is_none();
+                if !token_ok || !fits || state.done {
                     return None;
                 }
                 next.last = token;
-                next.holders.push((hold, want, token));
+                next.holders.push((lease_id, mode, token));
                 next.holders.sort_unstable();
             }
-            Step::Busy { want } => {
+            Step::Busy { mode } => {
                 // A scope can be blocked by its own earlier lease, whose release has not reached the store
                 // yet.
-                let own = self == Self::Reentrant && in_line.clone().next().is_some();
-                if state.done || (!own && self.together(wants.chain(in_line).chain([want]))) {
+                let own = self == Self::Reentrant && waiting.clone().next().is_some();
+                if state.done || (!own && self.are_compatible(modes.chain(waiting).chain([mode]))) {
                     return None;
                 }
             }
-            Step::Holds { hold, token } => {
-                place(hold).filter(|at| state.holders[*at].2 == token)?;
+            Step::Holds { lease_id, token } => {
+                index_of(lease_id).filter(|at| state.holders[*at].2 == token)?;
             }
-            Step::Changed { hold, want, token } => {
-                let at = place(hold)?;
-                let (_, had, old) = next.holders.remove(at);
-                let right = if had.grows_to(want) { token > state.last } else { token == old };
-                let others = next.holders.iter().map(|(_, want, _)| *want);
-                if !right || !self.together(others.chain([want])) {
+            Step::Changed { lease_id, mode, token } => {
+                let at = index_of(lease_id)?;
+                let (_, old_mode, old) = next.holders.remove(at);
+                let token_ok = if old_mode.is_upgrade_to(mode) { token > state.last } else { token == old };
+                let others = next.holders.iter().map(|(_, mode, _)| *mode);
+                if !token_ok || !self.are_compatible(others.chain([mode])) {
                     return None;
                 }
                 next.last = next.last.max(token);
-                next.holders.insert(at, (hold, want, token));
+                next.holders.insert(at, (lease_id, mode, token));
             }
-            Step::Ended { hold } => drop(next.holders.remove(place(hold)?)),
+            Step::Ended { lease_id } => drop(next.holders.remove(index_of(lease_id)?)),
             Step::Done { .. } | Step::DoneLate if state.done => return None,
-            Step::Done { hold } => {
-                place(hold)?;
+            Step::Done { lease_id } => {
+                index_of(lease_id)?;
                 next.done = true;
             }
             Step::AlreadyDone | Step::Forgotten if !state.done => return None,
@@ -222,25 +222,25 @@ impl Rules for Kind {
             Step::AlreadyDone | Step::NotDone => {}
             Step::DoneLate => next.done = true,
             Step::Forgotten => next.done = false,
-            Step::Lurks { .. } => return None,
+            Step::Uncertain { .. } => return None,
         }
         Some(next)
     }
 
-    fn only_looks(step: Step) -> bool {
+    fn is_read_only(step: Step) -> bool {
         matches!(step, Step::Busy { .. } | Step::Holds { .. } | Step::AlreadyDone | Step::NotDone)
     }
 
-    fn waits_for(step: Step) -> Option<Want> {
+    fn waits_for(step: Step) -> Option<Mode> {
         match step {
-            Step::Granted { want, .. } | Step::Changed { want, .. } | Step::Lurks { want } => Some(want),
+            Step::Granted { mode, .. } | Step::Changed { mode, .. } | Step::Uncertain { mode } => Some(mode),
             Step::Busy { .. } | Step::Holds { .. } | Step::Ended { .. } | Step::Done { .. } => None,
             Step::DoneLate | Step::AlreadyDone | Step::NotDone | Step::Forgotten => None,
         }
     }
 
     fn only_waits(step: Step) -> bool {
-        matches!(step, Step::Lurks { .. })
+        matches!(step, Step::Uncertain { .. })
     }
 }
 
@@ -248,7 +248,7 @@ impl Rules for Kind {
 mod tests {
     use super::*;
 
-    fn plays(kind: Kind, steps: &[Step]) -> bool {
+    fn accepts(kind: Kind, steps: &[Step]) -> bool {
         let mut state = State::default();
         steps.iter().all(|step| match kind.step(&state, *step, std::iter::empty()) {
             Some(next) => {
@@ -259,66 +259,66 @@ mod tests {
         })
     }
 
-    const fn granted(hold: Hold, want: Want, token: u64) -> Step {
-        Step::Granted { hold, want, token }
+    const fn granted(lease_id: LeaseId, mode: Mode, token: u64) -> Step {
+        Step::Granted { lease_id, mode, token }
     }
 
     #[test]
     fn mutex_has_one_holder_and_increasing_tokens() {
-        let (one, two) = (granted(1, Want::All, 5), granted(2, Want::All, 6));
-        let (ended, busy) = (Step::Ended { hold: 1 }, Step::Busy { want: Want::All });
-        assert!(plays(Kind::Mutex, &[one, busy, Step::Holds { hold: 1, token: 5 }, ended, two]));
-        assert!(!plays(Kind::Mutex, &[one, two]));
-        assert!(!plays(Kind::Mutex, &[one, ended, busy]));
-        assert!(!plays(Kind::Mutex, &[one, ended, granted(2, Want::All, 5)]));
-        assert!(!plays(Kind::Mutex, &[one, ended, Step::Holds { hold: 1, token: 5 }]));
-        assert!(!plays(Kind::Mutex, &[one, ended, ended]));
+        let (one, two) = (granted(1, Mode::All, 5), granted(2, Mode::All, 6));
+        let (ended, busy) = (Step::Ended { lease_id: 1 }, Step::Busy { mode: Mode::All });
+        assert!(accepts(Kind::Mutex, &[one, busy, Step::Holds { lease_id: 1, token: 5 }, ended, two]));
+        assert!(!accepts(Kind::Mutex, &[one, two]));
+        assert!(!accepts(Kind::Mutex, &[one, ended, busy]));
+        assert!(!accepts(Kind::Mutex, &[one, ended, granted(2, Mode::All, 5)]));
+        assert!(!accepts(Kind::Mutex, &[one, ended, Step::Holds { lease_id: 1, token: 5 }]));
+        assert!(!accepts(Kind::Mutex, &[one, ended, ended]));
     }
 
     #[test]
     fn readers_share_and_upgrade_needs_a_higher_token() {
-        let (read, maybe) = (granted(1, Want::Read, 5), granted(2, Want::Upgradeable, 6));
-        let write = |token| Step::Changed { hold: 2, want: Want::Write, token };
-        let back = Step::Changed { hold: 2, want: Want::Read, token: 7 };
-        let ended = Step::Ended { hold: 1 };
-        assert!(plays(Kind::ReadWrite, &[read, maybe, ended, write(7), back, granted(3, Want::Read, 8)]));
-        assert!(!plays(Kind::ReadWrite, &[read, maybe, write(7)]));
-        assert!(!plays(Kind::ReadWrite, &[read, maybe, ended, write(6)]));
-        assert!(!plays(Kind::ReadWrite, &[maybe, granted(3, Want::Upgradeable, 7)]));
-        assert!(!plays(Kind::ReadWrite, &[read, Step::Busy { want: Want::Read }]));
-        assert!(!plays(Kind::ReadWrite, &[read, granted(3, Want::Write, 7)]));
+        let (read, maybe) = (granted(1, Mode::Read, 5), granted(2, Mode::Upgradeable, 6));
+        let write = |token| Step::Changed { lease_id: 2, mode: Mode::Write, token };
+        let back = Step::Changed { lease_id: 2, mode: Mode::Read, token: 7 };
+        let ended = Step::Ended { lease_id: 1 };
+        assert!(accepts(Kind::ReadWrite, &[read, maybe, ended, write(7), back, granted(3, Mode::Read, 8)]));
+        assert!(!accepts(Kind::ReadWrite, &[read, maybe, write(7)]));
+        assert!(!accepts(Kind::ReadWrite, &[read, maybe, ended, write(6)]));
+        assert!(!accepts(Kind::ReadWrite, &[maybe, granted(3, Mode::Upgradeable, 7)]));
+        assert!(!accepts(Kind::ReadWrite, &[read, Step::Busy { mode: Mode::Read }]));
+        assert!(!accepts(Kind::ReadWrite, &[read, granted(3, Mode::Write, 7)]));
     }
 
     #[test]
     fn permits_add_up() {
-        let some = |hold, permits| granted(hold, Want::Permits(permits), hold.into());
-        let busy = |permits| Step::Busy { want: Want::Permits(permits) };
-        assert!(plays(Kind::Permits(3), &[some(1, 2), busy(2), some(2, 1), busy(1)]));
-        assert!(!plays(Kind::Permits(3), &[some(1, 2), some(2, 2)]));
-        assert!(!plays(Kind::Permits(3), &[some(1, 2), busy(1)]));
+        let some = |lease_id, permits| granted(lease_id, Mode::Permits(permits), lease_id.into());
+        let busy = |permits| Step::Busy { mode: Mode::Permits(permits) };
+        assert!(accepts(Kind::Permits(3), &[some(1, 2), busy(2), some(2, 1), busy(1)]));
+        assert!(!accepts(Kind::Permits(3), &[some(1, 2), some(2, 2)]));
+        assert!(!accepts(Kind::Permits(3), &[some(1, 2), busy(1)]));
     }
 
     #[test]
     fn scope_reacquires_with_the_same_token() {
-        let take = |hold, scope, token| granted(hold, Want::Scope(scope), token);
-        let ended = |hold| Step::Ended { hold };
-        assert!(plays(Kind::Reentrant, &[take(1, 7, 5), take(2, 7, 5), ended(1), ended(2), take(3, 8, 6)]));
-        assert!(!plays(Kind::Reentrant, &[take(1, 7, 5), take(2, 7, 6)]));
-        assert!(!plays(Kind::Reentrant, &[take(1, 7, 5), take(2, 7, 5), ended(1), take(3, 8, 6)]));
-        assert!(!plays(Kind::Reentrant, &[take(1, 7, 5), ended(1), take(2, 7, 5)]));
+        let take = |lease_id, scope, token| granted(lease_id, Mode::Scope(scope), token);
+        let ended = |lease_id| Step::Ended { lease_id };
+        assert!(accepts(Kind::Reentrant, &[take(1, 7, 5), take(2, 7, 5), ended(1), ended(2), take(3, 8, 6)]));
+        assert!(!accepts(Kind::Reentrant, &[take(1, 7, 5), take(2, 7, 6)]));
+        assert!(!accepts(Kind::Reentrant, &[take(1, 7, 5), take(2, 7, 5), ended(1), take(3, 8, 6)]));
+        assert!(!accepts(Kind::Reentrant, &[take(1, 7, 5), ended(1), take(2, 7, 5)]));
     }
 
     #[test]
     fn finished_job_does_not_run_again() {
-        let (start, done) = (granted(1, Want::All, 5), Step::Done { hold: 1 });
-        let (ended, again) = (Step::Ended { hold: 1 }, granted(2, Want::All, 6));
-        assert!(plays(Kind::Once, &[start, ended, Step::NotDone, again]));
-        assert!(plays(Kind::Once, &[start, done, Step::AlreadyDone, ended, Step::Forgotten, again]));
-        assert!(!plays(Kind::Once, &[start, done, ended, again]));
-        assert!(!plays(Kind::Once, &[start, ended, done]));
-        assert!(plays(Kind::Once, &[start, ended, Step::DoneLate, Step::AlreadyDone]));
-        assert!(!plays(Kind::Once, &[start, done, Step::DoneLate]));
-        assert!(!plays(Kind::Once, &[start, Step::AlreadyDone]));
-        assert!(!plays(Kind::Once, &[start, Step::Forgotten]));
+        let (start, done) = (granted(1, Mode::All, 5), Step::Done { lease_id: 1 });
+        let (ended, again) = (Step::Ended { lease_id: 1 }, granted(2, Mode::All, 6));
+        assert!(accepts(Kind::Once, &[start, ended, Step::NotDone, again]));
+        assert!(accepts(Kind::Once, &[start, done, Step::AlreadyDone, ended, Step::Forgotten, again]));
+        assert!(!accepts(Kind::Once, &[start, done, ended, again]));
+        assert!(!accepts(Kind::Once, &[start, ended, done]));
+        assert!(accepts(Kind::Once, &[start, ended, Step::DoneLate, Step::AlreadyDone]));
+        assert!(!accepts(Kind::Once, &[start, done, Step::DoneLate]));
+        assert!(!accepts(Kind::Once, &[start, Step::AlreadyDone]));
+        assert!(!accepts(Kind::Once, &[start, Step::Forgotten]));
     }
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::brute_force::{KINDS, allowed, some_want, true_history};
-use super::model::{Kind, Step, Want};
+use super::brute_force::{KINDS, allowed, random_mode, valid_history};
+use super::model::{Kind, Mode, Step};
 use super::stores::memory_with_faults;
 use super::suite;
 use super::wgl::{NEVER, Operation, Stamp, search};
@@ -16,7 +16,7 @@ enum Mutation {
     /// Two grants have one token.
     TokenTwice,
     /// A grant's token decreases.
-    TokenFell,
+    TokenDecreased,
     /// A second holder is granted the lock.
     GrantedTwice,
     /// A grant is missing.
@@ -30,13 +30,13 @@ enum Mutation {
     /// A grant came earlier.
     GrantEarly,
     /// A spurious `Busy`.
-    BusyFromNowhere,
+    SpuriousBusy,
     /// A check succeeds after the lease ended.
     HoldsAfterEnd,
     /// A check returns a different token.
     HoldsOther,
     /// A grant has a stronger mode, or a different scope.
-    GotMore,
+    StrongerMode,
     /// What is done is done again.
     DoneAgain,
     /// A job is reported done too early.
@@ -44,24 +44,24 @@ enum Mutation {
 }
 
 use Mutation::{
-    BusyFromNowhere, DoneAgain, DoneEarly, EndLate, EndLost, EndTwice, GotMore, GrantEarly, GrantLost,
-    GrantedTwice, HoldsAfterEnd, HoldsOther, TokenFell, TokenTwice, TokensSwapped,
+    DoneAgain, DoneEarly, EndLate, EndLost, EndTwice, GrantEarly, GrantLost, GrantedTwice, HoldsAfterEnd,
+    HoldsOther, SpuriousBusy, StrongerMode, TokenDecreased, TokenTwice, TokensSwapped,
 };
 
 const ALL: [Mutation; 15] = [
     TokensSwapped,
     TokenTwice,
-    TokenFell,
+    TokenDecreased,
     GrantedTwice,
     GrantLost,
     EndLost,
     EndLate,
     EndTwice,
     GrantEarly,
-    BusyFromNowhere,
+    SpuriousBusy,
     HoldsAfterEnd,
     HoldsOther,
-    GotMore,
+    StrongerMode,
     DoneAgain,
     DoneEarly,
 ];
@@ -88,90 +88,90 @@ fn token(step: &mut Step) -> Option<&mut u64> {
 /// Applies a mutation, or returns `None` if it does not apply.
 fn mutate(
     mutation: Mutation,
-    dice: &mut fastrand::Rng,
+    rng: &mut fastrand::Rng,
     kind: Kind,
     operations: &[Operation],
 ) -> Option<Vec<Operation>> {
     let mut next = operations.to_vec();
-    let pick = |dice: &mut fastrand::Rng, places: &[usize]| {
-        (!places.is_empty()).then(|| places[dice.usize(..places.len())])
+    let pick = |rng: &mut fastrand::Rng, places: &[usize]| {
+        (!places.is_empty()).then(|| places[rng.usize(..places.len())])
     };
     let grants = places(operations, granted);
     let end = operations.iter().map(|one| one.to).filter(|to| *to != NEVER).max()?;
     let point = |at: Stamp, step| Operation { from: at, to: at, step };
     match mutation {
         TokensSwapped => {
-            let one = pick(dice, &grants)?;
-            let other = pick(dice, &grants.iter().copied().filter(|at| *at != one).collect::<Vec<_>>())?;
+            let one = pick(rng, &grants)?;
+            let other = pick(rng, &grants.iter().copied().filter(|at| *at != one).collect::<Vec<_>>())?;
             let (mine, theirs) = (*token(&mut next[one].step)?, *token(&mut next[other].step)?);
             *token(&mut next[one].step)? = theirs;
             *token(&mut next[other].step)? = mine;
         }
         TokenTwice => {
-            let one = pick(dice, &grants)?;
-            let other = pick(dice, &grants.iter().copied().filter(|at| *at != one).collect::<Vec<_>>())?;
+            let one = pick(rng, &grants)?;
+            let other = pick(rng, &grants.iter().copied().filter(|at| *at != one).collect::<Vec<_>>())?;
             *token(&mut next[one].step)? = *token(&mut next[other].step)?;
         }
-        TokenFell => *token(&mut next[*grants.last()?].step)? = 0,
+        TokenDecreased => *token(&mut next[*grants.last()?].step)? = 0,
         GrantedTwice => {
-            let Operation { from, to, step: Step::Granted { want, token, .. } } = next[pick(dice, &grants)?]
+            let Operation { from, to, step: Step::Granted { mode, token, .. } } = next[pick(rng, &grants)?]
             else {
                 return None;
             };
-            next.push(Operation { from, to, step: Step::Granted { hold: 99, want, token: token + 1 } });
+            next.push(Operation { from, to, step: Step::Granted { lease_id: 99, mode, token: token + 1 } });
         }
-        GrantLost => drop(next.remove(pick(dice, &grants)?)),
-        EndLost => drop(next.remove(pick(dice, &places(operations, ended))?)),
+        GrantLost => drop(next.remove(pick(rng, &grants)?)),
+        EndLost => drop(next.remove(pick(rng, &places(operations, ended))?)),
         EndLate => {
-            let at = pick(dice, &places(operations, ended))?;
+            let at = pick(rng, &places(operations, ended))?;
             (next[at].from, next[at].to) = (end + 1, end + 2);
         }
         EndTwice => {
-            let at = pick(dice, &places(operations, ended))?;
+            let at = pick(rng, &places(operations, ended))?;
             next.push(Operation { to: end.max(next[at].from), ..next[at] });
         }
         GrantEarly => {
-            let at = pick(dice, &grants)?;
+            let at = pick(rng, &grants)?;
             (next[at].from, next[at].to) = (0, 0);
         }
-        BusyFromNowhere => {
-            next.push(point(dice.u32(..=end + 1), Step::Busy { want: some_want(dice, kind) }));
+        SpuriousBusy => {
+            next.push(point(rng.u32(..=end + 1), Step::Busy { mode: random_mode(rng, kind) }));
         }
         HoldsAfterEnd => {
-            let Step::Ended { hold } = next[pick(dice, &places(operations, ended))?].step else {
+            let Step::Ended { lease_id } = next[pick(rng, &places(operations, ended))?].step else {
                 return None;
             };
             let of = |step: Step| {
-                if let Step::Granted { hold: other, token, .. } = step {
-                    (other == hold).then_some(token)
+                if let Step::Granted { lease_id: other, token, .. } = step {
+                    (other == lease_id).then_some(token)
                 } else {
                     None
                 }
             };
             let token = next.iter().find_map(|one| of(one.step))?;
-            next.push(point(end + 1, Step::Holds { hold, token }));
+            next.push(point(end + 1, Step::Holds { lease_id, token }));
         }
         HoldsOther => {
-            let at = pick(dice, &places(operations, |step| matches!(step, Step::Holds { .. })))?;
+            let at = pick(rng, &places(operations, |step| matches!(step, Step::Holds { .. })))?;
             *token(&mut next[at].step)? += 1;
         }
-        GotMore => {
-            let at = pick(dice, &grants)?;
-            let Step::Granted { want, .. } = &mut next[at].step else { return None };
-            *want = match (kind, *want) {
-                (Kind::ReadWrite, Want::Read | Want::Upgradeable) => Want::Write,
-                (Kind::Permits(all), Want::Permits(some)) if some < all => Want::Permits(all),
-                (Kind::Reentrant, Want::Scope(scope)) => Want::Scope(scope + 7),
+        StrongerMode => {
+            let at = pick(rng, &grants)?;
+            let Step::Granted { mode, .. } = &mut next[at].step else { return None };
+            *mode = match (kind, *mode) {
+                (Kind::ReadWrite, Mode::Read | Mode::Upgradeable) => Mode::Write,
+                (Kind::Permits(all), Mode::Permits(some)) if some < all => Mode::Permits(all),
+                (Kind::Reentrant, Mode::Scope(scope)) => Mode::Scope(scope + 7),
                 _ => return None,
             };
         }
         DoneAgain => {
-            let at = pick(dice, &places(operations, |step| matches!(step, Step::Done { .. })))?;
+            let at = pick(rng, &places(operations, |step| matches!(step, Step::Done { .. })))?;
             let after = next[at].to;
-            next.push(point(after + 1, Step::Granted { hold: 99, want: Want::All, token: 999 }));
+            next.push(point(after + 1, Step::Granted { lease_id: 99, mode: Mode::All, token: 999 }));
         }
         DoneEarly => {
-            pick(dice, &places(operations, |step| step == Step::AlreadyDone))?;
+            pick(rng, &places(operations, |step| step == Step::AlreadyDone))?;
             next.push(point(0, Step::AlreadyDone));
         }
     }
@@ -180,33 +180,33 @@ fn mutate(
 
 #[test]
 fn search_agrees_with_brute_force_on_mutated_histories() {
-    let mut met: BTreeMap<Mutation, (u32, u32)> = BTreeMap::new();
+    let mut seen: BTreeMap<Mutation, (u32, u32)> = BTreeMap::new();
     for seed in 0..6_000 {
-        let mut dice = fastrand::Rng::with_seed(seed);
-        let kind = KINDS[dice.usize(..KINDS.len())];
-        let operations = true_history(&mut dice, kind, 6);
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let kind = KINDS[rng.usize(..KINDS.len())];
+        let operations = valid_history(&mut rng, kind, 6);
         assert!(search(kind, &operations, 100_000).is_allowed(), "seed {seed}: {kind:?} {operations:#?}");
         for mutation in ALL {
-            let Some(mutated) = mutate(mutation, &mut dice, kind, &operations) else { continue };
+            let Some(mutated) = mutate(mutation, &mut rng, kind, &operations) else { continue };
             let (found, brute) = (search(kind, &mutated, 100_000), allowed(kind, &mutated));
             assert_eq!(
                 found.is_allowed(),
                 brute,
                 "seed {seed}, {mutation:?}: {kind:?} {mutated:#?} {found:?}"
             );
-            let (rejected, legal) = met.entry(mutation).or_default();
+            let (rejected, legal) = seen.entry(mutation).or_default();
             *if brute { legal } else { rejected } += 1;
         }
     }
-    let sum = |of: fn(&(u32, u32)) -> u32| met.values().map(of).sum::<u32>();
-    let (rejected, legal) = (sum(|met| met.0), sum(|met| met.1));
-    println!("{rejected} mutants rejected, {legal} still valid: {met:?}");
-    assert_eq!(met.len(), ALL.len(), "{met:?}");
-    assert!(met.values().all(|(rejected, _)| *rejected >= 100), "each must be met often: {met:?}");
+    let sum = |of: fn(&(u32, u32)) -> u32| seen.values().map(of).sum::<u32>();
+    let (rejected, legal) = (sum(|seen| seen.0), sum(|seen| seen.1));
+    println!("{rejected} mutants rejected, {legal} still valid: {seen:?}");
+    assert_eq!(seen.len(), ALL.len(), "{seen:?}");
+    assert!(seen.values().all(|(rejected, _)| *rejected >= 100), "each must be met often: {seen:?}");
 }
 
 /// Returns mutations that are invalid in any history. Stamps are doubled to make room between events.
-fn surely_false(operations: &[Operation], kind: Kind) -> Vec<(Mutation, Vec<Operation>)> {
+fn invalid_mutations(operations: &[Operation], kind: Kind) -> Vec<(Mutation, Vec<Operation>)> {
     let wide = |stamp: Stamp| if stamp == NEVER { NEVER } else { 10 + stamp * 2 };
     let wider = |one: &Operation| Operation { from: wide(one.from), to: wide(one.to), step: one.step };
     let all: Vec<Operation> = operations.iter().map(wider).collect();
@@ -215,47 +215,46 @@ fn surely_false(operations: &[Operation], kind: Kind) -> Vec<(Mutation, Vec<Oper
     let with = |more: Operation| [&all[..], &[more]].concat();
     let point = |at: Stamp, step| Operation { from: at, to: at, step };
     found.push((
-        BusyFromNowhere,
-        with(point(1, Step::Busy { want: some_want(&mut fastrand::Rng::with_seed(1), kind) })),
+        SpuriousBusy,
+        with(point(1, Step::Busy { mode: random_mode(&mut fastrand::Rng::with_seed(1), kind) })),
     ));
     for (at, one) in all.iter().enumerate() {
         match one.step {
-            Step::Holds { hold, token } => {
+            Step::Holds { lease_id, token } => {
                 let mut other = all.clone();
-                other[at].step = Step::Holds { hold, token: token + 1 };
+                other[at].step = Step::Holds { lease_id, token: token + 1 };
                 found.push((HoldsOther, other));
                 let rest = all.iter().copied();
-                let ungranted =
-                    |other: &Operation| !matches!(other.step, Step::Granted { hold: had, .. } if had == hold);
+                let ungranted = |other: &Operation| !matches!(other.step, Step::Granted { lease_id: id, .. } if id == lease_id);
                 found.push((GrantLost, rest.filter(ungranted).collect()));
                 let again = |other: &&Operation| {
                     other.from > one.to
-                        && matches!(other.step, Step::Holds { hold: held, .. } if held == hold)
+                        && matches!(other.step, Step::Holds { lease_id: held, .. } if held == lease_id)
                 };
-                let want = match kind {
-                    Kind::Mutex | Kind::Once => Want::All,
-                    Kind::ReadWrite => Want::Write,
-                    Kind::Permits(all) => Want::Permits(all),
-                    Kind::Reentrant => Want::Scope(99),
+                let mode = match kind {
+                    Kind::Mutex | Kind::Once => Mode::All,
+                    Kind::ReadWrite => Mode::Write,
+                    Kind::Permits(all) => Mode::Permits(all),
+                    Kind::Reentrant => Mode::Scope(99),
                 };
                 if all.iter().any(|other| again(&other)) {
-                    let intruder = Step::Granted { hold: 9999, want, token: token + 1 };
+                    let intruder = Step::Granted { lease_id: 9999, mode, token: token + 1 };
                     found.push((GrantedTwice, with(point(one.to + 1, intruder))));
                 }
             }
-            Step::Ended { hold } => {
+            Step::Ended { lease_id } => {
                 if one.to != NEVER {
                     let token = all.iter().find_map(|other| match other.step {
-                        Step::Granted { hold: had, token, .. } if had == hold => Some(token),
+                        Step::Granted { lease_id: id, token, .. } if id == lease_id => Some(token),
                         _ => None,
                     });
-                    let holds = Step::Holds { hold, token: token.unwrap_or(1) };
+                    let holds = Step::Holds { lease_id, token: token.unwrap_or(1) };
                     found.push((HoldsAfterEnd, with(point(end + 1, holds))));
                     found.push((EndTwice, with(Operation { from: one.from, to: end, step: one.step })));
                 }
                 let exclusive = |other: &&Operation| {
-                    let want = if let Step::Granted { want, .. } = other.step { Some(want) } else { None };
-                    other.from > one.to && matches!(want, Some(Want::All | Want::Write))
+                    let mode = if let Step::Granted { mode, .. } = other.step { Some(mode) } else { None };
+                    other.from > one.to && matches!(mode, Some(Mode::All | Mode::Write))
                 };
                 if all.iter().any(|other| exclusive(&other)) {
                     let mut lost = all.clone();
@@ -265,9 +264,9 @@ fn surely_false(operations: &[Operation], kind: Kind) -> Vec<(Mutation, Vec<Oper
             }
             Step::Granted { token, .. } if kind != Kind::Reentrant => {
                 for (place, other) in all.iter().enumerate().filter(|(_, other)| other.from > one.to) {
-                    if let Step::Granted { hold, want, token: theirs } = other.step {
+                    if let Step::Granted { lease_id, mode, token: theirs } = other.step {
                         let mut twice = all.clone();
-                        twice[place].step = Step::Granted { hold, want, token };
+                        twice[place].step = Step::Granted { lease_id, mode, token };
                         found.push((TokenTwice, twice.clone()));
                         if let Step::Granted { token, .. } = &mut twice[at].step {
                             *token = theirs;
@@ -286,21 +285,21 @@ fn surely_false(operations: &[Operation], kind: Kind) -> Vec<(Mutation, Vec<Oper
 #[test]
 fn invalid_mutations_of_real_histories_are_rejected() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let mut met: BTreeMap<Mutation, u32> = BTreeMap::new();
+    let mut seen: BTreeMap<Mutation, u32> = BTreeMap::new();
     for seed in 1..=25 {
-        let (_, histories) = runtime.block_on(suite::one(&memory_with_faults(), seed)).unwrap();
+        let (_, histories) = runtime.block_on(suite::run_seed(&memory_with_faults(), seed)).unwrap();
         for history in histories {
-            for (mutation, mutated) in surely_false(&history.operations, history.kind) {
+            for (mutation, mutated) in invalid_mutations(&history.operations, history.kind) {
                 let found = search(history.kind, &mutated, 1_000_000);
                 assert!(
                     matches!(found, super::wgl::Verdict::Forbidden { .. }),
                     "seed {seed}, {mutation:?}: {:?} {mutated:#?} {found:?}",
                     history.kind
                 );
-                *met.entry(mutation).or_default() += 1;
+                *seen.entry(mutation).or_default() += 1;
             }
         }
     }
-    println!("rejected: {met:?}");
-    assert!(met.len() >= 8 && met.values().all(|times| *times >= 20), "{met:?}");
+    println!("rejected: {seen:?}");
+    assert!(seen.len() >= 8 && seen.values().all(|times| *times >= 20), "{seen:?}");
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use leasehold::{BootTime, Clock};
 
-use super::model::{Hold, Kind, Want};
+use super::model::{Kind, LeaseId, Mode};
 
 /// A call or its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Told {
+pub enum EventKind {
     /// An acquire starts.
-    Asked(Want),
+    Requested(Mode),
     /// The acquire succeeded, with this token and remaining validity.
     Granted(u64, Duration),
     /// The acquire found the lock busy.
@@ -24,7 +24,7 @@ pub enum Told {
     /// A check reported the lease lost.
     Lost,
     /// An upgrade or downgrade starts.
-    Changing(Want),
+    Changing(Mode),
     /// The mode changed, with this token.
     Changed(u64),
     /// The mode did not change, and will not without a new request.
@@ -38,9 +38,9 @@ pub enum Told {
     /// The release found that the lease had already ended.
     ReleasedTooLate,
     /// The outcome of the release is unknown or was not awaited.
-    LetGo,
+    ReleaseUnknown,
     /// The lease is abandoned: neither renewed nor released.
-    Left,
+    Abandoned,
     /// The run-once job finished, but is not marked yet.
     Finishing,
     /// The marker was stored, and the lease is being released.
@@ -67,15 +67,15 @@ pub struct Event {
     /// The host's index.
     pub host: usize,
     /// Which acquire, and the lease that it may have led to.
-    pub hold: Hold,
+    pub lease_id: LeaseId,
     /// The call or result.
-    pub told: Told,
+    pub what: EventKind,
 }
 
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { at, name, host, hold, told } = self;
-        write!(f, "{:>14} name {name} host {host} #{hold} {told:?}", at.as_nanos())
+        let Self { at, name, host, lease_id, what } = self;
+        write!(f, "{:>14} name {name} host {host} #{lease_id} {what:?}", at.as_nanos())
     }
 }
 
@@ -94,7 +94,7 @@ pub struct Records {
 #[derive(Debug)]
 pub struct Recorder {
     clock: Clock,
-    records: Mutex<(Records, Hold)>,
+    records: Mutex<(Records, LeaseId)>,
 }
 
 impl Recorder {
@@ -104,28 +104,28 @@ impl Recorder {
         Self { clock, records: Mutex::new((Records { kinds, ..Records::default() }, 0)) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, (Records, Hold)> {
+    fn lock(&self) -> MutexGuard<'_, (Records, LeaseId)> {
         self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records the start of an acquire and returns its ID.
-    pub fn asks(&self, name: usize, host: usize, want: Want) -> Hold {
-        self.begins(name, host, Told::Asked(want))
+    pub fn begin_acquire(&self, name: usize, host: usize, mode: Mode) -> LeaseId {
+        self.begin(name, host, EventKind::Requested(mode))
     }
 
     /// Records the start of an operation and returns its ID.
-    pub fn begins(&self, name: usize, host: usize, told: Told) -> Hold {
-        let hold = {
+    pub fn begin(&self, name: usize, host: usize, what: EventKind) -> LeaseId {
+        let lease_id = {
             let mut records = self.lock();
             records.1 += 1;
             records.1
         };
-        self.tell(name, host, hold, told);
-        hold
+        self.record(name, host, lease_id, what);
+        lease_id
     }
 
     /// Records an event at the current time.
-    pub fn tell(&self, name: usize, host: usize, hold: Hold, told: Told) {
+    pub fn record(&self, name: usize, host: usize, lease_id: LeaseId, what: EventKind) {
         let mut records = self.lock();
         if records.0.deaths.iter().any(|(dead, ..)| *dead == host) {
             // Ignore dead hosts: they cannot reach the store, so nothing they do is observable.
@@ -133,11 +133,11 @@ impl Recorder {
         }
         // Under the lock, so that the order is that of the clock.
         let at = self.clock.now();
-        records.0.events.push(Event { at, name, host, hold, told });
+        records.0.events.push(Event { at, name, host, lease_id, what });
     }
 
     /// Records a host's death.
-    pub fn dies(&self, host: usize) {
+    pub fn record_death(&self, host: usize) {
         let mut records = self.lock();
         let (at, now) = (records.0.events.len(), self.clock.now());
         records.0.deaths.push((host, at, now));

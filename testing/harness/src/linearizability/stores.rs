@@ -11,7 +11,7 @@ use leasehold_postgres::PostgresStore;
 use leasehold_redis::{RedisNodes, RedisStore};
 use leasehold_zookeeper::ZooKeeperStore;
 
-use super::environment::{ByUrl, FarWithFaults, Site, WithFaults};
+use super::environment::{Backend, ByUrl, RemoteWithFaults, WithFaults};
 use crate::servers::cluster::{Cluster, Shape};
 use crate::servers::database::Database;
 use crate::servers::etcd::{Etcd, url as etcd_url};
@@ -22,17 +22,17 @@ use crate::servers::{NoServer, Server};
 use crate::servers::{mysql, postgres};
 
 /// Concurrent runs per server. They mostly wait.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 
 /// The store in memory, with faults.
 #[must_use]
-pub fn memory_with_faults() -> impl Site {
+pub fn memory_with_faults() -> impl Backend {
     WithFaults::new("memory with faults", |clock| Arc::new(MemoryStore::with_clock(clock)) as Arc<dyn Store>)
 }
 
 /// An SQLite file for each run.
 #[must_use]
-pub fn sqlite() -> impl Site {
+pub fn sqlite() -> impl Backend {
     let url = |_| {
         let folder = tempfile::tempdir()?;
         Ok((format!("sqlite:{}", folder.path().join("locks.db").display()), folder))
@@ -45,9 +45,9 @@ pub fn sqlite() -> impl Site {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn redis() -> Result<impl Site, NoServer> {
+pub fn redis() -> Result<impl Backend, NoServer> {
     let server = Redis::default().start()?;
-    Ok(ByUrl::new("redis", move |seed| Ok((run_url(&server, seed), ())), AT_ONCE))
+    Ok(ByUrl::new("redis", move |seed| Ok((run_url(&server, seed), ())), CONCURRENCY))
 }
 
 /// A cluster of three masters, with a key prefix per run and names spread over the slots.
@@ -55,10 +55,10 @@ pub fn redis() -> Result<impl Site, NoServer> {
 /// # Errors
 ///
 /// Fails if the cluster cannot be started.
-pub fn cluster() -> Result<impl Site, NoServer> {
+pub fn cluster() -> Result<impl Backend, NoServer> {
     let cluster = Cluster::start(&Shape { replicas: 0, ..Shape::default() })?;
     let url = move |seed| Ok((cluster.url(&format!("?prefix=run{seed}:")), ()));
-    Ok(ByUrl::new("redis cluster", url, AT_ONCE))
+    Ok(ByUrl::new("redis cluster", url, CONCURRENCY))
 }
 
 /// One Redis with faults.
@@ -66,13 +66,13 @@ pub fn cluster() -> Result<impl Site, NoServer> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn redis_with_faults() -> Result<impl Site, NoServer> {
+pub fn redis_with_faults() -> Result<impl Backend, NoServer> {
     let server = Redis::default().start()?;
     let open = move |seed, clock: Clock| {
         let store = RedisStore::open_with(&run_url(&server, seed).parse()?, clock)?;
         Ok(Arc::new(store) as Arc<dyn Store>)
     };
-    Ok(FarWithFaults::new("redis with faults", open, AT_ONCE))
+    Ok(RemoteWithFaults::new("redis with faults", open, CONCURRENCY))
 }
 
 /// The minimum lease of etcd.
@@ -86,10 +86,10 @@ const ZOOKEEPER_TTL: Duration = Duration::from_secs(2);
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn etcd() -> Result<impl Site, NoServer> {
+pub fn etcd() -> Result<impl Backend, NoServer> {
     let server = Etcd::default().start()?;
     let url = move |seed| Ok((format!("{}/run{seed}", etcd_url(&server)), ()));
-    Ok(ByUrl::new("etcd", url, AT_ONCE).ttl(ETCD_TTL))
+    Ok(ByUrl::new("etcd", url, CONCURRENCY).ttl(ETCD_TTL))
 }
 
 /// One etcd with faults.
@@ -97,13 +97,13 @@ pub fn etcd() -> Result<impl Site, NoServer> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn etcd_with_faults() -> Result<impl Site, NoServer> {
+pub fn etcd_with_faults() -> Result<impl Backend, NoServer> {
     let server = Etcd::default().start()?;
     let open = move |seed, clock: Clock| {
         let url = format!("{}/run{seed}", etcd_url(&server)).parse()?;
         Ok(Arc::new(EtcdStore::open_with(&url, clock)?) as Arc<dyn Store>)
     };
-    Ok(FarWithFaults::new("etcd with faults", open, AT_ONCE).ttl(ETCD_TTL))
+    Ok(RemoteWithFaults::new("etcd with faults", open, CONCURRENCY).ttl(ETCD_TTL))
 }
 
 /// One ZooKeeper, with a root node per run.
@@ -111,10 +111,10 @@ pub fn etcd_with_faults() -> Result<impl Site, NoServer> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn zookeeper() -> Result<impl Site, NoServer> {
+pub fn zookeeper() -> Result<impl Backend, NoServer> {
     let server = ZooKeeper::default().start()?;
     let url = move |seed| Ok((format!("{}/run{seed}", zookeeper_url(&server)), ()));
-    Ok(ByUrl::new("zookeeper", url, AT_ONCE).ttl(ZOOKEEPER_TTL))
+    Ok(ByUrl::new("zookeeper", url, CONCURRENCY).ttl(ZOOKEEPER_TTL))
 }
 
 /// One ZooKeeper with faults.
@@ -122,13 +122,13 @@ pub fn zookeeper() -> Result<impl Site, NoServer> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn zookeeper_with_faults() -> Result<impl Site, NoServer> {
+pub fn zookeeper_with_faults() -> Result<impl Backend, NoServer> {
     let server = ZooKeeper::default().start()?;
     let open = move |seed, clock: Clock| {
         let url = format!("{}/run{seed}", zookeeper_url(&server)).parse()?;
         Ok(Arc::new(ZooKeeperStore::open_with(&url, clock)?) as Arc<dyn Store>)
     };
-    Ok(FarWithFaults::new("zookeeper with faults", open, AT_ONCE).ttl(ZOOKEEPER_TTL))
+    Ok(RemoteWithFaults::new("zookeeper with faults", open, CONCURRENCY).ttl(ZOOKEEPER_TTL))
 }
 
 /// A longer TTL, since the commits of all runs wait for the same disk.
@@ -139,10 +139,10 @@ const DATABASE_TTL: Duration = Duration::from_secs(1);
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn postgres() -> Result<impl Site, NoServer> {
+pub fn postgres() -> Result<impl Backend, NoServer> {
     let server = Database::Postgres.start(&[], false)?;
     let url = move |seed| Ok((schema_url(&server, seed)?, ()));
-    Ok(ByUrl::new("postgres", url, AT_ONCE / 2).ttl(DATABASE_TTL))
+    Ok(ByUrl::new("postgres", url, CONCURRENCY / 2).ttl(DATABASE_TTL))
 }
 
 /// One PostgreSQL with faults.
@@ -150,13 +150,13 @@ pub fn postgres() -> Result<impl Site, NoServer> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn postgres_with_faults() -> Result<impl Site, NoServer> {
+pub fn postgres_with_faults() -> Result<impl Backend, NoServer> {
     let server = Database::Postgres.start(&[], false)?;
     let open = move |seed, clock: Clock| {
         let url = schema_url(&server, seed)?.parse()?;
         Ok(Arc::new(PostgresStore::open_with(&url, clock)?) as Arc<dyn Store>)
     };
-    Ok(FarWithFaults::new("postgres with faults", open, AT_ONCE / 2).ttl(DATABASE_TTL))
+    Ok(RemoteWithFaults::new("postgres with faults", open, CONCURRENCY / 2).ttl(DATABASE_TTL))
 }
 
 fn schema_url(server: &Server, seed: u64) -> Check<String> {
@@ -170,10 +170,10 @@ fn schema_url(server: &Server, seed: u64) -> Check<String> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn mysql(database: Database) -> Result<impl Site, NoServer> {
+pub fn mysql(database: Database) -> Result<impl Backend, NoServer> {
     let server = database.start(&[], false)?;
     let url = move |seed| Ok((database_url(&server, seed)?, ()));
-    Ok(ByUrl::new("mysql", url, AT_ONCE / 2).ttl(DATABASE_TTL))
+    Ok(ByUrl::new("mysql", url, CONCURRENCY / 2).ttl(DATABASE_TTL))
 }
 
 /// One MariaDB or MySQL with faults.
@@ -181,13 +181,13 @@ pub fn mysql(database: Database) -> Result<impl Site, NoServer> {
 /// # Errors
 ///
 /// Fails if the server cannot be started.
-pub fn mysql_with_faults(database: Database) -> Result<impl Site, NoServer> {
+pub fn mysql_with_faults(database: Database) -> Result<impl Backend, NoServer> {
     let server = database.start(&[], false)?;
     let open = move |seed, clock: Clock| {
         let url = database_url(&server, seed)?.parse()?;
         Ok(Arc::new(MySqlStore::open_with(&url, clock)?) as Arc<dyn Store>)
     };
-    Ok(FarWithFaults::new("mysql with faults", open, AT_ONCE / 2).ttl(DATABASE_TTL))
+    Ok(RemoteWithFaults::new("mysql with faults", open, CONCURRENCY / 2).ttl(DATABASE_TTL))
 }
 
 fn database_url(server: &Server, seed: u64) -> Check<String> {
@@ -206,10 +206,10 @@ const QUORUM_TTL: Duration = Duration::from_secs(1);
 /// # Errors
 ///
 /// Fails if the servers cannot be started.
-pub fn quorum() -> Result<impl Site, NoServer> {
+pub fn quorum() -> Result<impl Backend, NoServer> {
     let nodes = Nodes::start(5, &Redis::default())?;
-    let site = ByUrl::new("quorum", move |seed| Ok((nodes.url(&of_run(seed)), ())), AT_ONCE / 2);
-    Ok(site.ttl(QUORUM_TTL))
+    let backend = ByUrl::new("quorum", move |seed| Ok((nodes.url(&run_query(seed)), ())), CONCURRENCY / 2);
+    Ok(backend.ttl(QUORUM_TTL))
 }
 
 /// Redlock with faults on the client's requests, plus frequent faults on up to two nodes.
@@ -217,10 +217,10 @@ pub fn quorum() -> Result<impl Site, NoServer> {
 /// # Errors
 ///
 /// Fails if the servers cannot be started.
-pub fn quorum_with_faults() -> Result<impl Site, NoServer> {
+pub fn quorum_with_faults() -> Result<impl Backend, NoServer> {
     let nodes = Nodes::start(5, &Redis::default())?;
     let open = move |seed: u64, clock: Clock| {
-        let opened = RedisNodes::open_with(&nodes.url(&of_run(seed)).parse()?, &clock)?;
+        let opened = RedisNodes::open_with(&nodes.url(&run_query(seed)).parse()?, &clock)?;
         let odds = Odds { loses_reply: 20, loses_request: 10, refused: 10, late: (20, QUORUM_TTL / 4) };
         let two = [seed, seed / 5 + 1].map(|number| usize::try_from(number % 5).unwrap_or_default());
         let node = |(number, store): (usize, RedisStore)| {
@@ -230,10 +230,10 @@ pub fn quorum_with_faults() -> Result<impl Site, NoServer> {
         let stores = opened.stores.into_iter().enumerate().map(node).collect();
         Ok(Arc::new(Quorum::builder(stores).clock(clock.clone()).build()?) as Arc<dyn Store>)
     };
-    Ok(FarWithFaults::new("quorum with faults", open, AT_ONCE / 2).ttl(QUORUM_TTL))
+    Ok(RemoteWithFaults::new("quorum with faults", open, CONCURRENCY / 2).ttl(QUORUM_TTL))
 }
 
-fn of_run(seed: u64) -> String {
+fn run_query(seed: u64) -> String {
     format!("?restart_delay=0s&prefix=run{seed}:")
 }
 

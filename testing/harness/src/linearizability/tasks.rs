@@ -6,14 +6,14 @@ use std::time::Duration;
 use leasehold::{Error, OnceOutcome, OnceRun, Result};
 use leasehold_conformance::{Check, Failure};
 
-use super::driver::{Task, called};
-use super::model::Want;
-use super::record::Told;
+use super::driver::{Task, name_of};
+use super::model::Mode;
+use super::record::EventKind;
 
 /// The progress of a run-once job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    Asked,
+    Requested,
     Started,
     Finishing,
     Failing,
@@ -22,115 +22,120 @@ enum Stage {
 impl Task<'_> {
     /// Runs a job unless it is done, or sometimes forgets that it is.
     pub(super) async fn once(&mut self, name: usize) -> Check {
-        let once = self.host.client.once(called(name)).ttl(self.ttl);
-        if self.dice.u8(..6) == 0 {
-            let hold = self.recorder.begins(name, self.host.number, Told::Forgetting);
-            let told = match self.perhaps(once.forget()).await {
-                Some(Ok(true)) => Told::Forgot,
-                Some(Ok(false)) => Told::NothingToForget,
-                None | Some(Err(_)) => Told::MayHaveForgotten,
+        let once = self.host.client.once(name_of(name)).ttl(self.ttl);
+        if self.rng.u8(..6) == 0 {
+            let lease_id = self.recorder.begin(name, self.host.number, EventKind::Forgetting);
+            let what = match self.maybe_cancel(once.forget()).await {
+                Some(Ok(true)) => EventKind::Forgot,
+                Some(Ok(false)) => EventKind::NothingToForget,
+                None | Some(Err(_)) => EventKind::MayHaveForgotten,
             };
-            self.tell(name, hold, told);
+            self.record(name, lease_id, what);
             return Ok(());
         }
-        let hold = self.recorder.asks(name, self.host.number, Want::All);
-        let stage = Cell::new(Stage::Asked);
+        let lease_id = self.recorder.begin_acquire(name, self.host.number, Mode::All);
+        let stage = Cell::new(Stage::Requested);
         let (recorder, host, clock) = (self.recorder, self.host.number, self.clock);
-        let tell = |told| recorder.tell(name, host, hold, told);
+        let record = |what| recorder.record(name, host, lease_id, what);
         let steps: Vec<Duration> =
-            (0..self.dice.u8(..3)).map(|_| self.ttl.mul_f64(self.dice.f64() * 0.4)).collect();
-        let good = self.dice.u8(..3) > 0;
+            (0..self.rng.u8(..3)).map(|_| self.ttl.mul_f64(self.rng.f64() * 0.4)).collect();
+        let good = self.rng.u8(..3) > 0;
         let work = async |run: &OnceRun| -> std::result::Result<(), ()> {
-            tell(Told::Granted(run.token().get(), run.lease().remaining()));
+            record(EventKind::Granted(run.token().get(), run.lease().remaining()));
             stage.set(Stage::Started);
             for step in steps {
                 clock.sleep_until(clock.now().after(step)).await;
                 match run.check() {
-                    Ok(token) => tell(Told::Holds(token.get(), run.lease().remaining())),
-                    Err(_) => tell(Told::Lost),
+                    Ok(token) => record(EventKind::Holds(token.get(), run.lease().remaining())),
+                    Err(_) => record(EventKind::Lost),
                 }
             }
             stage.set(if good { Stage::Finishing } else { Stage::Failing });
-            tell(if good { Told::Finishing } else { Told::Releasing });
+            record(if good { EventKind::Finishing } else { EventKind::Releasing });
             if good { Ok(()) } else { Err(()) }
         };
-        let within = self.ttl.mul_f64(self.dice.f64() * 2.0);
-        let waits = self.dice.bool();
-        let answer: Option<Result<OnceOutcome<(), ()>>> = if !waits {
-            self.perhaps(once.run(work)).await
+        let within = self.ttl.mul_f64(self.rng.f64() * 2.0);
+        let waits = self.rng.bool();
+        let response: Option<Result<OnceOutcome<(), ()>>> = if !waits {
+            self.maybe_cancel(once.run(work)).await
         } else {
-            self.perhaps(once.run_within(within, work)).await
+            self.maybe_cancel(once.run_within(within, work)).await
         };
-        let told = match (answer, stage.get()) {
-            (Some(Ok(OnceOutcome::Ran(Ok(())))), Stage::Finishing) => Told::Finished,
-            (Some(Ok(OnceOutcome::Ran(Err(())))), Stage::Failing) => Told::LetGo,
-            (Some(Ok(OnceOutcome::AlreadyDone { .. })), Stage::Asked) => Told::AlreadyDone,
+        let what = match (response, stage.get()) {
+            (Some(Ok(OnceOutcome::Ran(Ok(())))), Stage::Finishing) => EventKind::Finished,
+            (Some(Ok(OnceOutcome::Ran(Err(())))), Stage::Failing) => EventKind::ReleaseUnknown,
+            (Some(Ok(OnceOutcome::AlreadyDone { .. })), Stage::Requested) => EventKind::AlreadyDone,
             // A timeout says nothing about the lock: the store may not have responded yet.
-            (Some(Ok(OnceOutcome::InProgress(_))), Stage::Asked) if waits => Told::GaveUp,
-            (Some(Ok(OnceOutcome::InProgress(_))), Stage::Asked) => Told::Busy,
+            (Some(Ok(OnceOutcome::InProgress(_))), Stage::Requested) if waits => EventKind::GaveUp,
+            (Some(Ok(OnceOutcome::InProgress(_))), Stage::Requested) => EventKind::Busy,
             // The lease may be lost before the work has begun.
-            (None | Some(Err(Error::Store(_) | Error::Lost(_))), Stage::Asked) => Told::GaveUp,
+            (None | Some(Err(Error::Store(_) | Error::Lost(_))), Stage::Requested) => EventKind::GaveUp,
             (Some(Err(Error::Lost(_))), Stage::Started) => {
-                tell(Told::Lost);
-                Told::LetGo
+                record(EventKind::Lost);
+                EventKind::ReleaseUnknown
             }
-            (None | Some(Err(Error::Store(_) | Error::Lost(_))), _) => Told::LetGo,
-            (answer, stage) => {
-                return Err(Failure::new(format!("#{hold} got {answer:?} in stage {stage:?}")));
+            (None | Some(Err(Error::Store(_) | Error::Lost(_))), _) => EventKind::ReleaseUnknown,
+            (response, stage) => {
+                return Err(Failure::new(format!("#{lease_id} got {response:?} in stage {stage:?}")));
             }
         };
-        self.tell(name, hold, told);
+        self.record(name, lease_id, what);
         Ok(())
     }
 
     /// Holds all names of the run at once.
-    pub(super) async fn all_of_them(&mut self) -> Check {
+    pub(super) async fn lock_all(&mut self) -> Check {
         let mut names: Vec<usize> = (0..self.kinds.len()).collect();
-        self.dice.shuffle(&mut names);
-        let lock = self.host.client.lock_all(names.iter().map(|name| called(*name))).ttl(self.ttl);
+        self.rng.shuffle(&mut names);
+        let lock = self.host.client.lock_all(names.iter().map(|name| name_of(*name))).ttl(self.ttl);
         names.sort_unstable();
         let (recorder, host) = (self.recorder, self.host.number);
         let holds: Vec<_> =
-            names.iter().map(|name| (*name, self.recorder.asks(*name, host, Want::All))).collect();
-        let within = self.ttl.mul_f64(self.dice.f64() * 2.0);
-        let set = match self.dice.u8(..3) {
-            0 => self.perhaps(lock.try_acquire()).await.map(Result::transpose),
-            1 => self.perhaps(lock.acquire_within(within)).await.map(Some),
-            _ => self.perhaps(lock.acquire()).await.map(Some),
+            names.iter().map(|name| (*name, self.recorder.begin_acquire(*name, host, Mode::All))).collect();
+        let within = self.ttl.mul_f64(self.rng.f64() * 2.0);
+        let set = match self.rng.u8(..3) {
+            0 => self.maybe_cancel(lock.try_acquire()).await.map(Result::transpose),
+            1 => self.maybe_cancel(lock.acquire_within(within)).await.map(Some),
+            _ => self.maybe_cancel(lock.acquire()).await.map(Some),
         };
         let set = match set.flatten() {
             Some(Ok(set)) => set,
             // The result does not say which lock was busy, so none is recorded as busy.
             None | Some(Err(Error::TimedOut { .. } | Error::Store(_) | Error::Busy(_))) => {
-                holds.iter().for_each(|(name, hold)| self.tell(*name, *hold, Told::GaveUp));
+                holds.iter().for_each(|(name, lease_id)| self.record(*name, *lease_id, EventKind::GaveUp));
                 return Ok(());
             }
-            Some(Err(error)) => return Err(Failure::new(format!("the lock set could not be acquired: {error}"))),
+            Some(Err(error)) => {
+                return Err(Failure::new(format!("the lock set could not be acquired: {error}")));
+            }
         };
         let each = || holds.iter().zip(set.leases());
-        for ((name, hold), lease) in each() {
-            self.tell(*name, *hold, Told::Granted(lease.token().get(), lease.remaining()));
+        for ((name, lease_id), lease) in each() {
+            self.record(*name, *lease_id, EventKind::Granted(lease.token().get(), lease.remaining()));
         }
-        for _ in 0..self.dice.u8(..3) {
+        for _ in 0..self.rng.u8(..3) {
             self.pause(0.4).await;
-            for ((name, hold), lease) in each() {
+            for ((name, lease_id), lease) in each() {
                 match lease.check() {
-                    Ok(token) => self.tell(*name, *hold, Told::Holds(token.get(), lease.remaining())),
-                    Err(_) => self.tell(*name, *hold, Told::Lost),
+                    Ok(token) => {
+                        self.record(*name, *lease_id, EventKind::Holds(token.get(), lease.remaining()))
+                    }
+                    Err(_) => self.record(*name, *lease_id, EventKind::Lost),
                 }
             }
         }
-        let tell_all = |told| holds.iter().for_each(|(name, hold)| recorder.tell(*name, host, *hold, told));
-        if self.dice.u8(..3) == 0 {
+        let record_all =
+            |what| holds.iter().for_each(|(name, lease_id)| recorder.record(*name, host, *lease_id, what));
+        if self.rng.u8(..3) == 0 {
             // Record first, since dropping the set releases it.
-            tell_all(Told::LetGo);
+            record_all(EventKind::ReleaseUnknown);
             drop(set);
             return Ok(());
         }
-        tell_all(Told::Releasing);
+        record_all(EventKind::Releasing);
         // A failure does not say which lease failed or was lost.
-        let released = matches!(self.perhaps(set.release()).await, Some(Ok(())));
-        tell_all(if released { Told::Released } else { Told::LetGo });
+        let released = matches!(self.maybe_cancel(set.release()).await, Some(Ok(())));
+        record_all(if released { EventKind::Released } else { EventKind::ReleaseUnknown });
         Ok(())
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use super::model::{Rules, Step};
+use super::model::{Model, Step};
 
 /// The index of an event in a run.
 pub type Stamp = u32;
@@ -47,13 +47,19 @@ impl Verdict {
     }
 }
 
-/// Searches for a valid order, visiting at most `most` states.
+/// Searches for a valid order, visiting at most `max_states` states.
 #[must_use]
-pub fn search<R: Rules>(rules: R, operations: &[Operation<R::Step>], most: usize) -> Verdict {
-    let mut search =
-        Search { rules, operations, order: Vec::new(), longest: Vec::new(), seen: HashSet::new(), most };
+pub fn search<R: Model>(model: R, operations: &[Operation<R::Step>], max_states: usize) -> Verdict {
+    let mut search = Search {
+        model,
+        operations,
+        order: Vec::new(),
+        longest: Vec::new(),
+        seen: HashSet::new(),
+        max_states,
+    };
     let open = Set::all(operations.len());
-    match search.go(&open, &R::State::default()) {
+    match search.explore(&open, &R::State::default()) {
         Some(true) => Verdict::Allowed(search.order),
         Some(false) => {
             let mut open = open;
@@ -61,7 +67,7 @@ pub fn search<R: Rules>(rules: R, operations: &[Operation<R::Step>], most: usize
             let stuck = search.may_be_next(&open);
             Verdict::Forbidden { longest: search.longest, stuck }
         }
-        None => Verdict::GaveUp(most),
+        None => Verdict::GaveUp(max_states),
     }
 }
 
@@ -94,16 +100,16 @@ impl Set {
     }
 }
 
-struct Search<'a, R: Rules> {
-    rules: R,
+struct Search<'a, R: Model> {
+    model: R,
     operations: &'a [Operation<R::Step>],
     order: Vec<usize>,
     longest: Vec<usize>,
     seen: HashSet<(Set, R::State)>,
-    most: usize,
+    max_states: usize,
 }
 
-impl<R: Rules> Search<'_, R> {
+impl<R: Model> Search<'_, R> {
     /// Returns the latest point at which the next operation can take effect.
     fn limit(&self, open: &Set) -> Stamp {
         let known = open.iter().map(|at| &self.operations[at]).filter(|one| !R::only_waits(one.step));
@@ -124,16 +130,16 @@ impl<R: Rules> Search<'_, R> {
             let there = other != at && from <= limit && to >= operation.from;
             R::waits_for(step).filter(|_| there)
         };
-        self.rules.step(state, operation.step, open.iter().filter_map(waits))
+        self.model.step(state, operation.step, open.iter().filter_map(waits))
     }
 
     /// Returns whether the open operations can follow from here, or `None` at the state limit.
-    fn go(&mut self, open: &Set, state: &R::State) -> Option<bool> {
+    fn explore(&mut self, open: &Set, state: &R::State) -> Option<bool> {
         let limit = self.limit(open);
         if limit == NEVER {
             return Some(true);
         }
-        if self.seen.len() >= self.most {
+        if self.seen.len() >= self.max_states {
             return None;
         }
         if !self.seen.insert((open.clone(), state.clone())) {
@@ -141,10 +147,10 @@ impl<R: Rules> Search<'_, R> {
         }
         let mut next = self.may_be_next(open);
         // A legal read-only step changes nothing, so taking it now loses no order.
-        let looks = |at: &&usize| {
-            R::only_looks(self.operations[**at].step) && self.after(**at, open, limit, state).is_some()
+        let checks = |at: &&usize| {
+            R::is_read_only(self.operations[**at].step) && self.after(**at, open, limit, state).is_some()
         };
-        if let Some(at) = next.iter().find(looks).copied() {
+        if let Some(at) = next.iter().find(checks).copied() {
             next = vec![at];
         }
         // Try the earliest end first, which puts optional operations last.
@@ -157,7 +163,7 @@ impl<R: Rules> Search<'_, R> {
             if self.order.len() > self.longest.len() {
                 self.longest.clone_from(&self.order);
             }
-            if self.go(&left, &after)? {
+            if self.explore(&left, &after)? {
                 return Some(true);
             }
             self.order.pop();
@@ -168,15 +174,15 @@ impl<R: Rules> Search<'_, R> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::model::{Kind, Want};
+    use super::super::model::{Kind, Mode};
     use super::*;
 
-    fn granted(from: Stamp, to: Stamp, hold: u32, token: u64) -> Operation {
-        Operation { from, to, step: Step::Granted { hold, want: Want::All, token } }
+    fn granted(from: Stamp, to: Stamp, lease_id: u32, token: u64) -> Operation {
+        Operation { from, to, step: Step::Granted { lease_id, mode: Mode::All, token } }
     }
 
-    fn ended(from: Stamp, to: Stamp, hold: u32) -> Operation {
-        Operation { from, to, step: Step::Ended { hold } }
+    fn ended(from: Stamp, to: Stamp, lease_id: u32) -> Operation {
+        Operation { from, to, step: Step::Ended { lease_id } }
     }
 
     fn allowed(operations: &[Operation]) -> bool {
@@ -197,20 +203,21 @@ mod tests {
 
     #[test]
     fn busy_needs_a_concurrent_claim() {
-        let busy = |from, to| Operation { from, to, step: Step::Busy { want: Want::All } };
-        let lurks = |from, to| Operation { from, to, step: Step::Lurks { want: Want::All } };
+        let busy = |from, to| Operation { from, to, step: Step::Busy { mode: Mode::All } };
+        let uncertain = |from, to| Operation { from, to, step: Step::Uncertain { mode: Mode::All } };
         assert!(!allowed(&[busy(3, 4)]));
-        assert!(allowed(&[busy(3, 4), lurks(1, NEVER)]));
-        assert!(allowed(&[busy(3, 4), lurks(1, 3)]));
-        assert!(!allowed(&[busy(3, 4), lurks(1, 2)]));
-        assert!(!allowed(&[busy(3, 4), lurks(5, 9)]));
+        assert!(allowed(&[busy(3, 4), uncertain(1, NEVER)]));
+        assert!(allowed(&[busy(3, 4), uncertain(1, 3)]));
+        assert!(!allowed(&[busy(3, 4), uncertain(1, 2)]));
+        assert!(!allowed(&[busy(3, 4), uncertain(5, 9)]));
         assert!(allowed(&[busy(3, 5), granted(4, 6, 1, 1)]));
         assert!(!allowed(&[busy(3, 5), granted(6, 7, 1, 1)]));
     }
 
     #[test]
     fn search_gives_up_at_the_state_limit() {
-        let many: Vec<Operation> = (0..20).map(|hold| granted(0, 99, hold, 50 - u64::from(hold))).collect();
+        let many: Vec<Operation> =
+            (0..20).map(|lease_id| granted(0, 99, lease_id, 50 - u64::from(lease_id))).collect();
         assert_eq!(search(Kind::Mutex, &many, 3), Verdict::GaveUp(3));
     }
 

@@ -45,7 +45,7 @@ impl ToldClock {
     /// Fails if the file cannot be written.
     pub fn set(&self, micros: u64) -> io::Result<()> {
         let micros = i64::try_from(micros).map_err(io::Error::other)?;
-        self.tell(TIME, micros.saturating_mul(1000))
+        self.write_at(TIME, micros.saturating_mul(1000))
     }
 
     /// Sets the offset from the system time, which applies unless the clock is frozen.
@@ -54,10 +54,10 @@ impl ToldClock {
     ///
     /// Fails if the file cannot be written.
     pub fn step(&self, nanos: i64) -> io::Result<()> {
-        self.tell(STEP, nanos)
+        self.write_at(STEP, nanos)
     }
 
-    fn tell(&self, at: u64, nanos: i64) -> io::Result<()> {
+    fn write_at(&self, at: u64, nanos: i64) -> io::Result<()> {
         self.0.write_all_at(&nanos.to_ne_bytes(), at)
     }
 }

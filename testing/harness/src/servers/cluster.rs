@@ -7,15 +7,15 @@ use std::io;
 use std::time::Duration;
 
 use leasehold_core::Clock;
-pub use migration::Move;
+pub use migration::Migration;
 
 use super::net::Host;
-use super::redis::{Redis, ask, ok, refused, said};
+use super::redis::{Redis, ask, bulk_reply, check_reply, ok};
 use super::{NoServer, Server, addresses, until};
 
 const SLOTS: usize = 16_384;
 /// A manual failover has completed or been aborted after this long.
-const GIVEN_UP: Duration = Duration::from_secs(6);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The configuration of a test cluster.
 #[derive(Debug, Clone)]
@@ -85,8 +85,10 @@ impl Cluster {
         let count = masters * (1 + replicas);
         let place = |node: usize| hosts.get(node).map_or(redis.clone(), |host| redis.clone().on(host));
         let servers = (0..count).map(|node| place(node).start()).collect::<Result<Vec<_>, _>>()?;
-        let ids =
-            servers.iter().map(|server| said(server, &["CLUSTER", "MYID"])).collect::<Result<_, _>>()?;
+        let ids = servers
+            .iter()
+            .map(|server| bulk_reply(server, &["CLUSTER", "MYID"]))
+            .collect::<Result<_, _>>()?;
         let cluster = Self { servers, ids };
         cluster.join(*masters)?;
         Ok(cluster)
@@ -179,7 +181,7 @@ impl Cluster {
             // Redis aborts a failover after five seconds, which a busy machine can exceed.
             if clock.now() >= again {
                 ok(server, &words)?;
-                again = clock.now().after(GIVEN_UP);
+                again = clock.now().after(FAILOVER_TIMEOUT);
             }
             Ok(false)
         })
@@ -194,9 +196,9 @@ impl Cluster {
         let server = &self.servers[replica];
         // Invalid credentials make its reconnects fail.
         ok(server, &["CONFIG", "SET", "masteruser", "nobody", "masterauth", "nothing"])?;
-        refused(&ask(server, &["CLIENT", "KILL", "TYPE", "master"])?)?;
+        check_reply(&ask(server, &["CLIENT", "KILL", "TYPE", "master"])?)?;
         until("the link is down", || {
-            Ok(said(server, &["INFO", "replication"])?.contains("master_link_status:down"))
+            Ok(bulk_reply(server, &["INFO", "replication"])?.contains("master_link_status:down"))
         })
     }
 
@@ -205,7 +207,7 @@ impl Cluster {
     /// # Errors
     ///
     /// Fails if the server does not respond.
-    pub fn let_in(&self, replica: usize) -> io::Result<()> {
+    pub fn resume_replication(&self, replica: usize) -> io::Result<()> {
         ok(&self.servers[replica], &["CONFIG", "SET", "masteruser", "", "masterauth", ""])
     }
 
@@ -230,8 +232,8 @@ impl Cluster {
             if view.len() != self.servers.len() || view.iter().any(|entry| fails(entry) && !gone(entry)) {
                 return Ok(false);
             }
-            let well = said(server, &["CLUSTER", "INFO"])?.contains("cluster_state:ok");
-            let replication = said(server, &["INFO", "replication"])?;
+            let well = bulk_reply(server, &["CLUSTER", "INFO"])?.contains("cluster_state:ok");
+            let replication = bulk_reply(server, &["INFO", "replication"])?;
             if !well || (replication.contains("role:slave") && !replication.contains("master_link_status:up"))
             {
                 return Ok(false);
@@ -279,6 +281,6 @@ impl Entry {
 
 /// Returns all nodes as `server` sees them.
 fn view(server: &Server) -> io::Result<Vec<Entry>> {
-    let text = said(server, &["CLUSTER", "NODES"])?;
+    let text = bulk_reply(server, &["CLUSTER", "NODES"])?;
     Ok(text.lines().filter_map(Entry::read).collect())
 }

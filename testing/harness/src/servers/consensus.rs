@@ -9,7 +9,7 @@ use super::{NoServer, Server, until};
 
 /// The kind of cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Maker {
+pub enum ConsensusKind {
     /// An ensemble of ZooKeeper.
     ZooKeeper,
     /// A cluster of etcd.
@@ -18,23 +18,23 @@ pub enum Maker {
 
 /// A running cluster.
 #[derive(Debug)]
-pub enum Elected {
+pub enum Consensus {
     /// The members of an ensemble.
     ZooKeeper(Ensemble),
     /// The members of a cluster.
     Etcd(Members),
 }
 
-impl Elected {
+impl Consensus {
     /// Starts `count` members and waits until they serve.
     ///
     /// # Errors
     ///
     /// Fails if the server is not installed or the cluster does not form.
-    pub fn start(maker: Maker, count: usize) -> Result<Self, NoServer> {
-        Ok(match maker {
-            Maker::ZooKeeper => Self::ZooKeeper(Ensemble::start(count, &ZooKeeper::default())?),
-            Maker::Etcd => Self::Etcd(Members::start(count, &Etcd::default())?),
+    pub fn start(kind: ConsensusKind, count: usize) -> Result<Self, NoServer> {
+        Ok(match kind {
+            ConsensusKind::ZooKeeper => Self::ZooKeeper(Ensemble::start(count, &ZooKeeper::default())?),
+            ConsensusKind::Etcd => Self::Etcd(Members::start(count, &Etcd::default())?),
         })
     }
 
@@ -43,10 +43,10 @@ impl Elected {
     /// # Errors
     ///
     /// As [`start`](Self::start).
-    pub fn on(maker: Maker, hosts: &[Host]) -> Result<Self, NoServer> {
-        Ok(match maker {
-            Maker::ZooKeeper => Self::ZooKeeper(Ensemble::on(hosts, &ZooKeeper::default())?),
-            Maker::Etcd => Self::Etcd(Members::on(hosts, &Etcd::default())?),
+    pub fn on(kind: ConsensusKind, hosts: &[Host]) -> Result<Self, NoServer> {
+        Ok(match kind {
+            ConsensusKind::ZooKeeper => Self::ZooKeeper(Ensemble::on(hosts, &ZooKeeper::default())?),
+            ConsensusKind::Etcd => Self::Etcd(Members::on(hosts, &Etcd::default())?),
         })
     }
 
@@ -127,7 +127,7 @@ impl Elected {
     /// # Errors
     ///
     /// Fails if no leader responds.
-    pub fn in_line(&self, name: &str) -> io::Result<usize> {
+    pub fn queue_len(&self, name: &str) -> io::Result<usize> {
         Ok(self.claims()?.iter().filter(|claim| claim.contains(&format!("/{name}/"))).count())
     }
 
@@ -136,7 +136,7 @@ impl Elected {
     /// # Errors
     ///
     /// Fails if no leader responds.
-    pub fn left(&self) -> io::Result<Vec<String>> {
+    pub fn leaked(&self) -> io::Result<Vec<String>> {
         let mut left = self.claims()?;
         left.extend(match self {
             Self::ZooKeeper(ensemble) => ensemble.sessions(ensemble.leader()?)?,
@@ -153,7 +153,7 @@ impl Elected {
     pub fn claims(&self) -> io::Result<Vec<String>> {
         match self {
             Self::ZooKeeper(ensemble) => ensemble.ephemerals(ensemble.leader()?),
-            Self::Etcd(members) => members.line_keys(members.leader()?),
+            Self::Etcd(members) => members.queue_keys(members.leader()?),
         }
     }
 }
@@ -165,15 +165,15 @@ mod tests {
 
     #[test]
     fn etcd_leaks_are_listed_until_revoked() {
-        let Some(elected) = there(Elected::start(Maker::Etcd, 1)) else { return };
-        let Elected::Etcd(members) = &elected else { unreachable!() };
+        let Some(cluster) = there(Consensus::start(ConsensusKind::Etcd, 1)) else { return };
+        let Consensus::Etcd(members) = &cluster else { unreachable!() };
         members.ask(0, "/v3/lease/grant", r#"{"ID":"77","TTL":"5"}"#).unwrap();
         // "lock/x/4d", the key format of `etcdctl lock`.
         members.ask(0, "/v3/kv/put", r#"{"key":"bG9jay94LzRk","value":"","lease":"77"}"#).unwrap();
-        assert_eq!((elected.in_line("x").unwrap(), elected.in_line("y").unwrap()), (1, 0));
-        assert_eq!(elected.left().unwrap(), ["lock/x/4d", "lease 77 of 5 s"]);
+        assert_eq!((cluster.queue_len("x").unwrap(), cluster.queue_len("y").unwrap()), (1, 0));
+        assert_eq!(cluster.leaked().unwrap(), ["lock/x/4d", "lease 77 of 5 s"]);
         members.revoke_all(0).unwrap();
-        assert_eq!(elected.left().unwrap(), [""; 0]);
+        assert_eq!(cluster.leaked().unwrap(), [""; 0]);
         for _ in 0..2 {
             members.compact(0).unwrap();
         }

@@ -38,8 +38,8 @@ impl Database {
     /// # Errors
     ///
     /// Fails if the server is not installed or does not start.
-    pub fn start(self, more: &[&str], told_clock: bool) -> Result<Server, NoServer> {
-        let clock = told_clock.then(clock::library).transpose()?;
+    pub fn start(self, more: &[&str], fake_clock: bool) -> Result<Server, NoServer> {
+        let clock = fake_clock.then(clock::library).transpose()?;
         match self {
             Self::Postgres => Postgres { clock, ..for_postgres(more) }.start(),
             Self::MariaDb => Mysqld { clock, ..for_mysqld(Flavor::MariaDb, more) }.start(),
@@ -111,23 +111,23 @@ impl Database {
     /// # Errors
     ///
     /// Fails if the server does not respond.
-    pub fn left(self, server: &Server, pooled: bool) -> io::Result<Vec<String>> {
+    pub fn leaked(self, server: &Server, pooled: bool) -> io::Result<Vec<String>> {
         let left = match self {
-            Self::Postgres => postgres::ask(server, &POSTGRES_LEFT.replace("{pooled}", &pooled.to_string())),
-            Self::MariaDb | Self::MySql => mysql::ask(server, MYSQLD_LEFT),
+            Self::Postgres => postgres::ask(server, &POSTGRES_LEAKS.replace("{pooled}", &pooled.to_string())),
+            Self::MariaDb | Self::MySql => mysql::ask(server, MYSQLD_LEAKS),
         };
         Ok(left?.lines().map(str::to_owned).collect())
     }
 }
 
-const POSTGRES_LEFT: &str = "
+const POSTGRES_LEAKS: &str = "
     SELECT 'the claim at position ' || place || ' of ' || name FROM leasehold_claim
     UNION ALL SELECT 'an advisory lock' FROM pg_locks WHERE locktype = 'advisory'
     UNION ALL SELECT 'a connection, ' || state FROM pg_stat_activity
               WHERE usename = 'locks' AND (state <> 'idle' OR NOT {pooled})";
 
 /// Named locks end with their connection, so they need no check of their own.
-const MYSQLD_LEFT: &str = "
+const MYSQLD_LEAKS: &str = "
     SELECT CONCAT('the claim at position ', place, ' of ', name) FROM leasehold_claim
     UNION ALL SELECT CONCAT('a connection, ', command) FROM information_schema.processlist WHERE user = 'locks'";
 
@@ -196,7 +196,7 @@ mod tests {
         database.end_sessions(&primary).unwrap();
         database.shut_down(&mut primary).unwrap();
         let promoted = follower.take_over().unwrap();
-        assert_eq!(database.left(&promoted, false).unwrap(), ["the claim at position 1 of a"]);
+        assert_eq!(database.leaked(&promoted, false).unwrap(), ["the claim at position 1 of a"]);
     }
 
     #[test]

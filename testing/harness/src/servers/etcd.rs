@@ -10,7 +10,7 @@ use super::net::Host;
 use super::{NoServer, Port, Recipe, Server, raw_client};
 
 /// The store keeps tombstones under leases of at least this many seconds.
-const REMEMBERED: u64 = 16;
+const MIN_TOMBSTONE_TTL: u64 = 16;
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// The configuration of a test etcd.
@@ -28,7 +28,7 @@ pub struct Etcd {
 struct Member {
     number: usize,
     /// Its peer port. A single server reserves one when it starts.
-    peers_at: Option<Arc<Port>>,
+    peer_port: Option<Arc<Port>>,
     /// The value of `--initial-cluster`.
     all: String,
 }
@@ -40,8 +40,8 @@ impl Etcd {
     ///
     /// Fails if it is not installed or does not start.
     pub fn start(mut self) -> Result<Server, NoServer> {
-        if self.member.peers_at.is_none() {
-            self.member.peers_at = Some(Arc::new(Port::reserve()?));
+        if self.member.peer_port.is_none() {
+            self.member.peer_port = Some(Arc::new(Port::reserve()?));
         }
         Server::start(self)
     }
@@ -76,7 +76,7 @@ pub fn ask(server: &Server, path: &str, body: &str) -> io::Result<String> {
 /// Fails if the server does not respond.
 pub fn requests(server: &Server) -> io::Result<u64> {
     // HTTP/1.0 avoids chunked encoding, which splits lines.
-    let metrics = raw_client::all_of(None, server.address(), "GET /metrics HTTP/1.0\r\n\r\n")?;
+    let metrics = raw_client::tcp_request(None, server.address(), "GET /metrics HTTP/1.0\r\n\r\n")?;
     let started = metrics.lines().filter(|line| line.starts_with("grpc_server_started_total"));
     let ours = started.filter(|line| line.contains("etcdserverpb.KV") || line.contains("etcdserverpb.Lease"));
     Ok(ours.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum())
@@ -88,10 +88,10 @@ pub fn requests(server: &Server) -> io::Result<u64> {
 ///
 /// Fails if the server does not respond.
 pub fn keys(server: &Server) -> io::Result<Vec<(String, String)>> {
-    let said = ask(server, "/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#)?;
-    let said: serde_json::Value = serde_json::from_str(unchunked(&said)).map_err(io::Error::other)?;
-    let pairs = said["kvs"].as_array().into_iter().flatten();
-    Ok(pairs.map(|pair| (plain(&text(&pair["key"])), plain(&text(&pair["value"])))).collect())
+    let reply = ask(server, "/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#)?;
+    let reply: serde_json::Value = serde_json::from_str(unchunked(&reply)).map_err(io::Error::other)?;
+    let pairs = reply["kvs"].as_array().into_iter().flatten();
+    Ok(pairs.map(|pair| (decode_base64(&text(&pair["key"])), decode_base64(&text(&pair["value"])))).collect())
 }
 
 /// Returns the keys that start with `prefix`.
@@ -120,11 +120,11 @@ impl Recipe for Etcd {
 
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
         let Self { words, host, member } = self;
-        let Member { number, peers_at, all } = member;
+        let Member { number, peer_port, all } = member;
         let (ip, name) = (self.ip(), name(*number));
         let at = format!("http://{ip}:{port}");
-        let peers_at = peers_at.as_ref().ok_or_else(|| io::Error::other("no peer port"))?.number();
-        let peers = format!("http://{ip}:{peers_at}");
+        let peer_port = peer_port.as_ref().ok_or_else(|| io::Error::other("no peer port"))?.number();
+        let peers = format!("http://{ip}:{peer_port}");
         let all = if all.is_empty() { format!("{name}={peers}") } else { all.clone() };
         let mut command = Host::command_on(host.as_ref(), program);
         command.arg(format!("--name={name}"));
@@ -139,7 +139,7 @@ impl Recipe for Etcd {
         Ok(command)
     }
 
-    fn answers(&self, _folder: &Path, port: u16) -> bool {
+    fn is_ready(&self, _folder: &Path, port: u16) -> bool {
         // Healthy means that it has a leader and can accept writes.
         let health = raw_client::http(self.host(), (self.ip(), port).into(), "/health", None);
         health.is_ok_and(|health| health.contains("true"))
@@ -173,7 +173,7 @@ impl Kind for Etcd {
         };
         let all = (0..count).map(one).collect::<Vec<_>>().join(",");
         let member = |number: usize| {
-            let member = Member { number, peers_at: Some(Arc::clone(&ports[number])), all: all.clone() };
+            let member = Member { number, peer_port: Some(Arc::clone(&ports[number])), all: all.clone() };
             Self { host: hosts.get(number).cloned(), member, ..self.clone() }
         };
         Ok((0..count).map(member).collect())
@@ -186,20 +186,20 @@ impl Kind for Etcd {
     /// Returns the leader that a majority of all members reports.
     fn leader(members: &Members) -> Option<usize> {
         let count = members.servers.len();
-        let told: Vec<_> = (0..count).map(|member| members.status(member).ok()).collect();
-        let says = |leader: &str| told.iter().flatten().filter(|status| status.leader == leader).count();
+        let statuses: Vec<_> = (0..count).map(|member| members.status(member).ok()).collect();
+        let votes = |leader: &str| statuses.iter().flatten().filter(|status| status.leader == leader).count();
         let leads =
-            |status: &Option<Status>| status.as_ref().is_some_and(|status| says(&status.id) * 2 > count);
-        told.iter().position(leads)
+            |status: &Option<Status>| status.as_ref().is_some_and(|status| votes(&status.id) * 2 > count);
+        statuses.iter().position(leads)
     }
 
     /// Every member answers, and all name the same leader.
     fn is_settled(members: &Members) -> bool {
         let count = members.servers.len();
-        let told: Vec<_> = (0..count).filter_map(|member| members.status(member).ok()).collect();
-        let leader = told.first().map(|status| status.leader.clone()).unwrap_or_default();
-        let agreed = told.iter().all(|status| status.leader == leader);
-        told.len() == count && agreed && told.iter().any(|status| status.id == leader)
+        let statuses: Vec<_> = (0..count).filter_map(|member| members.status(member).ok()).collect();
+        let leader = statuses.first().map(|status| status.leader.clone()).unwrap_or_default();
+        let agreed = statuses.iter().all(|status| status.leader == leader);
+        statuses.len() == count && agreed && statuses.iter().any(|status| status.id == leader)
     }
 }
 
@@ -210,8 +210,8 @@ impl Members {
     ///
     /// Fails if the request fails.
     pub fn ask(&self, member: usize, path: &str, body: &str) -> io::Result<serde_json::Value> {
-        let said = raw_client::http(self.host(member), self.servers[member].address(), path, Some(body))?;
-        serde_json::from_str(unchunked(&said)).map_err(io::Error::other)
+        let reply = raw_client::http(self.host(member), self.servers[member].address(), path, Some(body))?;
+        serde_json::from_str(unchunked(&reply)).map_err(io::Error::other)
     }
 
     /// Compacts the history up to the current revision.
@@ -224,7 +224,7 @@ impl Members {
         match self.ask(member, "/v3/kv/compaction", &format!(r#"{{"revision":"{now}","physical":true}}"#)) {
             // Nothing was written since the last compaction.
             Err(error) if error.to_string().contains("has been compacted") => Ok(()),
-            said => said.map(drop),
+            reply => reply.map(drop),
         }
     }
 
@@ -238,17 +238,18 @@ impl Members {
             match self.ask(member, "/v3/lease/revoke", &format!(r#"{{"ID":"{id}"}}"#)) {
                 // Its owner revoked it first.
                 Err(error) if error.to_string().contains("lease not found") => {}
-                said => drop(said?),
+                reply => drop(reply?),
             }
         }
         Ok(())
     }
 
     /// Lists the keys of all queues under the default prefix.
-    pub(super) fn line_keys(&self, member: usize) -> io::Result<Vec<String>> {
-        let said =
+    pub(super) fn queue_keys(&self, member: usize) -> io::Result<Vec<String>> {
+        let reply =
             self.ask(member, "/v3/kv/range", r#"{"key":"AA==","range_end":"AA==","keys_only":true}"#)?;
-        let keys = said["kvs"].as_array().into_iter().flatten().map(|pair| plain(&text(&pair["key"])));
+        let keys =
+            reply["kvs"].as_array().into_iter().flatten().map(|pair| decode_base64(&text(&pair["key"])));
         Ok(keys.filter(|key| key.starts_with("lock/") && !key.starts_with("lock/~")).collect())
     }
 
@@ -256,9 +257,9 @@ impl Members {
     pub(super) fn leases(&self, member: usize) -> io::Result<Vec<String>> {
         let mut short = Vec::new();
         for id in self.lease_ids(member)? {
-            let said = self.ask(member, "/v3/lease/timetolive", &format!(r#"{{"ID":"{id}"}}"#))?;
-            let ttl = text(&said["grantedTTL"]).parse::<u64>().unwrap_or(0);
-            if (1..REMEMBERED).contains(&ttl) {
+            let reply = self.ask(member, "/v3/lease/timetolive", &format!(r#"{{"ID":"{id}"}}"#))?;
+            let ttl = text(&reply["grantedTTL"]).parse::<u64>().unwrap_or(0);
+            if (1..MIN_TOMBSTONE_TTL).contains(&ttl) {
                 short.push(format!("lease {id} of {ttl} s"));
             }
         }
@@ -266,16 +267,16 @@ impl Members {
     }
 
     fn lease_ids(&self, member: usize) -> io::Result<Vec<String>> {
-        let said = self.ask(member, "/v3/lease/leases", "{}")?;
-        Ok(said["leases"].as_array().into_iter().flatten().map(|lease| text(&lease["ID"])).collect())
+        let reply = self.ask(member, "/v3/lease/leases", "{}")?;
+        Ok(reply["leases"].as_array().into_iter().flatten().map(|lease| text(&lease["ID"])).collect())
     }
 
     fn status(&self, member: usize) -> io::Result<Status> {
         if !self.servers[member].is_awake() {
             return Err(io::ErrorKind::NotConnected.into());
         }
-        let said = self.ask(member, "/v3/maintenance/status", "{}")?;
-        Ok(Status { id: text(&said["header"]["member_id"]), leader: text(&said["leader"]) })
+        let reply = self.ask(member, "/v3/maintenance/status", "{}")?;
+        Ok(Status { id: text(&reply["header"]["member_id"]), leader: text(&reply["leader"]) })
     }
 }
 
@@ -284,7 +285,7 @@ fn text(value: &serde_json::Value) -> String {
 }
 
 /// Decodes base64.
-fn plain(written: &str) -> String {
+fn decode_base64(written: &str) -> String {
     let mut bytes = Vec::new();
     let (mut bits, mut count) = (0_u32, 0);
     for digit in written.bytes().filter_map(|byte| DIGITS.iter().position(|digit| *digit == byte)) {
@@ -327,7 +328,7 @@ mod tests {
     fn base64_round_trips() {
         assert_eq!([written("a"), written("ab"), written("abc")], ["YQ==", "YWI=", "YWJj"]);
         for text in ["", "lock/demo/7587", "~\u{ff}"] {
-            assert_eq!(plain(&written(text)), text);
+            assert_eq!(decode_base64(&written(text)), text);
         }
     }
 

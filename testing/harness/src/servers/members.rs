@@ -119,7 +119,7 @@ mod tests {
     use super::super::zookeeper::ZooKeeper;
     use super::*;
 
-    fn the_leader_dies<K: Kind>(like: &K) {
+    fn check_leader_killed<K: Kind>(like: &K) {
         let Some(mut three) = there(Members::start(3, like)) else { return };
         three.settled().unwrap();
         let old = three.leader().unwrap();
@@ -132,16 +132,16 @@ mod tests {
 
     #[test]
     fn etcd_elects_another_leader_when_one_dies() {
-        the_leader_dies(&Etcd::default());
+        check_leader_killed(&Etcd::default());
     }
 
     #[test]
     fn zookeeper_elects_another_leader_when_one_dies() {
-        the_leader_dies(&ZooKeeper::default());
+        check_leader_killed(&ZooKeeper::default());
     }
 
     /// `leads` tells whether a member says that it leads.
-    fn the_leader_is_cut_off<K: Kind>(like: &K, leads: impl Fn(&Members<K>, usize) -> bool) {
+    fn check_leader_partitioned<K: Kind>(like: &K, leads: impl Fn(&Members<K>, usize) -> bool) {
         let Some(net) = there(Net::start(3)) else { return };
         let Some(three) = there(Members::on(&net.hosts, like)) else { return };
         three.settled().unwrap();
@@ -155,11 +155,13 @@ mod tests {
 
     #[test]
     fn etcd_elects_another_leader_when_one_is_cut_off() {
-        the_leader_is_cut_off(&Etcd::default(), |three, member| three.leader().is_ok_and(|it| it == member));
+        check_leader_partitioned(&Etcd::default(), |three, member| {
+            three.leader().is_ok_and(|it| it == member)
+        });
     }
 
     #[test]
     fn zookeeper_elects_another_leader_when_one_is_cut_off() {
-        the_leader_is_cut_off(&ZooKeeper::default(), Members::<ZooKeeper>::says_it_leads);
+        check_leader_partitioned(&ZooKeeper::default(), Members::<ZooKeeper>::reports_leader);
     }
 }

@@ -11,7 +11,7 @@ use super::locate::beside;
 use super::net::Host;
 use super::postgres::ESCAPED;
 pub use super::postgres::PASSWORD;
-use super::raw_client::said_by;
+use super::raw_client::stdout_of;
 use super::{NoServer, Recipe, Server, clock, replica, require, template};
 
 /// Which of the two servers.
@@ -79,7 +79,7 @@ impl Flavor {
             Self::MySql => command.arg("--initialize-insecure").args(as_root()),
         };
         command.arg(format!("--tmpdir={}", data.parent().unwrap_or(data).display()));
-        said_by(command.arg(format!("--datadir={}", data.display())))?;
+        stdout_of(command.arg(format!("--datadir={}", data.display())))?;
         if self == Self::MySql {
             // It holds the server's UUID, which must differ between a source and its replica.
             std::fs::remove_file(data.join("auto.cnf"))?;
@@ -199,7 +199,7 @@ impl Recipe for Mysqld {
     }
 
     /// The server sends its greeting only after it has run the init file.
-    fn answers(&self, folder: &Path, _port: u16) -> bool {
+    fn is_ready(&self, folder: &Path, _port: u16) -> bool {
         let greeting = UnixStream::connect(socket_in(folder)).and_then(|mut stream| {
             stream.set_read_timeout(Some(Duration::from_secs(2)))?;
             stream.read_exact(&mut [0; 5])
@@ -256,7 +256,9 @@ pub fn password_url(server: &Server) -> String {
 pub fn ask(server: &Server, sql: &str) -> io::Result<String> {
     let mut client = client(server)?;
     client.args(["--user=root", "--connect-timeout=10", "--batch", "--raw", "--skip-column-names"]);
-    said_by(client.arg(format!("--socket={}", socket_in(server.folder()).display())).args(["--execute", sql]))
+    stdout_of(
+        client.arg(format!("--socket={}", socket_in(server.folder()).display())).args(["--execute", sql]),
+    )
 }
 
 /// The server's own command-line client.

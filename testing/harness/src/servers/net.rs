@@ -52,7 +52,7 @@ pub struct Host {
     /// The host's IP address.
     pub address: Ipv4Addr,
     nsenter: PathBuf,
-    space: PathBuf,
+    namespace: PathBuf,
 }
 
 /// A process that keeps a namespace.
@@ -76,15 +76,15 @@ impl Net {
         run(at_hub.command("sh").args(["-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"]), "")?;
         for number in 1..=u8::try_from(count).map_err(io::Error::other)? {
             let keeper = Keeper::start(&unshare, KEEP)?;
-            let (gate, address) = (Ipv4Addr::new(10, 213, number, 1), Ipv4Addr::new(10, 213, number, 2));
+            let (gateway, address) = (Ipv4Addr::new(10, 213, number, 1), Ipv4Addr::new(10, 213, number, 2));
             let (host, pid) = (keeper.host(&nsenter, address), keeper.0.id());
-            net.hub.tell(&std::fs::read_link(&host.space)?.display().to_string())?;
+            net.hub.send_line(&std::fs::read_link(&host.namespace)?.display().to_string())?;
             let end = format!("lh-{}-{number}", std::process::id());
             let link = format!("link add {end} type veth peer name eth0 netns {pid}");
             batch(&at_hub, &ip, &link).map_err(|_| NoServer::Missing("virtual network in this kernel"))?;
-            batch(&at_hub, &ip, &format!("addr add {gate}/24 dev {end}\nlink set {end} up"))?;
+            batch(&at_hub, &ip, &format!("addr add {gateway}/24 dev {end}\nlink set {end} up"))?;
             let own = format!("addr add {address}/24 dev eth0\nlink set eth0 up\nlink set lo up");
-            batch(&host, &ip, &format!("{own}\nroute add default via {gate}"))?;
+            batch(&host, &ip, &format!("{own}\nroute add default via {gateway}"))?;
             net.keepers.push(keeper);
             net.hosts.push(host);
         }
@@ -151,7 +151,7 @@ impl Host {
     pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new(&self.nsenter);
         // `nsenter` execs the program, so the PID is the program's.
-        command.arg(format!("--net={}", self.space.display())).arg(program);
+        command.arg(format!("--net={}", self.namespace.display())).arg(program);
         command
     }
 
@@ -171,8 +171,8 @@ impl Host {
     ///
     /// Fails if the host no longer exists.
     pub fn enter(&self) -> io::Result<()> {
-        let space = std::fs::File::open(&self.space)?;
-        enter(&space)
+        let namespace = std::fs::File::open(&self.namespace)?;
+        enter(&namespace)
     }
 
     /// Runs `work` on `host`, or locally for `None`.
@@ -188,9 +188,9 @@ impl Host {
 }
 
 #[cfg(target_os = "linux")]
-fn enter(space: &std::fs::File) -> io::Result<()> {
+fn enter(namespace: &std::fs::File) -> io::Result<()> {
     use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
-    Ok(move_into_link_name_space(std::os::fd::AsFd::as_fd(space), Some(LinkNameSpaceType::Network))?)
+    Ok(move_into_link_name_space(std::os::fd::AsFd::as_fd(namespace), Some(LinkNameSpaceType::Network))?)
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -206,8 +206,8 @@ impl Keeper {
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut keeper = Self(command.spawn()?);
         let mut line = String::new();
-        if let Some(said) = keeper.0.stdout.take() {
-            BufReader::new(said).read_line(&mut line)?;
+        if let Some(stdout) = keeper.0.stdout.take() {
+            BufReader::new(stdout).read_line(&mut line)?;
         }
         if line == "ready\n" {
             Ok(keeper)
@@ -218,11 +218,11 @@ impl Keeper {
     }
 
     fn host(&self, nsenter: &Path, address: Ipv4Addr) -> Host {
-        let space = PathBuf::from(format!("/proc/{}/ns/net", self.0.id()));
-        Host { address, nsenter: nsenter.to_owned(), space }
+        let namespace = PathBuf::from(format!("/proc/{}/ns/net", self.0.id()));
+        Host { address, nsenter: nsenter.to_owned(), namespace }
     }
 
-    fn tell(&mut self, line: &str) -> io::Result<()> {
+    fn send_line(&mut self, line: &str) -> io::Result<()> {
         self.0.stdin.as_mut().map_or(Ok(()), |input| writeln!(input, "{line}"))
     }
 

@@ -42,7 +42,7 @@ impl Nodes {
     /// Counts the reachable nodes that have `key`.
     #[must_use]
     pub fn having(&self, key: &str) -> usize {
-        let has = |server: &&Server| ask(server, &["EXISTS", key]).is_ok_and(|said| said.starts_with(":1"));
+        let has = |server: &&Server| ask(server, &["EXISTS", key]).is_ok_and(|reply| reply.starts_with(":1"));
         self.servers.iter().filter(has).count()
     }
 }

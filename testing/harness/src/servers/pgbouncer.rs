@@ -8,7 +8,7 @@ use std::process::Command;
 use super::net::Host;
 pub use super::postgres::url;
 use super::postgres::{PASSWORD, ask_as};
-use super::{NoServer, Recipe, Server, find, unprivileged, raw_client};
+use super::{NoServer, Recipe, Server, find, raw_client, unprivileged};
 
 /// Opens and closes an admin console session, which works even without a PostgreSQL backend.
 const HELLO: &str = "\0\0\0\x2b\0\x03\0\0user\0pgbouncer\0database\0pgbouncer\0\0X\0\0\0\x04";
@@ -20,14 +20,14 @@ pub struct PgBouncer {
     pub lines: Vec<String>,
     /// The host of a test network to run on, instead of this machine.
     pub host: Option<Host>,
-    behind: SocketAddr,
+    backend: SocketAddr,
 }
 
 impl PgBouncer {
-    /// Configures a PgBouncer in front of the PostgreSQL or proxy at `behind`.
+    /// Configures a PgBouncer in front of the PostgreSQL or proxy at `backend`.
     #[must_use]
-    pub fn at(behind: SocketAddr) -> Self {
-        Self { lines: Vec::new(), host: None, behind }
+    pub fn at(backend: SocketAddr) -> Self {
+        Self { lines: Vec::new(), host: None, backend }
     }
 
     /// Starts a PgBouncer in front of `server` and waits until it responds. Its [`url`] has the PostgreSQL
@@ -62,9 +62,9 @@ impl PgBouncer {
 /// # Errors
 ///
 /// Fails if the command fails.
-pub fn ask(server: &Server, words: &str) -> io::Result<String> {
+pub fn ask(server: &Server, args: &str) -> io::Result<String> {
     let psql = find("psql").ok_or(io::ErrorKind::NotFound)?;
-    ask_as(&psql, server, ["--username=pgbouncer", "--dbname=pgbouncer"], words)
+    ask_as(&psql, server, ["--username=pgbouncer", "--dbname=pgbouncer"], args)
 }
 
 impl Recipe for PgBouncer {
@@ -73,14 +73,14 @@ impl Recipe for PgBouncer {
     }
 
     fn command(&self, program: &Path, folder: &Path, port: u16) -> io::Result<Command> {
-        let Self { lines, host, behind } = self;
+        let Self { lines, host, backend } = self;
         unprivileged::give(folder)?;
         // The password is for the backend. PgBouncer itself trusts all clients.
         let users = folder.join("users.txt");
         std::fs::write(&users, format!("\"locks\" \"{PASSWORD}\"\n\"pgbouncer\" \"\"\n"))?;
         let mut all = vec![
             "[databases]".to_owned(),
-            format!("locks = host={} port={}", behind.ip(), behind.port()),
+            format!("locks = host={} port={}", backend.ip(), backend.port()),
             "[pgbouncer]".to_owned(),
             format!("listen_addr = {}", self.ip()),
             format!("listen_port = {port}"),
@@ -98,9 +98,9 @@ impl Recipe for PgBouncer {
         Ok(command)
     }
 
-    fn answers(&self, _folder: &Path, port: u16) -> bool {
-        let said = raw_client::all_of(self.host(), (self.ip(), port).into(), HELLO);
-        said.is_ok_and(|said| said.starts_with('R'))
+    fn is_ready(&self, _folder: &Path, port: u16) -> bool {
+        let reply = raw_client::tcp_request(self.host(), (self.ip(), port).into(), HELLO);
+        reply.is_ok_and(|reply| reply.starts_with('R'))
     }
 
     fn host(&self) -> Option<&Host> {
@@ -118,8 +118,8 @@ mod tests {
 
     #[test]
     fn queries_reach_postgres_before_and_after_a_restart() {
-        let Some(behind) = there(Postgres { password: true, ..Postgres::default() }.start()) else { return };
-        let Some(mut server) = there(PgBouncer::before(&behind)) else { return };
+        let Some(backend) = there(Postgres { password: true, ..Postgres::default() }.start()) else { return };
+        let Some(mut server) = there(PgBouncer::before(&backend)) else { return };
         let asks = |server: &Server| {
             let mut psql = Command::new(find("psql").unwrap());
             psql.args(["--no-psqlrc", "--no-password", "--tuples-only", "--no-align"]).arg(url(server));

@@ -12,8 +12,8 @@ use rustix::process::Signal;
 use super::certificates::Certificates;
 use super::locate::beside;
 use super::net::Host;
-use super::raw_client::said_by;
-use super::{NoServer, Recipe, Server, clock, unprivileged, standby, raw_client, template};
+use super::raw_client::stdout_of;
+use super::{NoServer, Recipe, Server, clock, raw_client, standby, template, unprivileged};
 
 /// The role's password, if [required](Postgres::password). It has characters that URLs must escape.
 pub const PASSWORD: &str = "open/sesame:100%@";
@@ -22,11 +22,11 @@ pub(super) const ESCAPED: &str = "open%2Fsesame%3A100%25%40";
 /// Arguments for `initdb`. Where ICU is available, text does not sort bytewise, as in most installations.
 const INITDB: [&str; 5] =
     ["--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C.UTF-8", "--no-sync"];
-const ORDERED: [&str; 2] = ["--locale-provider=icu", "--icu-locale=en"];
+const ICU_ARGS: [&str; 2] = ["--locale-provider=icu", "--icu-locale=en"];
 /// A startup message followed by a terminate message.
 const HELLO: &str = "\0\0\0\x29\0\x03\0\0user\0postgres\0database\0postgres\0\0X\0\0\0\x04";
 /// The error field for a rejected login (SQLSTATE 28000).
-const NOT_YOU: &str = "C28000";
+const LOGIN_REJECTED: &str = "C28000";
 
 /// The configuration of a test PostgreSQL.
 #[derive(Debug, Clone, Default)]
@@ -91,7 +91,7 @@ pub(super) fn ask_as(psql: &Path, server: &Server, who: [&str; 2], sql: &str) ->
     psql.args(["--tuples-only", "--set=ON_ERROR_STOP=1"]).args(who);
     psql.arg(format!("--host={}", server.folder().display()));
     psql.arg(format!("--port={}", server.address().port())).arg(format!("--command={sql}"));
-    said_by(&mut psql)
+    stdout_of(&mut psql)
 }
 
 /// Terminates all sessions of the role `locks`, waits for them to end and returns their number.
@@ -131,7 +131,7 @@ impl Recipe for Postgres {
             standby::copy(&beside(program, "pg_basebackup")?, host.as_ref(), *primary, &data)?;
         }
         if !data.exists() {
-            template::copy(program, &format!("{INITDB:?} {ORDERED:?} {SETUP}"), &data, |new| {
+            template::copy(program, &format!("{INITDB:?} {ICU_ARGS:?} {SETUP}"), &data, |new| {
                 make(program, new)
             })?;
         }
@@ -169,11 +169,11 @@ impl Recipe for Postgres {
         Ok(command)
     }
 
-    fn answers(&self, _folder: &Path, port: u16) -> bool {
+    fn is_ready(&self, _folder: &Path, port: u16) -> bool {
         // A ready server accepts us, asks for a password, or rejects us for not using TLS. Before that it
         // reports that it is starting up.
-        let said = raw_client::all_of(self.host(), (self.ip(), port).into(), HELLO);
-        said.is_ok_and(|said| said.starts_with('R') || said.contains(NOT_YOU))
+        let reply = raw_client::tcp_request(self.host(), (self.ip(), port).into(), HELLO);
+        reply.is_ok_and(|reply| reply.starts_with('R') || reply.contains(LOGIN_REJECTED))
     }
 
     fn host(&self) -> Option<&Host> {
@@ -181,12 +181,12 @@ impl Recipe for Postgres {
     }
 
     /// PostgreSQL forks one process per session, plus background workers.
-    fn is_many(&self) -> bool {
+    fn is_multi_process(&self) -> bool {
         true
     }
 
-    fn left_behind(&self, folder: &Path) {
-        forget_memory(folder);
+    fn clean_up(&self, folder: &Path) {
+        remove_shared_memory(folder);
     }
 }
 
@@ -199,29 +199,29 @@ fn make(program: &Path, data: &Path) -> io::Result<()> {
     unprivileged::give(folder)?;
     let initdb = |order: &[&str]| {
         let mut initdb = unprivileged::command_on(None, &beside(program, "initdb")?);
-        said_by(initdb.args(INITDB).args(order).arg("-D").arg(data).current_dir(folder))
+        stdout_of(initdb.args(INITDB).args(order).arg("-D").arg(data).current_dir(folder))
     };
-    match initdb(&ORDERED) {
+    match initdb(&ICU_ARGS) {
         Err(error) if error.to_string().contains("ICU is not supported") => initdb(&[]),
         result => result,
     }?;
-    let mut words = tempfile::tempfile()?;
-    words.write_all(SETUP.replace("{}", PASSWORD).as_bytes())?;
-    io::Seek::rewind(&mut words)?;
+    let mut script = tempfile::tempfile()?;
+    script.write_all(SETUP.replace("{}", PASSWORD).as_bytes())?;
+    io::Seek::rewind(&mut script)?;
     // Single-user mode needs no port.
     let mut alone = unprivileged::command_on(None, &program.canonicalize()?);
     alone.args(["--single", "-D"]).arg(data).arg("postgres").current_dir(folder);
-    said_by(alone.stdin(words)).map(drop)
+    stdout_of(alone.stdin(script)).map(drop)
 }
 
 /// Removes the System V shared memory segment that a killed PostgreSQL leaks. The system allows only a few
 /// thousand.
-fn forget_memory(folder: &Path) {
+fn remove_shared_memory(folder: &Path) {
     let notes = std::fs::read_to_string(folder.join("data/postmaster.pid")).unwrap_or_default();
     let id = notes.lines().nth(6).and_then(|line| line.split_whitespace().nth(1));
     if let Some(id) = id {
         let mut forget = Command::new("ipcrm");
-        drop(said_by(forget.args(["-m", id])));
+        drop(stdout_of(forget.args(["-m", id])));
     }
 }
 

@@ -8,21 +8,21 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::until;
 
 /// Returns all descendants of `first`. Stop it beforehand so that it cannot fork during the scan.
-pub(super) fn below(first: Pid) -> Vec<Pid> {
+pub(super) fn descendants(first: Pid) -> Vec<Pid> {
     let mut children: HashMap<Pid, Vec<Pid>> = HashMap::new();
     for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
         let pid = entry.file_name().to_str().and_then(|name| name.parse().ok()).and_then(Pid::from_raw);
         if let Some(pid) = pid
-            && let Some((_, parent)) = look(pid)
+            && let Some((_, parent)) = read_stat(pid)
         {
             children.entry(parent).or_default().push(pid);
         }
     }
     let (mut found, mut left) = (Vec::new(), vec![first]);
     while let Some(parent) = left.pop() {
-        let its = children.remove(&parent).unwrap_or_default();
-        left.extend(&its);
-        found.extend(its);
+        let direct = children.remove(&parent).unwrap_or_default();
+        left.extend(&direct);
+        found.extend(direct);
     }
     found
 }
@@ -30,20 +30,20 @@ pub(super) fn below(first: Pid) -> Vec<Pid> {
 /// Signals each process, ignoring those that have exited.
 pub(super) fn signal(all: &[Pid], signal: Signal) {
     for pid in all {
-        let _gone = kill_process(*pid, signal);
+        let _exited = kill_process(*pid, signal);
     }
 }
 
 /// Waits until all the processes have exited.
-pub(super) fn gone(all: &[Pid]) -> io::Result<()> {
+pub(super) fn wait_for_exit(all: &[Pid]) -> io::Result<()> {
     // Zombies count as exited: they hold no resources and may never be reaped.
     until("all its processes end", || {
-        Ok(all.iter().all(|pid| look(*pid).is_none_or(|(state, _)| state == 'Z')))
+        Ok(all.iter().all(|pid| read_stat(*pid).is_none_or(|(state, _)| state == 'Z')))
     })
 }
 
 /// Returns the state and the parent of a process.
-fn look(pid: Pid) -> Option<(char, Pid)> {
+fn read_stat(pid: Pid) -> Option<(char, Pid)> {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
     // The process name may contain spaces and parentheses.
     let mut words = stat.rsplit_once(") ")?.1.split(' ');
@@ -66,10 +66,10 @@ mod tests {
             .stderr(Stdio::null());
         let mut child = shell.spawn().unwrap();
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut String::new()).unwrap();
-        let all = below(Pid::from_raw(child.id().cast_signed()).unwrap());
+        let all = descendants(Pid::from_raw(child.id().cast_signed()).unwrap());
         assert_eq!(all.len(), 2);
         signal(&all, Signal::KILL);
-        gone(&all).unwrap();
+        wait_for_exit(&all).unwrap();
         child.wait().unwrap();
     }
 }

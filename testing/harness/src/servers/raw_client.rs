@@ -8,17 +8,17 @@ use std::time::Duration;
 use super::net::Host;
 
 /// The connect and read timeout.
-const PATIENCE: Duration = Duration::from_secs(2);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Sends `words` from the server's own host and reads until the connection closes.
-pub(super) fn all_of(host: Option<&Host>, address: SocketAddr, words: &str) -> io::Result<String> {
+/// Sends `request` from the server's own host and reads until the connection closes.
+pub(super) fn tcp_request(host: Option<&Host>, address: SocketAddr, request: &str) -> io::Result<String> {
     Host::there(host, || {
-        let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.write_all(words.as_bytes())?;
-        let mut said = Vec::new();
-        stream.read_to_end(&mut said)?;
-        Ok(String::from_utf8_lossy(&said).into_owned())
+        let mut stream = TcpStream::connect_timeout(&address, WAIT_TIMEOUT)?;
+        stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
+        stream.write_all(request.as_bytes())?;
+        let mut reply = Vec::new();
+        stream.read_to_end(&mut reply)?;
+        Ok(String::from_utf8_lossy(&reply).into_owned())
     })
 }
 
@@ -32,25 +32,25 @@ pub(super) fn http(
     let method = if body.is_some() { "POST" } else { "GET" };
     let body = body.unwrap_or_default();
     let head = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n");
-    let words = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
-    let said = all_of(host, address, &words)?;
-    match said.split_once("\r\n\r\n") {
+    let request = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
+    let reply = tcp_request(host, address, &request)?;
+    match reply.split_once("\r\n\r\n") {
         Some((head, body)) if head.split_whitespace().nth(1) == Some("200") => Ok(body.to_owned()),
-        _ => Err(io::Error::other(said)),
+        _ => Err(io::Error::other(reply)),
     }
 }
 
 /// Runs a command and returns its stdout. On failure the error contains its output.
-pub(super) fn said_by(command: &mut Command) -> io::Result<String> {
+pub(super) fn stdout_of(command: &mut Command) -> io::Result<String> {
     let output = command.output()?;
-    let [said, complaint] = [output.stdout, output.stderr].map(|text| {
+    let [reply, stderr] = [output.stdout, output.stderr].map(|text| {
         let text = String::from_utf8_lossy(&text);
         text.trim_end().to_owned()
     });
     if output.status.success() {
-        return Ok(said);
+        return Ok(reply);
     }
     // Some programs print errors to stdout.
     let program = command.get_program().display();
-    Err(io::Error::other(format!("{program}: {said}{complaint}")))
+    Err(io::Error::other(format!("{program}: {reply}{stderr}")))
 }

@@ -112,15 +112,15 @@ fn socket_in(folder: &Path) -> PathBuf {
 /// # Errors
 ///
 /// Fails if the server does not respond.
-pub fn ask(server: &Server, words: &[&str]) -> io::Result<String> {
-    ask_at(&socket(server), words)
+pub fn ask(server: &Server, args: &[&str]) -> io::Result<String> {
+    ask_socket(&socket(server), args)
 }
 
-pub(crate) fn ask_at(socket: &Path, words: &[&str]) -> io::Result<String> {
+pub(crate) fn ask_socket(socket: &Path, args: &[&str]) -> io::Result<String> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(Duration::from_secs(2)))?;
-    let mut request = format!("*{}\r\n", words.len());
-    for word in words {
+    let mut request = format!("*{}\r\n", args.len());
+    for word in args {
         request.push_str(&format!("${}\r\n{word}\r\n", word.len()));
     }
     stream.write_all(request.as_bytes())?;
@@ -144,22 +144,22 @@ pub(super) fn tls_lines(port: u16, folder: &Path) -> io::Result<[String; 5]> {
 }
 
 /// Sends a command and returns its bulk string reply.
-pub(crate) fn said(server: &Server, words: &[&str]) -> io::Result<String> {
-    let answer = ask(server, words)?;
-    refused(&answer)?;
+pub(crate) fn bulk_reply(server: &Server, args: &[&str]) -> io::Result<String> {
+    let answer = ask(server, args)?;
+    check_reply(&answer)?;
     let text = answer.split_once("\r\n").map(|(_length, text)| text.trim_end());
     text.map(str::to_owned).ok_or_else(|| io::Error::other(answer.clone()))
 }
 
 /// Converts an error reply to an error.
-pub(crate) fn refused(answer: &str) -> io::Result<()> {
+pub(crate) fn check_reply(answer: &str) -> io::Result<()> {
     if answer.starts_with('-') { Err(io::Error::other(answer.trim().to_owned())) } else { Ok(()) }
 }
 
 /// Sends a command and expects `+OK`.
-pub(crate) fn ok(server: &Server, words: &[&str]) -> io::Result<()> {
-    let answer = ask(server, words)?;
-    if answer.starts_with("+OK") { Ok(()) } else { Err(io::Error::other(format!("{words:?}: {answer}"))) }
+pub(crate) fn ok(server: &Server, args: &[&str]) -> io::Result<()> {
+    let answer = ask(server, args)?;
+    if answer.starts_with("+OK") { Ok(()) } else { Err(io::Error::other(format!("{args:?}: {answer}"))) }
 }
 
 impl Recipe for Redis {
@@ -186,18 +186,18 @@ impl Recipe for Redis {
         lines.extend(self.lines.iter().cloned());
         let file = folder.join("redis.conf");
         std::fs::write(&file, lines.join("\n") + "\n")?;
-        let words: Vec<&Path> = self.under.iter().map(Path::new).chain([program]).collect();
-        let mut command = Host::command_on(self.host.as_ref(), words[0]);
-        command.args(&words[1..]).arg(file).current_dir(folder);
+        let args: Vec<&Path> = self.under.iter().map(Path::new).chain([program]).collect();
+        let mut command = Host::command_on(self.host.as_ref(), args[0]);
+        command.args(&args[1..]).arg(file).current_dir(folder);
         if let Some(library) = &self.clock {
             clock::give(&mut command, library, folder)?;
         }
         Ok(command)
     }
 
-    fn answers(&self, folder: &Path, _port: u16) -> bool {
+    fn is_ready(&self, folder: &Path, _port: u16) -> bool {
         // A server that demands a password is also ready.
-        let answer = ask_at(&socket_in(folder), &["PING"]);
+        let answer = ask_socket(&socket_in(folder), &["PING"]);
         answer.is_ok_and(|answer| answer.starts_with("+PONG") || answer.starts_with("-NOAUTH"))
     }
 

@@ -11,13 +11,13 @@ use tempfile::TempDir;
 
 use super::certificates::{Certificates, HOST};
 use super::net::Host;
-use super::redis::{Redis, ask, ask_at, tls_lines};
+use super::redis::{Redis, ask, ask_socket, tls_lines};
 use super::{NoServer, PAUSE, Recipe, Server, until};
 
 /// The master's name in Sentinel.
 pub const NAME: &str = "main";
 /// A manual failover that takes longer than this is assumed to be aborted.
-const ORDER_AGAIN: Duration = Duration::from_secs(5);
+const FAILOVER_RETRY: Duration = Duration::from_secs(5);
 
 /// The configuration of a Sentinel deployment.
 #[derive(Debug, Clone)]
@@ -53,7 +53,7 @@ pub struct Watched {
 }
 
 /// Shortens Sentinel's internal periods, in milliseconds.
-const OFTEN: &[&str] = &[
+const SHORT_PERIODS: &[&str] = &[
     "SENTINEL",
     "DEBUG",
     "INFO-PERIOD",
@@ -93,7 +93,7 @@ impl Recipe for Sentinel {
         let file = folder.join("sentinel.conf");
         if !file.exists() {
             let Self { master, quorum, down_after, host: _, certificates } = self;
-            let (ip, of) = (called(*master, certificates.is_some()), master.port());
+            let (ip, of) = (peer_name(*master, certificates.is_some()), master.port());
             let mut lines = vec![format!("bind {}", self.ip()), "protected-mode no".to_owned()];
             match certificates {
                 None => lines.push(format!("port {port}")),
@@ -129,13 +129,13 @@ impl Recipe for Sentinel {
         self.host.as_ref()
     }
 
-    fn answers(&self, folder: &Path, _port: u16) -> bool {
-        ask_at(&socket(folder), OFTEN).is_ok_and(|answer| answer.starts_with("+OK"))
+    fn is_ready(&self, folder: &Path, _port: u16) -> bool {
+        ask_socket(&socket(folder), SHORT_PERIODS).is_ok_and(|answer| answer.starts_with("+OK"))
     }
 }
 
 /// Returns the name that peers use for a server: with TLS, the one in its certificate.
-fn called(address: SocketAddr, tls: bool) -> String {
+fn peer_name(address: SocketAddr, tls: bool) -> String {
     if tls { HOST.to_owned() } else { address.ip().to_string() }
 }
 
@@ -164,7 +164,7 @@ impl Watched {
         let address = master.address();
         let mut servers = vec![master];
         for number in 1..=*replicas {
-            let of = format!("replicaof {} {}", called(address, tls), address.port());
+            let of = format!("replicaof {} {}", peer_name(address, tls), address.port());
             servers.push(place(number).line(of).start()?);
         }
         let (quorum, down_after) = (sentinels.div_ceil(2), *down_after);
@@ -183,7 +183,7 @@ impl Watched {
     #[must_use]
     pub fn url(&self, more: &str) -> String {
         let tls = self.certificates.is_some();
-        let address = |one: &Server| format!("{}:{}", called(one.address(), tls), one.address().port());
+        let address = |one: &Server| format!("{}:{}", peer_name(one.address(), tls), one.address().port());
         let addresses = self.sentinels.iter().map(address).collect::<Vec<_>>().join(",");
         match &self.certificates {
             None => format!("redis+sentinel://{addresses}/{NAME}{more}"),
@@ -200,12 +200,13 @@ impl Watched {
     }
 
     /// Returns the epoch and master index that a sentinel reports, if it responds.
-    fn named_by(&self, sentinel: &Server) -> Option<(u64, usize)> {
-        let told = ask(sentinel, &["SENTINEL", "MASTER", NAME]).ok()?;
-        let epoch: u64 = field(&told, "config-epoch")?.parse().ok()?;
-        let address = format!("{}:{}", field(&told, "ip")?, field(&told, "port")?);
+    fn master_reported_by(&self, sentinel: &Server) -> Option<(u64, usize)> {
+        let reply = ask(sentinel, &["SENTINEL", "MASTER", NAME]).ok()?;
+        let epoch: u64 = field(&reply, "config-epoch")?.parse().ok()?;
+        let address = format!("{}:{}", field(&reply, "ip")?, field(&reply, "port")?);
         let tls = self.certificates.is_some();
-        let at = |server: &Server| format!("{}:{}", called(server.address(), tls), server.address().port());
+        let at =
+            |server: &Server| format!("{}:{}", peer_name(server.address(), tls), server.address().port());
         let server = self.servers.iter().position(|server| at(server) == address)?;
         Some((epoch, server))
     }
@@ -215,8 +216,8 @@ impl Watched {
     /// # Errors
     ///
     /// Fails if no sentinel responds.
-    pub fn reign(&self) -> io::Result<(u64, usize)> {
-        let named = self.awake().filter_map(|sentinel| self.named_by(sentinel)).max();
+    pub fn epoch_and_master(&self) -> io::Result<(u64, usize)> {
+        let named = self.awake().filter_map(|sentinel| self.master_reported_by(sentinel)).max();
         named.ok_or_else(|| io::Error::other("no sentinel names a master"))
     }
 
@@ -226,7 +227,7 @@ impl Watched {
     ///
     /// Fails if no sentinel responds.
     pub fn master(&self) -> io::Result<usize> {
-        Ok(self.reign()?.1)
+        Ok(self.epoch_and_master()?.1)
     }
 
     /// Returns the replicas' indices.
@@ -250,23 +251,24 @@ impl Watched {
     }
 
     fn is_settled(&self) -> bool {
-        let named: Vec<_> = self.sentinels.iter().filter_map(|sentinel| self.named_by(sentinel)).collect();
+        let named: Vec<_> =
+            self.sentinels.iter().filter_map(|sentinel| self.master_reported_by(sentinel)).collect();
         let agreed = named.len() == self.sentinels.len() && named.windows(2).all(|two| two[0] == two[1]);
         let Some((_, master)) = named.first().copied().filter(|_| agreed) else { return false };
         let replicas = self.servers.len() - 1;
         let fine = |sentinel: &Server| {
             let of = |what| ask(sentinel, &["SENTINEL", what, NAME]).unwrap_or_default();
-            let (told, slaves) = (of("MASTER"), of("SLAVES"));
-            let is = |key, value: &str| field(&told, key).is_some_and(|told| told == value);
+            let (reply, slaves) = (of("MASTER"), of("SLAVES"));
+            let is = |key, value: &str| field(&reply, key).is_some_and(|reply| reply == value);
             is("flags", "master")
                 && is("num-slaves", &replicas.to_string())
                 && is("num-other-sentinels", &(self.sentinels.len() - 1).to_string())
                 && slaves.matches("\r\nslave\r\n").count() >= replicas
                 && slaves.matches("\r\nok\r\n").count() >= replicas
         };
-        let told = ask(&self.servers[master], &["INFO", "replication"]).unwrap_or_default();
-        told.contains("role:master")
-            && told.matches("state=online").count() == replicas
+        let reply = ask(&self.servers[master], &["INFO", "replication"]).unwrap_or_default();
+        reply.contains("role:master")
+            && reply.matches("state=online").count() == replicas
             && self.sentinels.iter().all(fine)
     }
 
@@ -282,10 +284,10 @@ impl Watched {
         until("the failover completes", || {
             if clock.now() >= order_at {
                 // Skip paused sentinels, which would run the command on resuming.
-                let tell = |sentinel| ask(sentinel, &["SENTINEL", "FAILOVER", NAME]);
-                let ordered = |said: io::Result<String>| said.is_ok_and(|said| said.starts_with("+OK"));
-                let ordered = self.awake().any(|one| ordered(tell(one)));
-                order_at = clock.now().after(if ordered { ORDER_AGAIN } else { PAUSE });
+                let request_failover = |sentinel| ask(sentinel, &["SENTINEL", "FAILOVER", NAME]);
+                let ordered = |reply: io::Result<String>| reply.is_ok_and(|reply| reply.starts_with("+OK"));
+                let ordered = self.awake().any(|one| ordered(request_failover(one)));
+                order_at = clock.now().after(if ordered { FAILOVER_RETRY } else { PAUSE });
             }
             Ok(self.is_master_after(old)?.is_some())
         })?;
@@ -331,7 +333,7 @@ impl Watched {
     /// # Errors
     ///
     /// Fails if the server does not respond.
-    pub fn let_in(&self, replica: usize) -> io::Result<()> {
+    pub fn resume_replication(&self, replica: usize) -> io::Result<()> {
         self.say(replica, &["CONFIG", "SET", "masteruser", "", "masterauth", ""]).map(drop)
     }
 
@@ -355,9 +357,9 @@ impl Watched {
         self.say(replica, &["CONFIG", "SET", "replica-priority", "0"])?;
         let port = self.servers[replica].address().port().to_string();
         let knows = |sentinel: &Server| {
-            let told = ask(sentinel, &["SENTINEL", "SLAVES", NAME]).unwrap_or_default();
-            let each = told.split("\r\nname\r\n").skip(1);
-            let of = each.filter(|one| field(one, "port").is_some_and(|told| told == port));
+            let reply = ask(sentinel, &["SENTINEL", "SLAVES", NAME]).unwrap_or_default();
+            let each = reply.split("\r\nname\r\n").skip(1);
+            let of = each.filter(|one| field(one, "port").is_some_and(|reply| reply == port));
             of.filter_map(|one| field(one, "slave-priority")).any(|priority| priority == "0")
         };
         until("all sentinels know the replica's priority", || Ok(self.sentinels.iter().all(knows)))
@@ -368,10 +370,10 @@ impl Watched {
     /// # Errors
     ///
     /// Fails if the server does not respond or returns an error.
-    pub fn say(&self, server: usize, words: &[&str]) -> io::Result<String> {
-        let answer = ask(&self.servers[server], words)?;
+    pub fn say(&self, server: usize, args: &[&str]) -> io::Result<String> {
+        let answer = ask(&self.servers[server], args)?;
         if answer.starts_with('-') {
-            Err(io::Error::other(format!("{words:?}: {answer}")))
+            Err(io::Error::other(format!("{args:?}: {answer}")))
         } else {
             Ok(answer)
         }
@@ -380,13 +382,13 @@ impl Watched {
     /// Returns whether a server is reachable and has `key`.
     #[must_use]
     pub fn has(&self, server: usize, key: &str) -> bool {
-        self.say(server, &["EXISTS", key]).is_ok_and(|said| said.starts_with(":1"))
+        self.say(server, &["EXISTS", key]).is_ok_and(|reply| reply.starts_with(":1"))
     }
 }
 
 /// Looks up `key` in a raw reply of alternating names and values.
-fn field<'a>(told: &'a str, key: &str) -> Option<&'a str> {
-    let mut parts = told.split("\r\n").filter(|part| !part.starts_with(['$', '*']));
+fn field<'a>(reply: &'a str, key: &str) -> Option<&'a str> {
+    let mut parts = reply.split("\r\n").filter(|part| !part.starts_with(['$', '*']));
     parts.find(|part| *part == key)?;
     parts.next()
 }
@@ -408,7 +410,7 @@ mod tests {
         watched.say(0, &["SET", "c", "d"]).unwrap();
         until("the other replica has the key", || Ok(watched.has(2, "c"))).unwrap();
         assert!(!watched.has(1, "c"));
-        watched.let_in(1).unwrap();
+        watched.resume_replication(1).unwrap();
         watched.settled().unwrap();
         let second = watched.fail_over(0).unwrap();
         watched.settled().unwrap();

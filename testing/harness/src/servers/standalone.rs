@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use clap::ValueEnum;
 
+use crate::servers::consensus::{Consensus, ConsensusKind};
 use crate::servers::database::Database;
-use crate::servers::consensus::{Elected, Maker};
 use crate::servers::redis::{Redis, ask, url};
 use crate::servers::{NoServer, Server, mysql, postgres};
 
@@ -31,18 +31,18 @@ pub enum Kind {
 
 /// A running store.
 #[derive(Debug)]
-pub enum Site {
+pub enum Standalone {
     /// An SQLite file in a temporary directory.
     File(PathBuf, tempfile::TempDir),
     /// One Redis.
     Redis(Server),
     /// A single etcd or ZooKeeper server.
-    Elected(Elected),
+    Consensus(Consensus),
     /// A database.
     Database(Database, Server),
 }
 
-impl Site {
+impl Standalone {
     /// Starts a store sized for `processes` client processes.
     ///
     /// # Errors
@@ -60,8 +60,8 @@ impl Site {
                 Ok(Self::File(folder.path().join("locks.db"), folder))
             }
             Kind::Redis => Redis::default().start().map(Self::Redis),
-            Kind::Etcd => Elected::start(Maker::Etcd, 1).map(Self::Elected),
-            Kind::Zookeeper => Elected::start(Maker::ZooKeeper, 1).map(Self::Elected),
+            Kind::Etcd => Consensus::start(ConsensusKind::Etcd, 1).map(Self::Consensus),
+            Kind::Zookeeper => Consensus::start(ConsensusKind::ZooKeeper, 1).map(Self::Consensus),
             Kind::Postgres => database(Database::Postgres),
             Kind::Mariadb => database(Database::MariaDb),
             Kind::Mysql => database(Database::MySql),
@@ -74,7 +74,7 @@ impl Site {
         match self {
             Self::File(path, _) => format!("sqlite:{}", path.display()),
             Self::Redis(server) => url(server),
-            Self::Elected(elected) => elected.url(),
+            Self::Consensus(cluster) => cluster.url(),
             Self::Database(database, server) => database.url(server.address()),
         }
     }
@@ -84,23 +84,23 @@ impl Site {
     /// # Errors
     ///
     /// Fails if the server does not respond.
-    pub fn kept(&self) -> io::Result<u64> {
+    pub fn count_entries(&self) -> io::Result<u64> {
         let number = |text: &str| {
             let digits: String = text.chars().filter(char::is_ascii_digit).collect();
             digits.parse().map_err(|_| io::Error::other(format!("no number: {text}")))
         };
         match self {
-            Self::File(path, _) => kept_in_file(path).map_err(io::Error::other),
+            Self::File(path, _) => count_rows_in_file(path).map_err(io::Error::other),
             Self::Redis(server) => number(&ask(server, &["DBSIZE"])?),
-            Self::Elected(Elected::Etcd(members)) => {
+            Self::Consensus(Consensus::Etcd(members)) => {
                 // This range covers all keys.
                 let range = r#"{"key": "AA==", "range_end": "AA==", "count_only": true}"#;
-                let said = members.ask(0, "/v3/kv/range", range)?;
-                number(said["count"].as_str().unwrap_or("0"))
+                let reply = members.ask(0, "/v3/kv/range", range)?;
+                number(reply["count"].as_str().unwrap_or("0"))
             }
-            Self::Elected(Elected::ZooKeeper(ensemble)) => {
-                let said = ensemble.ask(0, "mntr")?;
-                number(said.lines().find_map(|line| line.strip_prefix("zk_znode_count")).unwrap_or(""))
+            Self::Consensus(Consensus::ZooKeeper(ensemble)) => {
+                let reply = ensemble.ask(0, "mntr")?;
+                number(reply.lines().find_map(|line| line.strip_prefix("zk_znode_count")).unwrap_or(""))
             }
             Self::Database(Database::Postgres, server) => number(&postgres::ask(server, &rows())?),
             Self::Database(Database::MariaDb | Database::MySql, server) => {
@@ -118,7 +118,7 @@ fn rows() -> String {
     format!("SELECT {}", counts.join(" + "))
 }
 
-fn kept_in_file(path: &PathBuf) -> rusqlite::Result<u64> {
+fn count_rows_in_file(path: &PathBuf) -> rusqlite::Result<u64> {
     let connection = rusqlite::Connection::open(path)?;
     let mut tables = connection.prepare("SELECT name FROM sqlite_schema WHERE type = 'table'")?;
     let tables: Vec<String> = tables.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?;

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::net::Host;
 use super::postgres::{Postgres, ask};
-use super::raw_client::said_by;
+use super::raw_client::stdout_of;
 use super::{NoServer, Server, unprivileged, until};
 
 /// An asynchronous hot standby.
@@ -53,7 +53,7 @@ impl Standby {
     /// Fails if the server does not respond or keeps replicating.
     pub fn fall_behind(&self) -> io::Result<()> {
         self.configure("ALTER SYSTEM SET primary_conninfo = ''")?;
-        until("the standby stops receiving", || Ok(ask(&self.server, HEARS)? == "0"))
+        until("the standby stops receiving", || Ok(ask(&self.server, COUNT_WAL_RECEIVERS)? == "0"))
     }
 
     /// Resumes replication.
@@ -81,14 +81,14 @@ impl Standby {
     }
 }
 
-const HEARS: &str = "SELECT count(*) FROM pg_stat_wal_receiver";
+const COUNT_WAL_RECEIVERS: &str = "SELECT count(*) FROM pg_stat_wal_receiver";
 
 /// Takes a base backup of `primary` for a new standby.
 pub(super) fn copy(program: &Path, host: Option<&Host>, primary: SocketAddr, data: &Path) -> io::Result<()> {
     let mut backup = unprivileged::command_on(host, program);
     backup.args(["--username=postgres", "--no-password", "--checkpoint=fast", "--no-sync", "--pgdata"]);
     backup.arg(data).arg(format!("--host={}", primary.ip())).arg(format!("--port={}", primary.port()));
-    said_by(&mut backup)?;
+    stdout_of(&mut backup)?;
     // This file makes it a standby until it is promoted.
     std::fs::write(data.join("standby.signal"), "")
 }

@@ -19,28 +19,28 @@ use super::clock::ToldClock;
 #[derive(Clone)]
 pub struct Synced {
     store: Arc<dyn Store>,
-    told: Arc<Vec<ToldClock>>,
+    clocks: Arc<Vec<ToldClock>>,
     clock: Clock,
     apart: bool,
-    under_way: UnderWay,
-    _kept: Arc<dyn Any + Send + Sync>,
+    in_flight: InFlight,
+    _guard: Arc<dyn Any + Send + Sync>,
 }
 
 /// Counts the in-flight requests of a test.
 #[derive(Debug, Clone, Default)]
-pub struct UnderWay(Arc<AtomicUsize>);
+pub struct InFlight(Arc<AtomicUsize>);
 
 /// Guard for one in-flight request.
-struct Question(Arc<AtomicUsize>);
+struct RequestGuard(Arc<AtomicUsize>);
 
 /// Consecutive idle yields that count as quiescence. Background tasks may send follow-up requests.
 const TURNS: usize = 16;
 const PAUSE: Duration = Duration::from_micros(200);
 
-impl UnderWay {
-    fn question(&self) -> Question {
+impl InFlight {
+    fn begin_request(&self) -> RequestGuard {
         self.0.fetch_add(1, Ordering::SeqCst);
-        Question(self.0.clone())
+        RequestGuard(self.0.clone())
     }
 
     /// Waits until no request is in flight and none follows.
@@ -57,34 +57,34 @@ impl UnderWay {
     }
 }
 
-impl Drop for Question {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
 impl Synced {
-    /// Wraps `store`, setting the `told` clocks from `clock`. Keeps `kept` alive as long as the wrapper.
+    /// Wraps `store`, setting the `clocks` clocks from `clock`. Keeps `guard` alive as long as the wrapper.
     pub fn new(
         store: Arc<dyn Store>,
-        told: Vec<ToldClock>,
+        clocks: Vec<ToldClock>,
         clock: &Clock,
-        kept: Arc<dyn Any + Send + Sync>,
+        guard: Arc<dyn Any + Send + Sync>,
     ) -> Self {
         Self {
             store,
-            told: Arc::new(told),
+            clocks: Arc::new(clocks),
             clock: clock.clone(),
             apart: false,
-            under_way: UnderWay::default(),
-            _kept: kept,
+            in_flight: InFlight::default(),
+            _guard: guard,
         }
     }
 
-    /// Counts this store's requests in `under_way`.
+    /// Counts this store's requests in `in_flight`.
     #[must_use]
-    pub fn counted(self, under_way: &UnderWay) -> Self {
-        Self { under_way: under_way.clone(), ..self }
+    pub fn counted(self, in_flight: &InFlight) -> Self {
+        Self { in_flight: in_flight.clone(), ..self }
     }
 
     /// Hides the `together` capability, for a store that can claim only certain names atomically.
@@ -97,12 +97,12 @@ impl Synced {
         // Servers have microsecond resolution, unlike the model's nanoseconds.
         let micros = self.clock.wall_micros();
         #[expect(clippy::unwrap_used, reason = "the test cannot continue without its clock")]
-        self.told.iter().for_each(|told| told.set(micros).unwrap());
+        self.clocks.iter().for_each(|clocks| clocks.set(micros).unwrap());
     }
 
-    fn ask(&self) -> Question {
+    fn ask(&self) -> RequestGuard {
         self.sync();
-        self.under_way.question()
+        self.in_flight.begin_request()
     }
 
     fn own_ledger(&self) -> Result<&dyn Ledger> {
@@ -130,12 +130,12 @@ impl Store for Synced {
     }
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        let _asked = self.ask();
+        let _request = self.ask();
         self.store.claim(claim).await
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
-        let _asked = self.ask();
+        let _request = self.ask();
         self.store.claim_all(claims).await
     }
 
@@ -154,22 +154,22 @@ impl Store for Synced {
     }
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
-        let _asked = self.ask();
+        let _request = self.ask();
         self.store.renew(batch).await
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
-        let _asked = self.ask();
-        self.store.release(name, id, leave).await
+    async fn release(&self, name: &LockName, id: ClaimId, release_mode: ReleaseMode) -> Result<Release> {
+        let _request = self.ask();
+        self.store.release(name, id, release_mode).await
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
-        let _asked = self.ask();
+        let _request = self.ask();
         self.store.inspect(name).await
     }
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
-        let _asked = self.ask();
+        let _request = self.ask();
         self.store.list(prefix, after).await
     }
 
@@ -193,22 +193,22 @@ impl Store for Synced {
 #[async_trait]
 impl Ledger for Synced {
     async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
-        let _asked = self.ask();
+        let _request = self.ask();
         self.own_ledger()?.mark(mark).await
     }
 
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        let _asked = self.ask();
+        let _request = self.ask();
         self.own_ledger()?.marks(kind, name).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
-        let _asked = self.ask();
+        let _request = self.ask();
         self.own_ledger()?.unmark(kind, name, key).await
     }
 
     async fn record(&self, record: &Record) -> Result<RecordId> {
-        let _asked = self.ask();
+        let _request = self.ask();
         self.own_ledger()?.record(record).await
     }
 
@@ -216,10 +216,10 @@ impl Ledger for Synced {
         &self,
         name: Option<&LockName>,
         after: RecordId,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
-        let _asked = self.ask();
-        self.own_ledger()?.records(name, after, most).await
+        let _request = self.ask();
+        self.own_ledger()?.records(name, after, limit).await
     }
 }
 
@@ -228,13 +228,13 @@ impl Ledger for Synced {
 #[derive(Debug)]
 pub struct Settled {
     store: Arc<dyn Store>,
-    under_way: UnderWay,
+    in_flight: InFlight,
 }
 
 impl Settled {
-    /// `under_way` must count the requests to all servers.
-    pub fn new(store: impl Store, under_way: &UnderWay) -> Self {
-        Self { store: Arc::new(store), under_way: under_way.clone() }
+    /// `in_flight` must count the requests to all servers.
+    pub fn new(store: impl Store, in_flight: &InFlight) -> Self {
+        Self { store: Arc::new(store), in_flight: in_flight.clone() }
     }
 }
 
@@ -252,13 +252,13 @@ impl Store for Settled {
 
     async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
         let answer = self.store.claim(claim).await;
-        self.under_way.none().await;
+        self.in_flight.none().await;
         answer
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {
         let answer = self.store.claim_all(claims).await;
-        self.under_way.none().await;
+        self.in_flight.none().await;
         answer
     }
 
@@ -268,25 +268,25 @@ impl Store for Settled {
 
     async fn renew(&self, batch: &[Renew]) -> Vec<Result<Renewal>> {
         let answer = self.store.renew(batch).await;
-        self.under_way.none().await;
+        self.in_flight.none().await;
         answer
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
-        let answer = self.store.release(name, id, leave).await;
-        self.under_way.none().await;
+    async fn release(&self, name: &LockName, id: ClaimId, release_mode: ReleaseMode) -> Result<Release> {
+        let answer = self.store.release(name, id, release_mode).await;
+        self.in_flight.none().await;
         answer
     }
 
     async fn inspect(&self, name: &LockName) -> Result<Snapshot> {
         let answer = self.store.inspect(name).await;
-        self.under_way.none().await;
+        self.in_flight.none().await;
         answer
     }
 
     async fn list(&self, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
         let answer = self.store.list(prefix, after).await;
-        self.under_way.none().await;
+        self.in_flight.none().await;
         answer
     }
 

@@ -8,18 +8,18 @@ use std::path::Path;
 use std::process::Command;
 
 use super::locate::cache_directory;
-use super::raw_client::said_by;
+use super::raw_client::stdout_of;
 
 /// Copies a template directory to the new path `into`. `make` creates the template once per `program` and
-/// `words`.
+/// `settings`.
 pub(super) fn copy(
     program: &Path,
-    words: &str,
+    settings: &str,
     into: &Path,
     make: impl FnOnce(&Path) -> io::Result<()>,
 ) -> io::Result<()> {
     let cache = cache_directory()?;
-    let name = name(program, words)?;
+    let name = name(program, settings)?;
     let template = cache.join(&name);
     if !template.exists() {
         // One process creates the template while the others wait.
@@ -36,18 +36,18 @@ pub(super) fn copy(
     copy_all(&template, into)
 }
 
-/// Derives the template's name from the program's version, `words` and the user.
-fn name(program: &Path, words: &str) -> io::Result<String> {
+/// Derives the template's name from the program's version, `settings` and the user.
+fn name(program: &Path, settings: &str) -> io::Result<String> {
     let file = std::fs::metadata(program)?;
     let mut hasher = DefaultHasher::new();
-    (program, file.len(), file.mtime(), words, rustix::process::geteuid().as_raw()).hash(&mut hasher);
+    (program, file.len(), file.mtime(), settings, rustix::process::geteuid().as_raw()).hash(&mut hasher);
     let tool = program.file_name().unwrap_or_default().display();
     Ok(format!("{tool}-{:016x}", hasher.finish()))
 }
 
 /// Copies a directory, preserving owners and permissions.
 fn copy_all(from: &Path, to: &Path) -> io::Result<()> {
-    said_by(Command::new("cp").arg("-a").arg(from).arg(to)).map(drop)
+    stdout_of(Command::new("cp").arg("-a").arg(from).arg(to)).map(drop)
 }
 
 #[cfg(test)]

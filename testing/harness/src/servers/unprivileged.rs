@@ -11,7 +11,7 @@ use super::net::Host;
 const NOBODY: u32 = 65534;
 /// Lets `nobody` read programs unpacked under root's home directory. The last flag keeps the capability for
 /// `access` checks, which would otherwise ignore it.
-const MAY_READ: [&str; 3] =
+const READ_CAPABILITIES: [&str; 3] =
     ["--inh-caps=+dac_override", "--ambient-caps=+dac_override", "--securebits=+no_setuid_fixup"];
 
 /// Returns a command that runs `program` on `host` or locally, never as root.
@@ -22,7 +22,7 @@ pub(super) fn command_on(host: Option<&Host>, program: &Path) -> Command {
     // `setpriv` execs the program, as `nsenter` does.
     let mut command = Host::command_on(host, Path::new("setpriv"));
     command.args([format!("--reuid={NOBODY}"), format!("--regid={NOBODY}"), "--clear-groups".to_owned()]);
-    command.args(MAY_READ).arg(program);
+    command.args(READ_CAPABILITIES).arg(program);
     command
 }
 
@@ -44,9 +44,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         give(folder.path()).unwrap();
         let mut command = command_on(None, Path::new("sh"));
-        let said = command.args(["-c", "id -u; echo x > file"]).current_dir(folder.path()).output().unwrap();
-        assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
-        assert_ne!(said.stdout, b"0\n");
+        let output =
+            command.args(["-c", "id -u; echo x > file"]).current_dir(folder.path()).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert_ne!(output.stdout, b"0\n");
         assert_eq!(std::fs::read(folder.path().join("file")).unwrap(), b"x\n");
     }
 }

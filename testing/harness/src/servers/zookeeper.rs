@@ -69,7 +69,7 @@ pub fn url(server: &Server) -> String {
 ///
 /// Fails if the server does not respond.
 pub fn ask(server: &Server, word: &str) -> io::Result<String> {
-    raw_client::all_of(None, server.address(), word)
+    raw_client::tcp_request(None, server.address(), word)
 }
 
 /// Returns all descendants of a path with their data as text.
@@ -120,14 +120,17 @@ pub fn overwrite(server: &Server, path: &str, data: &str) -> io::Result<()> {
     with_client(server, async |client| client.set_data(path, data.as_bytes(), None).await.map(drop))
 }
 
-/// Runs `speaks` in a temporary session.
-fn with_client<T>(server: &Server, speaks: impl AsyncFnOnce(&Client) -> Result<T, Error>) -> io::Result<T> {
+/// Runs `operation` in a temporary session.
+fn with_client<T>(
+    server: &Server,
+    operation: impl AsyncFnOnce(&Client) -> Result<T, Error>,
+) -> io::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let said = runtime.block_on(async {
+    let reply = runtime.block_on(async {
         let client = Client::connect(&server.address().to_string()).await?;
-        speaks(&client).await
+        operation(&client).await
     });
-    said.map_err(io::Error::other)
+    reply.map_err(io::Error::other)
 }
 
 impl Recipe for ZooKeeper {
@@ -161,7 +164,7 @@ impl Recipe for ZooKeeper {
         Ok(command)
     }
 
-    fn answers(&self, _folder: &Path, port: u16) -> bool {
+    fn is_ready(&self, _folder: &Path, port: u16) -> bool {
         // A member that has no leader says that it does not serve.
         mode(self.host(), port).is_ok_and(|mode| mode != Mode::None)
     }
@@ -174,7 +177,7 @@ impl Recipe for ZooKeeper {
 /// What a server is at the moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
-    Alone,
+    Standalone,
     Leader,
     Follower,
     /// It does not serve.
@@ -182,10 +185,10 @@ enum Mode {
 }
 
 fn mode(host: Option<&Host>, port: u16) -> io::Result<Mode> {
-    let said = raw_client::all_of(host, (Host::ip(host), port).into(), "srvr")?;
-    let mode = said.lines().find_map(|line| line.strip_prefix("Mode: "));
+    let reply = raw_client::tcp_request(host, (Host::ip(host), port).into(), "srvr")?;
+    let mode = reply.lines().find_map(|line| line.strip_prefix("Mode: "));
     Ok(match mode {
-        Some("standalone") => Mode::Alone,
+        Some("standalone") => Mode::Standalone,
         Some("leader") => Mode::Leader,
         Some("follower") => Mode::Follower,
         _ => Mode::None,
@@ -224,7 +227,7 @@ impl Kind for ZooKeeper {
     /// Returns the member that reports being the leader.
     fn leader(members: &Ensemble) -> Option<usize> {
         let awake = |member: &usize| members.servers[*member].is_awake();
-        (0..members.servers.len()).filter(awake).find(|member| members.says_it_leads(*member))
+        (0..members.servers.len()).filter(awake).find(|member| members.reports_leader(*member))
     }
 
     /// Every member serves, and one of them leads.
@@ -232,7 +235,7 @@ impl Kind for ZooKeeper {
         let modes = (0..members.servers.len()).map(|member| members.mode(member).unwrap_or(Mode::None));
         let modes: Vec<_> = modes.collect();
         let leaders = modes.iter().filter(|mode| **mode == Mode::Leader).count();
-        !modes.contains(&Mode::None) && (leaders == 1 || modes == [Mode::Alone])
+        !modes.contains(&Mode::None) && (leaders == 1 || modes == [Mode::Standalone])
     }
 }
 
@@ -243,26 +246,26 @@ impl Ensemble {
     ///
     /// Fails if the server does not respond.
     pub fn ask(&self, member: usize, word: &str) -> io::Result<String> {
-        raw_client::all_of(self.host(member), self.servers[member].address(), word)
+        raw_client::tcp_request(self.host(member), self.servers[member].address(), word)
     }
 
     /// Lists the ephemeral nodes that a member knows of.
     pub(super) fn ephemerals(&self, member: usize) -> io::Result<Vec<String>> {
-        let said = self.ask(member, "dump")?;
-        Ok(said.lines().map(str::trim).filter(|line| line.starts_with('/')).map(str::to_owned).collect())
+        let reply = self.ask(member, "dump")?;
+        Ok(reply.lines().map(str::trim).filter(|line| line.starts_with('/')).map(str::to_owned).collect())
     }
 
     /// Describes the live sessions that the leader counts, if any.
     pub(super) fn sessions(&self, leader: usize) -> io::Result<Vec<String>> {
-        let said = self.ask(leader, "mntr")?;
-        let count = said.lines().find_map(|line| line.strip_prefix("zk_global_sessions\t"));
-        let count = count.ok_or_else(|| io::Error::other(format!("no count of sessions: {said}")))?;
+        let reply = self.ask(leader, "mntr")?;
+        let count = reply.lines().find_map(|line| line.strip_prefix("zk_global_sessions\t"));
+        let count = count.ok_or_else(|| io::Error::other(format!("no count of sessions: {reply}")))?;
         Ok(if count == "0" { Vec::new() } else { vec![format!("{count} sessions")] })
     }
 
     /// Whether a member says that it leads.
-    pub(super) fn says_it_leads(&self, member: usize) -> bool {
-        matches!(self.mode(member), Ok(Mode::Leader | Mode::Alone))
+    pub(super) fn reports_leader(&self, member: usize) -> bool {
+        matches!(self.mode(member), Ok(Mode::Leader | Mode::Standalone))
     }
 
     fn mode(&self, member: usize) -> io::Result<Mode> {

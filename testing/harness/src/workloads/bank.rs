@@ -4,29 +4,29 @@
 //! lock instead of database locks. A teller frozen during the pause writes stale balances. With fencing the
 //! write is rejected; without it money is lost or created.
 
-mod db;
 mod accounts;
+mod db;
 
 use std::fmt;
 use std::process::Stdio;
 use std::time::Duration;
 
+pub use accounts::{ACCOUNTS, Accounts, Audit};
 use leasehold::{Clock, Leasehold};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
-pub use accounts::{ACCOUNTS, Books, Vault};
 
-use crate::{Trouble, programs};
+use crate::{BoxError, programs};
 
 /// The name of the lock and of the fence.
 pub const NAME: &str = "bank";
 /// The number of transfers after which a frozen teller's reads are assumed stale.
-const MOVES: usize = 10;
+const STALE_AFTER_TRANSFERS: usize = 10;
 /// Extra time to reach the required counts on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(180);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(10);
 /// The maximum pause between reading and writing. It dominates the hold time, so that freezes land there.
-pub const THOUGHT: Duration = Duration::from_millis(50);
+pub const MAX_THINK_TIME: Duration = Duration::from_millis(50);
 
 /// The workload's configuration.
 #[derive(Debug, Clone)]
@@ -43,7 +43,7 @@ pub struct Bank {
     /// The ttl of each lease.
     pub ttl: Duration,
     /// The minimum duration.
-    pub lasting: Duration,
+    pub duration: Duration,
     /// The number of stale tellers required before the run ends.
     pub late: usize,
     /// The random seed.
@@ -52,7 +52,7 @@ pub struct Bank {
 
 /// The results of a run.
 #[derive(Debug)]
-pub struct Day {
+pub struct Outcome {
     /// Whether the database checked fencing tokens.
     pub fenced: bool,
     /// The number of freezes.
@@ -60,22 +60,24 @@ pub struct Day {
     /// The required number of stale tellers.
     pub wanted: usize,
     /// The final state of the database.
-    pub books: Books,
+    pub audit: Audit,
 }
 
-impl Day {
+impl Outcome {
     /// Checks that balances are correct with fencing, and wrong without it.
     ///
     /// # Errors
     ///
     /// Fails if that does not hold, or too few tellers were stale.
-    pub fn judge(&self) -> Result<(), Trouble> {
-        let Self { fenced, freezes, wanted, books } = self;
-        let late = if *fenced { books.refused } else { books.late };
-        let wrong = match (books.is_right(), *fenced) {
+    pub fn verify(&self) -> Result<(), BoxError> {
+        let Self { fenced, freezes, wanted, audit } = self;
+        let late = if *fenced { audit.refused } else { audit.late };
+        let wrong = match (audit.is_balanced(), *fenced) {
             (false, true) => "balances are wrong despite fencing".to_owned(),
-            (_, true) if books.late > 0 => format!("{} wrote after a later holder", books.late),
-            _ if books.moves < MOVES => format!("inconclusive: only {} transfers", books.moves),
+            (_, true) if audit.late > 0 => format!("{} wrote after a later holder", audit.late),
+            _ if audit.transfers < STALE_AFTER_TRANSFERS => {
+                format!("inconclusive: only {} transfers", audit.transfers)
+            }
             _ if late < *wanted => {
                 format!("inconclusive: {late} of {freezes} frozen tellers were stale, expected {wanted}")
             }
@@ -86,16 +88,16 @@ impl Day {
     }
 }
 
-impl fmt::Display for Day {
+impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { fenced, freezes, wanted: _, books } = self;
+        let Self { fenced, freezes, wanted: _, audit } = self;
         let how = if *fenced { "with fencing" } else { "without   " };
-        write!(f, "{how}: {freezes} tellers frozen; {books}")
+        write!(f, "{how}: {freezes} tellers frozen; {audit}")
     }
 }
 
 /// A teller process.
-struct Teller {
+struct Worker {
     child: Child,
     pid: Pid,
 }
@@ -105,51 +107,52 @@ struct Teller {
 /// # Errors
 ///
 /// Fails if the store or database is unreachable, or a teller exits.
-pub async fn open(bank: &Bank) -> Result<Day, Trouble> {
-    let mut vault = Vault::open(&bank.data, bank.fenced).await?;
-    vault.fill().await?;
+pub async fn open(bank: &Bank) -> Result<Outcome, BoxError> {
+    let mut accounts = Accounts::open(&bank.data, bank.fenced).await?;
+    accounts.fill().await?;
     let client = Leasehold::builder().timeout(Duration::from_secs(20)).connect(&bank.store).await?;
     let clock = client.clock().clone();
     let mut tellers = (0..bank.tellers).map(|number| start(bank, number)).collect::<Result<Vec<_>, _>>()?;
-    let until = clock.now().after(bank.lasting);
-    let end = until.after(PATIENCE);
+    let until = clock.now().after(bank.duration);
+    let end = until.after(WAIT_TIMEOUT);
     let mut random = fastrand::Rng::with_seed(bank.seed);
     let mut freezes = 0;
     loop {
-        for Teller { child, .. } in &mut tellers {
+        for Worker { child, .. } in &mut tellers {
             if let Some(status) = child.try_wait()? {
                 return Err(format!("a teller ended with {status}").into());
             }
         }
-        let day = Day { fenced: bank.fenced, freezes, wanted: bank.late, books: vault.books().await? };
+        let outcome =
+            Outcome { fenced: bank.fenced, freezes, wanted: bank.late, audit: accounts.audit().await? };
         let now = clock.now();
         // A stale write may happen to do no damage, so continue until the expected outcome shows.
-        if (now >= until && day.judge().is_ok()) || now >= end {
+        if (now >= until && outcome.verify().is_ok()) || now >= end {
             break;
         }
         let holder = client.inspect(NAME).await?.holders.first().and_then(|holder| pid(holder.owner.pid));
         // Freeze at a random point of the work, not only at its start.
-        clock.sleep_until(clock.now().after(THOUGHT.mul_f64(random.f64()))).await;
-        if let Some(teller) = tellers.iter().find(|teller| Some(teller.pid) == holder) {
-            kill_process(teller.pid, Signal::STOP)?;
+        clock.sleep_until(clock.now().after(MAX_THINK_TIME.mul_f64(random.f64()))).await;
+        if let Some(worker) = tellers.iter().find(|worker| Some(worker.pid) == holder) {
+            kill_process(worker.pid, Signal::STOP)?;
             freezes += 1;
-            let went_on = until_others_moved(&mut vault, &clock, bank.ttl * 4).await;
-            kill_process(teller.pid, Signal::CONT)?;
-            went_on?;
+            let progress = wait_for_transfers(&mut accounts, &clock, bank.ttl * 4).await;
+            kill_process(worker.pid, Signal::CONT)?;
+            progress?;
         }
     }
-    for teller in &mut tellers {
-        teller.child.kill().await?;
+    for worker in &mut tellers {
+        worker.child.kill().await?;
     }
     client.close().await?;
-    Ok(Day { fenced: bank.fenced, freezes, wanted: bank.late, books: vault.books().await? })
+    Ok(Outcome { fenced: bank.fenced, freezes, wanted: bank.late, audit: accounts.audit().await? })
 }
 
 fn pid(number: u32) -> Option<Pid> {
     Pid::from_raw(number.cast_signed())
 }
 
-fn start(bank: &Bank, number: u32) -> Result<Teller, Trouble> {
+fn start(bank: &Bank, number: u32) -> Result<Worker, BoxError> {
     let mut command = Command::new(programs::harness()?);
     command
         .arg("teller")
@@ -161,15 +164,15 @@ fn start(bank: &Bank, number: u32) -> Result<Teller, Trouble> {
         .kill_on_drop(true);
     let child = command.spawn()?;
     let pid = child.id().and_then(pid).ok_or("no process id")?;
-    Ok(Teller { child, pid })
+    Ok(Worker { child, pid })
 }
 
-/// Waits for other tellers to make transfers, for at most `most`: a teller frozen while holding database
+/// Waits for other tellers to make transfers, for at most `max`: a teller frozen while holding database
 /// locks blocks them all.
-async fn until_others_moved(vault: &mut Vault, clock: &Clock, most: Duration) -> Result<(), Trouble> {
-    let before = vault.books().await?.moves;
-    let end = clock.now().after(most);
-    while vault.books().await?.moves < before + MOVES && clock.now() < end {
+async fn wait_for_transfers(accounts: &mut Accounts, clock: &Clock, max: Duration) -> Result<(), BoxError> {
+    let before = accounts.audit().await?.transfers;
+    let end = clock.now().after(max);
+    while accounts.audit().await?.transfers < before + STALE_AFTER_TRANSFERS && clock.now() < end {
         clock.sleep_until(clock.now().after(PAUSE)).await;
     }
     Ok(())

@@ -10,8 +10,8 @@ use leasehold::{BootTime, Clock, Leasehold, Ledger, LockName, MarkerKind};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-use crate::workloads::resource::{Books, Resource};
-use crate::{Trouble, programs};
+use crate::workloads::resource::{Audit, Resource};
+use crate::{BoxError, programs};
 
 /// The workload's configuration.
 #[derive(Debug, Clone)]
@@ -19,7 +19,7 @@ pub struct Plan {
     /// The number of processes.
     pub processes: u32,
     /// The duration.
-    pub lasting: Duration,
+    pub duration: Duration,
     /// The ttl of each lease.
     pub ttl: Duration,
     /// The random seed.
@@ -30,7 +30,7 @@ pub struct Plan {
 #[derive(Debug)]
 pub struct Outcome {
     /// The resource's records.
-    pub books: Books,
+    pub audit: Audit,
     /// How many processes were killed.
     pub kills: u32,
     /// How many were frozen beyond their ttl.
@@ -41,13 +41,14 @@ pub struct Outcome {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { books, kills, freezes, unmarked } = self;
-        let Books { effects, starts, done, again, stale, started_after_done, done_without_effect, last: _ } =
-            books;
+        let Self { audit, kills, freezes, unmarked } = self;
+        let Audit { effects, starts, done, again, stale, started_after_done, done_without_effect, last: _ } =
+            audit;
         write!(
             f,
-            "{done} keys done, {starts} starts, {effects} effects; {again} effects were already applied, {stale} stale tokens were rejected; killed {kills}, frozen {freezes}; started after done: {started_after_done}, done \
-             without effect: {done_without_effect}, without marker: {unmarked}"
+            "{done} keys done, {starts} starts, {effects} effects; {again} effects were already applied, \
+             {stale} stale tokens were rejected; killed {kills}, frozen {freezes}; started after done: \
+             {started_after_done}, done without effect: {done_without_effect}, without marker: {unmarked}"
         )
     }
 }
@@ -59,28 +60,28 @@ impl Outcome {
     ///
     /// Fails if a job restarted after it was reported done, is done without an effect or marker, or too
     /// little happened. A run in which no job started twice is inconclusive.
-    pub fn judge(&self, seconds: u64) -> Result<(), Trouble> {
-        let Self { books, kills, freezes: _, unmarked } = self;
-        if (books.started_after_done, books.done_without_effect, *unmarked) != (0, 0, 0) {
+    pub fn verify(&self, seconds: u64) -> Result<(), BoxError> {
+        let Self { audit, kills, freezes: _, unmarked } = self;
+        if (audit.started_after_done, audit.done_without_effect, *unmarked) != (0, 0, 0) {
             return Err(format!("a job did not run exactly once: {self}").into());
         }
         // The last key may have been started, and neither done nor marked, when the time was up.
-        if books.effects > books.done + 1 || books.effects < books.done {
+        if audit.effects > audit.done + 1 || audit.effects < audit.done {
             return Err(format!("effects do not match the finished jobs: {self}").into());
         }
-        if books.done < seconds || u64::from(*kills) < seconds || books.starts <= books.done {
+        if audit.done < seconds || u64::from(*kills) < seconds || audit.starts <= audit.done {
             return Err(format!("inconclusive, too few events: {self}").into());
         }
         Ok(())
     }
 }
 
-struct Ring<'a> {
+struct Workers<'a> {
     plan: &'a Plan,
     folder: &'a Path,
     until: BootTime,
     clock: Clock,
-    doers: HashMap<u32, (Child, Pid)>,
+    workers: HashMap<u32, (Child, Pid)>,
     random: fastrand::Rng,
     frozen: Option<(u32, BootTime)>,
     kills: u32,
@@ -110,41 +111,41 @@ pub fn name(key: u64) -> String {
 /// # Errors
 ///
 /// Fails if a process cannot be started or exits unexpectedly.
-pub async fn once(plan: &Plan, folder: &Path) -> Result<Outcome, Trouble> {
+pub async fn once(plan: &Plan, folder: &Path) -> Result<Outcome, BoxError> {
     let clock = Clock::system();
-    let books = Resource::open(&resource(folder))?;
+    let audit = Resource::open(&resource(folder))?;
     let client = Leasehold::builder().timeout(Duration::from_secs(20)).connect(&store(folder)).await?;
-    let mut ring = Ring {
+    let mut pool = Workers {
         plan,
         folder,
-        until: clock.now().after(plan.lasting),
+        until: clock.now().after(plan.duration),
         clock: clock.clone(),
-        doers: HashMap::new(),
+        workers: HashMap::new(),
         random: fastrand::Rng::with_seed(plan.seed),
         frozen: None,
         kills: 0,
         freezes: 0,
     };
     for _ in 0..plan.processes {
-        ring.start()?;
+        pool.start()?;
     }
-    while clock.now() < ring.until {
-        ring.disturb(&books).await?;
+    while clock.now() < pool.until {
+        pool.disturb(&audit).await?;
     }
-    ring.thaw(true)?;
-    ring.wait().await?;
-    let Ring { kills, freezes, .. } = ring;
-    let found = books.books()?;
+    pool.thaw(true)?;
+    pool.wait().await?;
+    let Workers { kills, freezes, .. } = pool;
+    let found = audit.audit()?;
     let mut unmarked = 0;
-    for key in 0..=books.last_done()? {
+    for key in 0..=audit.last_done()? {
         unmarked += u64::from(!is_marked(&client, key).await?);
     }
     client.close().await?;
-    Ok(Outcome { books: found, kills, freezes, unmarked })
+    Ok(Outcome { audit: found, kills, freezes, unmarked })
 }
 
-impl Ring<'_> {
-    fn start(&mut self) -> Result<(), Trouble> {
+impl Workers<'_> {
+    fn start(&mut self) -> Result<(), BoxError> {
         let plan = self.plan;
         let mut command = Command::new(programs::harness()?);
         command
@@ -158,20 +159,21 @@ impl Ring<'_> {
         let child = command.spawn()?;
         let id = child.id().ok_or("no process id")?;
         let pid = Pid::from_raw(id.cast_signed()).ok_or("no process id")?;
-        self.doers.insert(id, (child, pid));
+        self.workers.insert(id, (child, pid));
         Ok(())
     }
 
     /// Waits briefly, then kills or freezes a process: usually the last to start a job, which is probably
     /// still running it.
-    async fn disturb(&mut self, books: &Resource) -> Result<(), Trouble> {
+    async fn disturb(&mut self, audit: &Resource) -> Result<(), BoxError> {
         let pause = Duration::from_millis(self.random.u64(5..150));
         self.clock.sleep_until(self.clock.now().after(pause)).await;
         self.thaw(false)?;
-        let at_it = if self.random.u8(..) < 220 { books.last_start()?.map(|(pid, _)| pid) } else { None };
+        let last_starter =
+            if self.random.u8(..) < 220 { audit.last_start()?.map(|(pid, _)| pid) } else { None };
         let frozen = self.frozen.map(|(pid, _)| pid);
-        let others: Vec<u32> = self.doers.keys().copied().filter(|pid| Some(*pid) != frozen).collect();
-        let chosen = at_it.filter(|pid| others.contains(pid)).or_else(|| self.random.choice(others));
+        let others: Vec<u32> = self.workers.keys().copied().filter(|pid| Some(*pid) != frozen).collect();
+        let chosen = last_starter.filter(|pid| others.contains(pid)).or_else(|| self.random.choice(others));
         let Some(pid) = chosen else { return Ok(()) };
         let left = self.until.since(self.clock.now());
         if self.frozen.is_none() && self.random.u8(..) < 30 && left > self.plan.ttl * 2 {
@@ -180,37 +182,37 @@ impl Ring<'_> {
         self.kill(pid).await
     }
 
-    async fn kill(&mut self, id: u32) -> Result<(), Trouble> {
-        let Some((mut child, pid)) = self.doers.remove(&id) else { return Ok(()) };
+    async fn kill(&mut self, id: u32) -> Result<(), BoxError> {
+        let Some((mut child, pid)) = self.workers.remove(&id) else { return Ok(()) };
         kill_process(pid, Signal::KILL)?;
         child.wait().await?;
         self.kills += 1;
         self.start()
     }
 
-    fn freeze(&mut self, id: u32) -> Result<(), Trouble> {
-        let Some((_, pid)) = self.doers.get(&id) else { return Ok(()) };
+    fn freeze(&mut self, id: u32) -> Result<(), BoxError> {
+        let Some((_, pid)) = self.workers.get(&id) else { return Ok(()) };
         kill_process(*pid, Signal::STOP)?;
         self.freezes += 1;
         self.frozen = Some((id, self.clock.now().after(self.plan.ttl.mul_f64(1.3))));
         Ok(())
     }
 
-    fn thaw(&mut self, now: bool) -> Result<(), Trouble> {
+    fn thaw(&mut self, now: bool) -> Result<(), BoxError> {
         let Some((id, until)) = self.frozen else { return Ok(()) };
         if !now && self.clock.now() < until {
             return Ok(());
         }
         self.frozen = None;
-        let Some((_, pid)) = self.doers.get(&id) else { return Ok(()) };
+        let Some((_, pid)) = self.workers.get(&id) else { return Ok(()) };
         Ok(kill_process(*pid, Signal::CONT)?)
     }
 
     /// Waits until all have ended by themselves.
-    async fn wait(&mut self) -> Result<(), Trouble> {
-        let most = self.plan.ttl * 20 + Duration::from_secs(30);
-        for (pid, (mut child, _)) in self.doers.drain() {
-            let ended = tokio::time::timeout(most, child.wait()).await;
+    async fn wait(&mut self) -> Result<(), BoxError> {
+        let max = self.plan.ttl * 20 + Duration::from_secs(30);
+        for (pid, (mut child, _)) in self.workers.drain() {
+            let ended = tokio::time::timeout(max, child.wait()).await;
             let status = ended.map_err(|_| format!("process {pid} never ended"))??;
             if !status.success() {
                 return Err(format!("process {pid} ended with {status}").into());
@@ -221,15 +223,15 @@ impl Ring<'_> {
 }
 
 /// Whether a key is marked as done.
-async fn is_marked(client: &Leasehold, key: u64) -> Result<bool, Trouble> {
+async fn is_marked(client: &Leasehold, key: u64) -> Result<bool, BoxError> {
     let name = LockName::parse(&name(key))?;
-    Ok(client.read_ledger(Look(name)).await?)
+    Ok(client.read_ledger(IsMarked(name)).await?)
 }
 
 #[derive(Clone)]
-struct Look(LockName);
+struct IsMarked(LockName);
 
-impl leasehold::AsyncLedger<bool> for Look {
+impl leasehold::AsyncLedger<bool> for IsMarked {
     fn run(
         self,
         ledger: &dyn Ledger,

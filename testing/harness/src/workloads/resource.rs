@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold::{BootTime, Clock, Token};
 use rusqlite::{Connection, OptionalExtension, TransactionBehavior, params};
 
-use crate::Trouble;
+use crate::BoxError;
 
 /// The resource, in its own SQLite file, with the records that the test checks.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub struct Resource {
 
 /// The result of applying an effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Had {
+pub enum EffectOutcome {
     /// It was applied.
     Now,
     /// It had already been applied.
@@ -28,7 +28,7 @@ pub enum Had {
 
 /// A summary of the records.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Books {
+pub struct Audit {
     /// How many keys have an effect.
     pub effects: u64,
     /// How often work was started.
@@ -53,7 +53,7 @@ impl Resource {
     /// # Errors
     ///
     /// Fails if the file cannot be opened.
-    pub fn open(path: &Path) -> Result<Self, Trouble> {
+    pub fn open(path: &Path) -> Result<Self, BoxError> {
         let connection = Connection::open(path)?;
         connection.busy_timeout(Duration::from_secs(30))?;
         // Tests kill processes, not machines, so syncing is unnecessary.
@@ -79,7 +79,7 @@ impl Resource {
     /// # Errors
     ///
     /// Fails if the write fails.
-    pub fn starts(&self, key: u64) -> Result<(), Trouble> {
+    pub fn starts(&self, key: u64) -> Result<(), BoxError> {
         let row = params![key.cast_signed(), std::process::id(), self.now()];
         self.connection.execute("INSERT INTO start(key, pid, at) VALUES (?, ?, ?)", row)?;
         Ok(())
@@ -90,7 +90,7 @@ impl Resource {
     /// # Errors
     ///
     /// Fails if the write fails.
-    pub fn effect(&mut self, key: u64, token: Token) -> Result<Had, Trouble> {
+    pub fn effect(&mut self, key: u64, token: Token) -> Result<EffectOutcome, BoxError> {
         let (key, token) = (key.cast_signed(), token.as_i64());
         let round = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         let fresh = round.execute(
@@ -98,20 +98,20 @@ impl Resource {
              ON CONFLICT (key) DO UPDATE SET token = excluded.token WHERE fence.token <= excluded.token",
             [key, token],
         )? == 1;
-        let had = if !fresh {
-            Had::Stale
+        let outcome = if !fresh {
+            EffectOutcome::Stale
         } else if round.execute("INSERT OR IGNORE INTO effect(key, token) VALUES (?, ?)", [key, token])? == 1
         {
-            Had::Now
+            EffectOutcome::Now
         } else {
-            Had::Before
+            EffectOutcome::Before
         };
-        if had != Had::Now {
-            let stale = i64::from(had == Had::Stale);
+        if outcome != EffectOutcome::Now {
+            let stale = i64::from(outcome == EffectOutcome::Stale);
             round.execute("INSERT INTO refused(key, token, stale) VALUES (?, ?, ?)", [key, token, stale])?;
         }
         round.commit()?;
-        Ok(had)
+        Ok(outcome)
     }
 
     /// Records that this process learned that a key is done, by any process.
@@ -119,7 +119,7 @@ impl Resource {
     /// # Errors
     ///
     /// Fails if the write fails.
-    pub fn done(&self, key: u64) -> Result<(), Trouble> {
+    pub fn done(&self, key: u64) -> Result<(), BoxError> {
         self.connection
             .execute("INSERT INTO done(key, at) VALUES (?, ?)", [key.cast_signed(), self.now()])?;
         Ok(())
@@ -130,7 +130,7 @@ impl Resource {
     /// # Errors
     ///
     /// Fails if the query fails.
-    pub fn last_done(&self) -> Result<u64, Trouble> {
+    pub fn last_done(&self) -> Result<u64, BoxError> {
         let last: Option<i64> =
             self.connection.query_row("SELECT max(key) FROM done", [], |row| row.get(0))?;
         Ok(last.unwrap_or(0).cast_unsigned())
@@ -141,7 +141,7 @@ impl Resource {
     /// # Errors
     ///
     /// Fails if the query fails.
-    pub fn last_start(&self) -> Result<Option<(u32, BootTime)>, Trouble> {
+    pub fn last_start(&self) -> Result<Option<(u32, BootTime)>, BoxError> {
         let query = "SELECT pid, at FROM start ORDER BY id DESC LIMIT 1";
         let found = self.connection.query_row(query, [], |row| Ok((row.get(0)?, row.get::<_, i64>(1)?)));
         Ok(found.optional()?.map(|(pid, at)| (pid, BootTime::from_nanos(at.cast_unsigned()))))
@@ -152,13 +152,13 @@ impl Resource {
     /// # Errors
     ///
     /// Fails if a query fails.
-    pub fn books(&self) -> Result<Books, Trouble> {
-        let count = |query: &str| -> Result<u64, Trouble> {
+    pub fn audit(&self) -> Result<Audit, BoxError> {
+        let count = |query: &str| -> Result<u64, BoxError> {
             Ok(self.connection.query_row(query, [], |row| row.get::<_, i64>(0))?.cast_unsigned())
         };
         let last: Option<i64> =
             self.connection.query_row("SELECT max(key) FROM start", [], |row| row.get(0))?;
-        Ok(Books {
+        Ok(Audit {
             effects: count("SELECT count(*) FROM effect")?,
             starts: count("SELECT count(*) FROM start")?,
             done: count("SELECT count(DISTINCT key) FROM done")?,
@@ -185,16 +185,16 @@ mod tests {
         let mut resource = Resource::open(&folder.path().join("resource.db")).unwrap();
         let token = |token| Token::new(token).unwrap();
         resource.starts(1).unwrap();
-        assert_eq!(resource.effect(1, token(7)).unwrap(), Had::Now);
-        assert_eq!(resource.effect(1, token(8)).unwrap(), Had::Before);
-        assert_eq!(resource.effect(1, token(7)).unwrap(), Had::Stale);
+        assert_eq!(resource.effect(1, token(7)).unwrap(), EffectOutcome::Now);
+        assert_eq!(resource.effect(1, token(8)).unwrap(), EffectOutcome::Before);
+        assert_eq!(resource.effect(1, token(7)).unwrap(), EffectOutcome::Stale);
         resource.done(1).unwrap();
         resource.done(2).unwrap();
-        let books = resource.books().unwrap();
-        assert_eq!((books.effects, books.again, books.stale, books.done), (1, 1, 1, 2));
-        assert_eq!((books.started_after_done, books.done_without_effect, books.last), (0, 1, Some(1)));
+        let audit = resource.audit().unwrap();
+        assert_eq!((audit.effects, audit.again, audit.stale, audit.done), (1, 1, 1, 2));
+        assert_eq!((audit.started_after_done, audit.done_without_effect, audit.last), (0, 1, Some(1)));
         resource.starts(1).unwrap();
-        assert_eq!(resource.books().unwrap().started_after_done, 1);
+        assert_eq!(resource.audit().unwrap().started_after_done, 1);
         assert_eq!(resource.last_start().unwrap().map(|(pid, _)| pid), Some(std::process::id()));
         assert_eq!(resource.last_done().unwrap(), 2);
     }

@@ -12,7 +12,7 @@ use redis::Script;
 use redis::aio::MultiplexedConnection;
 use tokio::sync::watch;
 
-use crate::Trouble;
+use crate::BoxError;
 use crate::servers::Server;
 use crate::servers::redis::{ask, socket, socket_url};
 use leasehold_witness::handover::quantile;
@@ -25,9 +25,9 @@ const COMPARE_AND_DELETE: &str =
 
 /// How a waiter learns that the lock is free.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Manner {
+pub enum WaitMode {
     /// A Leasehold client, which is notified.
-    Told,
+    Notified,
     /// A client that polls with `SET .. NX` at this mean interval.
     Polls(Duration),
 }
@@ -40,9 +40,9 @@ pub struct Plan {
     /// The hold time.
     pub hold: Duration,
     /// The maximum number of handoffs.
-    pub hand_offs: usize,
+    pub handoffs: usize,
     /// The maximum duration.
-    pub lasting: Duration,
+    pub duration: Duration,
 }
 
 /// What was measured.
@@ -66,11 +66,11 @@ impl fmt::Display for Measured {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { gaps, waits, turns, sent, pushed, lasted: _ } = self;
         let at = |of: &[Duration], share| quantile(of, share).as_secs_f64() * 1000.0;
-        let (most, least) = (turns.iter().max().unwrap_or(&0), turns.iter().min().unwrap_or(&0));
+        let (max, min) = (turns.iter().max().unwrap_or(&0), turns.iter().min().unwrap_or(&0));
         write!(
             f,
             "{:>5} handoffs  p50 {:>8.2} ms  p99 {:>8.2} ms   wait p50 {:>8.1} ms  p99 {:>8.1} ms   {sent:>6.2} \
-             commands, {pushed:.2} pushes each   turns {most} to {least}",
+             commands, {pushed:.2} pushes each   turns {max} to {min}",
             gaps.len(),
             at(gaps, 0.5),
             at(gaps, 0.99),
@@ -80,14 +80,14 @@ impl fmt::Display for Measured {
     }
 }
 
-/// A contending client. Shared state is in [`Meeting`].
-enum Player {
-    Told(Leasehold),
+/// A contending client. Shared state is in [`Shared`].
+enum Client {
+    Notified(Leasehold),
     Polls(MultiplexedConnection, Duration),
 }
 
 /// The state shared by all clients, which are tasks on one thread.
-struct Meeting {
+struct Shared {
     clock: Clock,
     plan: Plan,
     name: String,
@@ -104,9 +104,9 @@ struct Meeting {
 /// # Errors
 ///
 /// Fails if a client fails or two hold the lock at once.
-pub async fn measure(server: &Server, manner: Manner, plan: Plan) -> Result<Measured, Trouble> {
-    let name = format!("waiting:{manner:?}:{}", plan.waiters);
-    let meeting = Rc::new(Meeting {
+pub async fn measure(server: &Server, mode: WaitMode, plan: Plan) -> Result<Measured, BoxError> {
+    let name = format!("waiting:{mode:?}:{}", plan.waiters);
+    let shared = Rc::new(Shared {
         clock: Clock::system(),
         plan,
         name,
@@ -116,27 +116,27 @@ pub async fn measure(server: &Server, manner: Manner, plan: Plan) -> Result<Meas
         measured: RefCell::default(),
     });
     let count = plan.waiters + 1;
-    meeting.measured.borrow_mut().turns = vec![0; count];
-    let mut players = Vec::new();
+    shared.measured.borrow_mut().turns = vec![0; count];
+    let mut contenders = Vec::new();
     for _ in 0..count {
-        players.push(player(server, manner).await?);
+        contenders.push(contender(server, mode).await?);
     }
-    let clients = players.iter().filter_map(|player| match player {
-        Player::Told(client) => Some(client.clone()),
-        Player::Polls(..) => None,
+    let clients = contenders.iter().filter_map(|contender| match contender {
+        Client::Notified(client) => Some(client.clone()),
+        Client::Polls(..) => None,
     });
     let clients: Vec<Leasehold> = clients.collect();
-    let (before, start) = (counts(server)?, meeting.clock.now());
-    let tasks = players.into_iter().enumerate().map(|(number, player)| {
-        let meeting = Rc::clone(&meeting);
-        Box::pin(async move { meeting.play(number, player).await })
+    let (before, start) = (counts(server)?, shared.clock.now());
+    let tasks = contenders.into_iter().enumerate().map(|(number, contender)| {
+        let shared = Rc::clone(&shared);
+        Box::pin(async move { shared.contend(number, contender).await })
     });
     // The first task to finish has seen the last handoff. Cancel the others.
     let (ended, ..) = select_all(tasks).await;
     ended?;
-    let (after, end) = (counts(server)?, meeting.clock.now());
+    let (after, end) = (counts(server)?, shared.clock.now());
     join_all(clients.into_iter().map(Leasehold::close)).await;
-    let mut measured = meeting.measured.take();
+    let mut measured = shared.measured.take();
     measured.lasted = end.since(start);
     measured.gaps.sort();
     measured.waits.sort();
@@ -146,46 +146,46 @@ pub async fn measure(server: &Server, manner: Manner, plan: Plan) -> Result<Meas
         };
         (of(&after) - of(&before)) as f64 / measured.gaps.len().max(1) as f64
     };
-    (measured.sent, measured.pushed) = match manner {
-        Manner::Told => (each(&["eval", "evalsha"]), each(&["publish"])),
-        Manner::Polls(_) => (each(&["eval", "evalsha", "set"]), each(&["publish"])),
+    (measured.sent, measured.pushed) = match mode {
+        WaitMode::Notified => (each(&["eval", "evalsha"]), each(&["publish"])),
+        WaitMode::Polls(_) => (each(&["eval", "evalsha", "set"]), each(&["publish"])),
     };
     Ok(measured)
 }
 
-async fn player(server: &Server, manner: Manner) -> Result<Player, Trouble> {
-    Ok(match manner {
-        Manner::Told => Player::Told(Leasehold::connect(&socket_url(server)).await?),
-        Manner::Polls(every) => {
+async fn contender(server: &Server, mode: WaitMode) -> Result<Client, BoxError> {
+    Ok(match mode {
+        WaitMode::Notified => Client::Notified(Leasehold::connect(&socket_url(server)).await?),
+        WaitMode::Polls(every) => {
             let client = redis::Client::open(format!("unix://{}", socket(server).display()))?;
-            Player::Polls(client.get_multiplexed_async_connection().await?, every)
+            Client::Polls(client.get_multiplexed_async_connection().await?, every)
         }
     })
 }
 
-impl Meeting {
-    async fn play(&self, number: usize, mut player: Player) -> Result<(), Trouble> {
-        let end = self.clock.now().after(self.plan.lasting);
+impl Shared {
+    async fn contend(&self, number: usize, mut contender: Client) -> Result<(), BoxError> {
+        let end = self.clock.now().after(self.plan.duration);
         let id = format!("player {number}");
         let script = Script::new(COMPARE_AND_DELETE);
-        let mut dice = fastrand::Rng::with_seed(number as u64);
+        let mut rng = fastrand::Rng::with_seed(number as u64);
         let mut turns = self.turn.subscribe();
         loop {
             let asked = self.clock.now();
-            let mine = match &mut player {
-                Player::Told(client) => {
+            let mine = match &mut contender {
+                Client::Notified(client) => {
                     let lease = client.lock(&self.name).ttl(TTL).acquire().await?;
                     let mine = self.take_turn(number, asked).await?;
                     lease.release().await?;
                     mine
                 }
-                Player::Polls(connection, every) => {
+                Client::Polls(connection, every) => {
                     let millis = TTL.as_millis() as u64;
                     let mut set = redis::cmd("SET");
                     set.arg(&self.name).arg(&id).arg("NX").arg("PX").arg(millis);
                     while set.query_async::<Option<String>>(connection).await?.is_none() {
                         // Add jitter, so that pollers do not run in lockstep.
-                        tokio::time::sleep(every.mul_f64(0.5 + dice.f64())).await;
+                        tokio::time::sleep(every.mul_f64(0.5 + rng.f64())).await;
                     }
                     let mine = self.take_turn(number, asked).await?;
                     script.key(&self.name).arg(&id).invoke_async::<i64>(connection).await?;
@@ -194,14 +194,14 @@ impl Meeting {
             };
             // Wait for another client's turn, or a poller would keep reacquiring before the others poll.
             turns.wait_for(|turn| *turn > mine).await?;
-            if *turns.borrow() > self.plan.hand_offs || self.clock.now() >= end {
+            if *turns.borrow() > self.plan.handoffs || self.clock.now() >= end {
                 return Ok(());
             }
         }
     }
 
     /// Holds the lock for the hold time and returns the turn's number. The caller then releases it.
-    async fn take_turn(&self, number: usize, asked: BootTime) -> Result<usize, Trouble> {
+    async fn take_turn(&self, number: usize, asked: BootTime) -> Result<usize, BoxError> {
         let now = self.clock.now();
         if self.holders.replace(1) != 0 {
             return Err("two clients hold the lock at once".into());
@@ -227,9 +227,9 @@ impl Meeting {
 }
 
 /// Returns the call count of each command, including calls from scripts.
-fn counts(server: &Server) -> Result<BTreeMap<String, u64>, Trouble> {
-    let told = ask(server, &["INFO", "commandstats"])?;
-    let counts = told.lines().filter_map(|line| {
+fn counts(server: &Server) -> Result<BTreeMap<String, u64>, BoxError> {
+    let info = ask(server, &["INFO", "commandstats"])?;
+    let counts = info.lines().filter_map(|line| {
         let (name, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
         Some((name.to_owned(), rest.split_once(',')?.0.parse().ok()?))
     });

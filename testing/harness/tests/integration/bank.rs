@@ -14,13 +14,13 @@ async fn open(store: String, data: String) {
             fenced,
             tellers: 16,
             ttl: Duration::from_secs(1),
-            lasting: Duration::ZERO,
+            duration: Duration::ZERO,
             late: 2,
             seed: 1,
         };
-        let day = bank::open(&bank).await.unwrap();
-        println!("{day}");
-        day.judge().unwrap();
+        let outcome = bank::open(&bank).await.unwrap();
+        println!("{outcome}");
+        outcome.verify().unwrap();
     }
 }
 

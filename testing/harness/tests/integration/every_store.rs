@@ -17,12 +17,12 @@ const TTL: Duration = Duration::from_secs(3);
 const BEYOND_TTL: Duration = Duration::from_secs(4);
 
 /// A store URL, and a guard that keeps the store running.
-struct Place {
+struct Fixture {
     url: String,
-    _kept: Box<dyn Any>,
+    _guard: Box<dyn Any>,
 }
 
-impl Place {
+impl Fixture {
     async fn client(&self) -> Leasehold {
         Leasehold::connect(&self.url).await.unwrap()
     }
@@ -32,50 +32,51 @@ impl Place {
     }
 }
 
-fn sqlite_file() -> Place {
+fn sqlite_file() -> Fixture {
     let folder = tempfile::tempdir().unwrap();
     let url = format!("sqlite:{}", folder.path().join("locks.db").display());
-    Place { url, _kept: Box::new(folder) }
+    Fixture { url, _guard: Box::new(folder) }
 }
 
-fn redis() -> Option<Place> {
-    there(Redis::default().start()).map(|server| Place { url: socket_url(&server), _kept: Box::new(server) })
+fn redis() -> Option<Fixture> {
+    there(Redis::default().start())
+        .map(|server| Fixture { url: socket_url(&server), _guard: Box::new(server) })
 }
 
-fn etcd() -> Option<Place> {
-    there(Etcd::default().start()).map(|server| Place { url: etcd_url(&server), _kept: Box::new(server) })
+fn etcd() -> Option<Fixture> {
+    there(Etcd::default().start()).map(|server| Fixture { url: etcd_url(&server), _guard: Box::new(server) })
 }
 
 /// The lock names in these tests span several slots.
-fn cluster() -> Option<Place> {
+fn cluster() -> Option<Fixture> {
     there(Cluster::start(&Shape { replicas: 0, ..Shape::default() }))
-        .map(|cluster| Place { url: cluster.url(""), _kept: Box::new(cluster) })
+        .map(|cluster| Fixture { url: cluster.url(""), _guard: Box::new(cluster) })
 }
 
-fn quorum() -> Option<Place> {
+fn quorum() -> Option<Fixture> {
     there(Nodes::start(5, &Redis::default()))
-        .map(|nodes| Place { url: nodes.url("?restart_delay=0s&node_timeout=1s"), _kept: Box::new(nodes) })
+        .map(|nodes| Fixture { url: nodes.url("?restart_delay=0s&node_timeout=1s"), _guard: Box::new(nodes) })
 }
 
-/// Polls until `is_so` returns true, for at most 20 TTLs.
-async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
+/// Polls until `condition` returns true, for at most 20 TTLs.
+async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let clock = Clock::system();
     let deadline = clock.now().after(TTL * 20);
-    while !is_so().await {
+    while !condition().await {
         assert!(clock.now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 
-async fn waits(client: &Leasehold, name: &str) {
+async fn wait_for_waiter(client: &Leasehold, name: &str) {
     until("it is queued", async || client.inspect(name).await.unwrap().waiters.len() == 1).await;
 }
 
-async fn lock_set_is_all_or_nothing(place: Place) {
-    let (one, two) = place.two().await;
+async fn lock_set_is_all_or_nothing(fixture: Fixture) {
+    let (one, two) = fixture.two().await;
     let set = one.lock_all(["a", "b", "c"]).ttl(TTL).acquire().await.unwrap();
     assert_eq!(set.tokens().count(), 3);
-    assert!(two.lock_all(["b", "d"]).try_acquire().await.unwrap().is_none(), "{}", place.url);
+    assert!(two.lock_all(["b", "d"]).try_acquire().await.unwrap().is_none(), "{}", fixture.url);
     let free = two.lock("d").try_acquire().await.unwrap().expect("a failed lock set must hold nothing");
     free.release().await.unwrap();
     let other = two.clone();
@@ -87,59 +88,59 @@ async fn lock_set_is_all_or_nothing(place: Place) {
     other.await.unwrap().unwrap().release().await.unwrap();
 }
 
-async fn leaders_succeed_each_other_and_watchers_see_it(place: Place) {
-    let (one, two) = place.two().await;
+async fn leaders_succeed_each_other_and_watchers_see_it(fixture: Fixture) {
+    let (one, two) = fixture.two().await;
     let term = one.election("leader").ttl(TTL).campaign().await.unwrap();
-    let mut watch = place.client().await.election("leader").watch();
-    until("the watcher sees the leader", async || watch.latest().is_some_and(|leader| leader.token == term.token()))
-        .await;
+    let mut watch = fixture.client().await.election("leader").watch();
+    until("the watcher sees the leader", async || {
+        watch.latest().is_some_and(|leader| leader.token == term.token())
+    })
+    .await;
     let second = two.election("leader").ttl(TTL);
     let campaign = tokio::spawn(async move { second.campaign().await });
     if one.capabilities().queueing != Queueing::Never {
-        waits(&one, "leader").await;
+        wait_for_waiter(&one, "leader").await;
     }
     let first = term.token();
     term.resign().await.unwrap();
     let term = campaign.await.unwrap().unwrap();
-    assert!(term.token() > first, "{}", place.url);
+    assert!(term.token() > first, "{}", fixture.url);
     while watch.latest().map(|leader| leader.token) != Some(term.token()) {
         watch.changed().await.unwrap();
     }
     term.resign().await.unwrap();
 }
 
-async fn transfer_never_frees_the_lock(place: Place) {
-    let (giver, taker) = place.two().await;
-    let lease = giver.lock("moving").ttl(TTL).note("to the other").acquire().await.unwrap();
+async fn transfer_never_frees_the_lock(fixture: Fixture) {
+    let (sender, receiver) = fixture.two().await;
+    let lease = sender.lock("moving").ttl(TTL).note("to the other").acquire().await.unwrap();
     let old = lease.token();
     let given = lease.hand_over().await.unwrap();
     // The lease stays held beyond its TTL while it awaits the takeover.
     tokio::time::sleep(BEYOND_TTL).await;
-    assert!(taker.lock("moving").try_acquire().await.unwrap().is_none(), "{}", place.url);
+    assert!(receiver.lock("moving").try_acquire().await.unwrap().is_none(), "{}", fixture.url);
     let ticket = LeaseTicket::from_bytes(&given.ticket().to_bytes()).unwrap();
-    let lease = taker.take_over(ticket.clone()).await.unwrap();
+    let lease = receiver.take_over(ticket.clone()).await.unwrap();
     assert!(lease.check().unwrap() > old);
     given.taken().await.unwrap();
-    assert!(matches!(giver.take_over(ticket).await, Err(Error::Lost(_))), "a ticket works only once");
+    assert!(matches!(sender.take_over(ticket).await, Err(Error::Lost(_))), "a ticket works only once");
     lease.release().await.unwrap();
-    giver.lock("moving").try_acquire().await.unwrap().expect("it is free").release().await.unwrap();
+    sender.lock("moving").try_acquire().await.unwrap().expect("it is free").release().await.unwrap();
 }
 
-async fn upgrade_waits_for_readers(place: Place) {
-    let (one, two) = place.two().await;
+async fn upgrade_waits_for_readers(fixture: Fixture) {
+    let (one, two) = fixture.two().await;
     let reader = two.rwlock("book").read().ttl(TTL).acquire().await.unwrap();
     let mut writer = one.rwlock("book").upgradeable().ttl(TTL).acquire().await.unwrap();
-    assert!(writer.try_upgrade().await.unwrap().is_none(), "a reader holds the lock: {}", place.url);
+    assert!(writer.try_upgrade().await.unwrap().is_none(), "a reader holds the lock: {}", fixture.url);
     let old = writer.token();
     let upgrade = tokio::spawn(async move { (writer.upgrade().await, writer) });
-    until("new readers are blocked", async || {
-        match two.rwlock("book").read().try_acquire().await.unwrap() {
-            Some(reader) => {
-                reader.release().await.unwrap();
-                false
-            }
-            None => true,
+    until("new readers are blocked", async || match two.rwlock("book").read().try_acquire().await.unwrap() {
+        Some(reader) => {
+            reader.release().await.unwrap();
+            false
         }
+        None => true,
     })
     .await;
     reader.release().await.unwrap();
@@ -151,31 +152,35 @@ async fn upgrade_waits_for_readers(place: Place) {
     writer.release().await.unwrap();
 }
 
-async fn unsupported_downgrade_changes_nothing(place: Place) {
-    let (one, two) = place.two().await;
+async fn unsupported_downgrade_changes_nothing(fixture: Fixture) {
+    let (one, two) = fixture.two().await;
     let mut writer = one.rwlock("book").write().ttl(TTL).acquire().await.unwrap();
-    assert!(matches!(writer.downgrade().await, Err(Error::Unsupported(_))), "{}", place.url);
-    assert!(two.rwlock("book").read().try_acquire().await.unwrap().is_none(), "the write lock must still be held");
+    assert!(matches!(writer.downgrade().await, Err(Error::Unsupported(_))), "{}", fixture.url);
+    assert!(
+        two.rwlock("book").read().try_acquire().await.unwrap().is_none(),
+        "the write lock must still be held"
+    );
     writer.release().await.unwrap();
 }
 
-async fn cooldown_lasts_at_least_its_duration(place: Place) {
-    let (one, two) = place.two().await;
-    let least = BEYOND_TTL;
+async fn cooldown_lasts_at_least_its_duration(fixture: Fixture) {
+    let (one, two) = fixture.two().await;
+    let cooldown = BEYOND_TTL;
     let start = one.clock().now();
-    one.lock("task").ttl(TTL).at_least(least).acquire().await.unwrap().release().await.unwrap();
+    one.lock("task").ttl(TTL).at_least(cooldown).acquire().await.unwrap().release().await.unwrap();
     assert!(two.lock("task").try_acquire().await.unwrap().is_none());
-    assert!(two.inspect("task").await.unwrap().closed.is_some(), "{}", place.url);
+    assert!(two.inspect("task").await.unwrap().closed.is_some(), "{}", fixture.url);
     two.lock("task").acquire_within(TTL * 20).await.unwrap().release().await.unwrap();
-    assert!(one.clock().now().since(start) >= least, "the cooldown ended early: {}", place.url);
+    assert!(one.clock().now().since(start) >= cooldown, "the cooldown ended early: {}", fixture.url);
 }
 
-async fn finished_job_is_reported_to_later_callers(place: Place) {
-    let (one, two) = place.two().await;
+async fn finished_job_is_reported_to_later_callers(fixture: Fixture) {
+    let (one, two) = fixture.two().await;
     let ran = one.once("report").run(async |_| Ok::<_, ()>(17)).await.unwrap();
     assert!(matches!(ran, OnceOutcome::Ran(Ok(17))));
-    let again = two.once("report").run(async |_| -> Result<(), ()> { panic!("the job ran twice") }).await.unwrap();
-    let OnceOutcome::AlreadyDone { by, .. } = again else { panic!("expected AlreadyDone: {}", place.url) };
+    let again =
+        two.once("report").run(async |_| -> Result<(), ()> { panic!("the job ran twice") }).await.unwrap();
+    let OnceOutcome::AlreadyDone { by, .. } = again else { panic!("expected AlreadyDone: {}", fixture.url) };
     assert_eq!(by, one.owner().id());
 }
 
@@ -192,7 +197,15 @@ async fn sqlite_and_redis_lock_pair_excludes_clients_of_either() {
     pair.release().await.unwrap();
     let lease = new_two.lock("x").try_acquire().await.unwrap().expect("it is free");
     assert!(both.try_acquire().await.unwrap().is_none());
-    old_two.lock("x").try_acquire().await.unwrap().expect("a failed lock pair must hold nothing").release().await.unwrap();
+    old_two
+        .lock("x")
+        .try_acquire()
+        .await
+        .unwrap()
+        .expect("a failed lock pair must hold nothing")
+        .release()
+        .await
+        .unwrap();
     lease.release().await.unwrap();
 }
 
@@ -213,8 +226,8 @@ macro_rules! checks {
     (@tests $start:expr; $($check:ident),+) => {
         $(#[tokio::test]
         async fn $check() {
-            let Some(place) = $start else { return };
-            super::$check(place).await;
+            let Some(fixture) = $start else { return };
+            super::$check(fixture).await;
         })+
     };
 }
@@ -237,9 +250,5 @@ checks!(
     transfer_never_frees_the_lock,
     upgrade_waits_for_readers
 );
-checks!(
-    etcd = etcd(),
-    finished_job_is_reported_to_later_callers,
-    unsupported_downgrade_changes_nothing
-);
+checks!(etcd = etcd(), finished_job_is_reported_to_later_callers, unsupported_downgrade_changes_nothing);
 checks!(redlock = quorum());

@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
-use leasehold_harness::chaos::runner::{Fault, Unfought, campaign};
+use leasehold_harness::chaos::runner::{ChaosError, Fault, run_chaos_test};
 use leasehold_harness::servers::NoServer;
 
 const ROUND: Duration = Duration::from_secs(3);
 
 fn run(name: &str) {
-    match campaign(Fault::named(name).unwrap(), ROUND, 1) {
+    match run_chaos_test(Fault::named(name).unwrap(), ROUND, 1) {
         Ok(rounds) => rounds.iter().for_each(|round| println!("{round}")),
-        Err(Unfought::Missing(tool)) => eprintln!("skipped: {}", NoServer::Missing(tool)),
-        Err(Unfought::Broken(failure)) => panic!("{failure}"),
+        Err(ChaosError::Missing(tool)) => eprintln!("skipped: {}", NoServer::Missing(tool)),
+        Err(ChaosError::Broken(failure)) => panic!("{failure}"),
     }
 }
 
 /// Defines the test `STORE::NAME` for the fault whose name is the store's prefix followed by `NAME`.
-macro_rules! campaigns {
+macro_rules! chaos_tests {
     ($($store:ident($prefix:literal): $($name:ident),+;)+) => {
         $(mod $store {
             $(#[test]
@@ -36,7 +36,7 @@ macro_rules! campaigns {
     };
 }
 
-campaigns! {
+chaos_tests! {
     redis(""):
         stopped, restarted, forgotten, forgotten_delayed, flushed, evicted, scripts_flushed, clients_killed,
         replies_eaten, requests_eaten, frozen, frozen_for_good, delayed, cut, refused, trickled, duplicated,

@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use leasehold_conformance::{Happened, Least, Record};
 use leasehold_core::Clock;
-use leasehold_harness::faults::host::{Hardship, Quarters};
-use leasehold_harness::servers::standalone::{Kind, Site};
+use leasehold_harness::faults::host::{HostEnv, HostFault};
+use leasehold_harness::servers::standalone::{Kind, Standalone};
 use leasehold_harness::servers::there;
-use leasehold_harness::workloads::contention::fight_until_conclusive;
+use leasehold_harness::workloads::contention::run_until_conclusive;
 use leasehold_witness::fight::Fight;
 
 const PROCESSES: u32 = 8;
 /// The shortest TTL that every store supports.
 const TTL: Duration = Duration::from_secs(2);
-const LEAST: Least = Least { grants: 50, contended: 10, faults: 20 };
+const MIN_COUNTS: Least = Least { grants: 50, contended: 10, faults: 20 };
 
 /// Runs the test and returns its history, or `None` if it was skipped.
-async fn endured(kind: Kind) -> Option<Vec<Record>> {
-    let site = there(Site::open(kind, PROCESSES + 4))?;
-    let quarters: Vec<_> = there(Hardship::ALL.into_iter().map(Quarters::open).collect())?;
+async fn run_with_faults(kind: Kind) -> Option<Vec<Record>> {
+    let site = there(Standalone::open(kind, PROCESSES + 4))?;
+    let host_envs: Vec<_> = there(HostFault::ALL.into_iter().map(HostEnv::open).collect())?;
     let plan = Fight {
         name: "fight".to_owned(),
         processes: PROCESSES,
@@ -33,14 +33,14 @@ async fn endured(kind: Kind) -> Option<Vec<Record>> {
         calm: TTL,
         seed: 1,
     };
-    let rounds = fight_until_conclusive(&quarters, &site.url(), &plan, LEAST).await.unwrap();
+    let rounds = run_until_conclusive(&host_envs, &site.url(), &plan, MIN_COUNTS).await.unwrap();
     rounds.iter().for_each(|(_, report)| println!("{report}"));
-    Some(rounds.into_iter().flat_map(|(fought, _)| fought.history).collect())
+    Some(rounds.into_iter().flat_map(|(result, _)| result.history).collect())
 }
 
 #[tokio::test]
 async fn on_sqlite_with_tokens_from_client_clocks() {
-    let Some(history) = endured(Kind::Sqlite).await else { return };
+    let Some(history) = run_with_faults(Kind::Sqlite).await else { return };
     let now = Clock::system().wall_micros();
     let is_ahead =
         |record: &Record| matches!(record.what, Happened::Granted { token, .. } if token.get() > now);
@@ -49,30 +49,30 @@ async fn on_sqlite_with_tokens_from_client_clocks() {
 
 #[tokio::test]
 async fn on_redis() {
-    endured(Kind::Redis).await;
+    run_with_faults(Kind::Redis).await;
 }
 
 #[tokio::test]
 async fn on_etcd() {
-    endured(Kind::Etcd).await;
+    run_with_faults(Kind::Etcd).await;
 }
 
 #[tokio::test]
 async fn on_zookeeper() {
-    endured(Kind::Zookeeper).await;
+    run_with_faults(Kind::Zookeeper).await;
 }
 
 #[tokio::test]
 async fn on_postgres() {
-    endured(Kind::Postgres).await;
+    run_with_faults(Kind::Postgres).await;
 }
 
 #[tokio::test]
 async fn on_mariadb() {
-    endured(Kind::Mariadb).await;
+    run_with_faults(Kind::Mariadb).await;
 }
 
 #[tokio::test]
 async fn on_mysql() {
-    endured(Kind::Mysql).await;
+    run_with_faults(Kind::Mysql).await;
 }

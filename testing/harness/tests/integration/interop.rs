@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use leasehold::Clock;
-use leasehold_harness::interop::clients::{DELETES, EXPIRES, FOREIGN, Foreign, NoClient};
-use leasehold_harness::interop::deployment::Ground;
+use leasehold_harness::interop::clients::{ClientError, DELETES, EXPIRES, THIRD_PARTY_CLIENTS, ThirdParty};
 use leasehold_harness::interop::contenders::{LIBRARY, RUN};
-use leasehold_harness::interop::{Arena, Contended, Contest};
+use leasehold_harness::interop::deployment::Deployment;
+use leasehold_harness::interop::{RunConfig, RunResult, Testbed};
 use leasehold_harness::servers;
 
 const ROUND: Duration = Duration::from_secs(3);
@@ -17,15 +17,15 @@ const MIN_GRANTS: u64 = 10;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Starts the servers, or prints a skip notice and returns `None`.
-fn arena(ground: Ground) -> Option<Arena> {
-    servers::there(Arena::open(ground))
+fn testbed(deployment: Deployment) -> Option<Testbed> {
+    servers::there(Testbed::open(deployment))
 }
 
 /// Unwraps the result, or prints a skip notice and returns `None` if the client is not installed.
-fn there<T>(result: Result<T, NoClient>) -> Option<T> {
+fn there<T>(result: Result<T, ClientError>) -> Option<T> {
     match result {
         Ok(result) => Some(result),
-        Err(missing @ NoClient::Missing(_)) => {
+        Err(missing @ ClientError::Missing(_)) => {
             eprintln!("skipped: {missing}");
             None
         }
@@ -34,36 +34,38 @@ fn there<T>(result: Result<T, NoClient>) -> Option<T> {
 }
 
 /// Lets the client contend with ours, then hold the key alone.
-async fn shares_on(name: &str, ground: Ground) {
-    let foreign: &Foreign = FOREIGN.iter().find(|one| one.name == name).unwrap();
-    let Some(arena) = arena(ground) else { return };
-    println!("{}\n{}", arena.version().unwrap(), Contended::head());
+async fn check_shared_lock(name: &str, deployment: Deployment) {
+    let third_party: &ThirdParty = THIRD_PARTY_CLIENTS.iter().find(|one| one.name == name).unwrap();
+    let Some(testbed) = testbed(deployment) else { return };
+    println!("{}\n{}", testbed.version().unwrap(), RunResult::table_header());
     let clock = Clock::system();
     let deadline = clock.now().after(TIMEOUT);
-    let mut grants = [(foreign.name, 0), (LIBRARY, 0), (RUN, 0)];
+    let mut grants = [(third_party.name, 0), (LIBRARY, 0), (RUN, 0)];
     while grants.iter().any(|(_, count)| *count < MIN_GRANTS) {
         assert!(clock.now() < deadline, "a contender had fewer than {MIN_GRANTS} grants: {grants:?}");
-        let Some(contended) = there(arena.contend(foreign, Contest::lasting(ROUND)).await) else { return };
-        println!("{contended}");
-        contended.judge().unwrap();
-        grants.iter_mut().for_each(|(who, count)| *count += contended.verdict.visits(who));
+        let Some(outcome) = there(testbed.contend(third_party, RunConfig::duration(ROUND)).await) else {
+            return;
+        };
+        println!("{outcome}");
+        outcome.verify().unwrap();
+        grants.iter_mut().for_each(|(who, count)| *count += outcome.verdict.entries(who));
     }
-    there(arena.leaves_alone(foreign).await).unwrap();
+    there(testbed.check_lock_is_respected(third_party).await).unwrap();
 }
 
 /// Checks that a broken client is detected. Omits `leasehold run`, which would fail on its lost lease before
 /// the journal is checked.
-async fn is_noticed(broken: &Foreign) {
-    let Some(arena) = arena(Ground::Redis) else { return };
-    let contest = Contest { lasting: ROUND / 2, hold: Duration::from_millis(40), with_run: false };
+async fn check_is_detected(broken: &ThirdParty) {
+    let Some(testbed) = testbed(Deployment::Redis) else { return };
+    let config = RunConfig { duration: ROUND / 2, hold: Duration::from_millis(40), with_run: false };
     let clock = Clock::system();
     let deadline = clock.now().after(TIMEOUT);
     // The broken client causes an overlap only when it meets one of our holds.
     loop {
-        let Some(contended) = there(arena.contend(broken, contest).await) else { return };
-        println!("{}\n{contended}\n{}", Contended::head(), contended.verdict);
-        if !contended.verdict.overlaps.is_empty() {
-            contended.judge().unwrap_err();
+        let Some(outcome) = there(testbed.contend(broken, config).await) else { return };
+        println!("{}\n{outcome}\n{}", RunResult::table_header(), outcome.verdict);
+        if !outcome.verdict.overlaps.is_empty() {
+            outcome.verify().unwrap_err();
             return;
         }
         assert!(clock.now() < deadline, "no overlap was detected");
@@ -75,47 +77,47 @@ mod redis {
 
     #[tokio::test]
     async fn redis_py_shares_the_lock() {
-        shares_on("redis-py", Ground::Redis).await;
+        check_shared_lock("redis-py", Deployment::Redis).await;
     }
 
     #[tokio::test]
     async fn redis_py_asyncio_shares_the_lock() {
-        shares_on("redis-py-asyncio", Ground::Redis).await;
+        check_shared_lock("redis-py-asyncio", Deployment::Redis).await;
     }
 
     #[tokio::test]
     async fn python_redis_lock_shares_the_lock() {
-        shares_on("python-redis-lock", Ground::Redis).await;
+        check_shared_lock("python-redis-lock", Deployment::Redis).await;
     }
 
     #[tokio::test]
     async fn redlock4_shares_the_lock() {
-        shares_on("redlock-4", Ground::Redis).await;
+        check_shared_lock("redlock-4", Deployment::Redis).await;
     }
 
     #[tokio::test]
     async fn redlock5_shares_the_lock() {
-        shares_on("redlock-5", Ground::Redis).await;
+        check_shared_lock("redlock-5", Deployment::Redis).await;
     }
 
     #[tokio::test]
     async fn rslock_shares_the_lock() {
-        shares_on("rslock", Ground::Redis).await;
+        check_shared_lock("rslock", Deployment::Redis).await;
     }
 
     #[tokio::test]
     async fn set_nx_recipe_shares_the_lock() {
-        shares_on("five-lines", Ground::Redis).await;
+        check_shared_lock("five-lines", Deployment::Redis).await;
     }
 
     #[tokio::test]
     async fn client_whose_lock_expires_is_detected() {
-        is_noticed(&EXPIRES).await;
+        check_is_detected(&EXPIRES).await;
     }
 
     #[tokio::test]
     async fn client_that_deletes_another_holders_key_is_detected() {
-        is_noticed(&DELETES).await;
+        check_is_detected(&DELETES).await;
     }
 }
 
@@ -124,17 +126,17 @@ mod redlock {
 
     #[tokio::test]
     async fn redlock4_shares_the_lock() {
-        shares_on("redlock-4", Ground::Quorum).await;
+        check_shared_lock("redlock-4", Deployment::Quorum).await;
     }
 
     #[tokio::test]
     async fn redlock5_shares_the_lock() {
-        shares_on("redlock-5", Ground::Quorum).await;
+        check_shared_lock("redlock-5", Deployment::Quorum).await;
     }
 
     #[tokio::test]
     async fn rslock_shares_the_lock() {
-        shares_on("rslock", Ground::Quorum).await;
+        check_shared_lock("rslock", Deployment::Quorum).await;
     }
 }
 
@@ -143,17 +145,17 @@ mod zookeeper {
 
     #[tokio::test]
     async fn kazoo_shares_the_lock() {
-        shares_on("kazoo", Ground::ZooKeeper).await;
+        check_shared_lock("kazoo", Deployment::ZooKeeper).await;
     }
 
     #[tokio::test]
     async fn curator_shares_the_lock() {
-        shares_on("curator", Ground::ZooKeeper).await;
+        check_shared_lock("curator", Deployment::ZooKeeper).await;
     }
 
     #[tokio::test]
     async fn zookeeper_client_shares_the_lock() {
-        shares_on("zookeeper-client", Ground::ZooKeeper).await;
+        check_shared_lock("zookeeper-client", Deployment::ZooKeeper).await;
     }
 }
 
@@ -162,6 +164,6 @@ mod etcd {
 
     #[tokio::test]
     async fn etcdctl_shares_the_lock() {
-        shares_on("etcdctl-lock", Ground::Etcd).await;
+        check_shared_lock("etcdctl-lock", Deployment::Etcd).await;
     }
 }

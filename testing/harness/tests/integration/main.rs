@@ -6,11 +6,11 @@
 )]
 
 mod bank;
+mod contention;
 mod every_store;
 mod faults;
-mod contention;
-mod interop;
 mod host_faults;
+mod interop;
 mod net;
 mod partitions;
 mod primitives;

@@ -12,20 +12,20 @@ use leasehold_harness::servers::redis::{Redis, ask};
 use leasehold_harness::servers::there;
 
 /// The timeout after which a host counts as unreachable.
-const SOON: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(20);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn net(hosts: usize) -> Option<Net> {
     there(Net::start(hosts))
 }
 
 /// Sends `INCR` from `host` and returns whether a reply arrived.
-fn counts(host: &Host, to: SocketAddr) -> bool {
+fn can_reach(host: &Host, to: SocketAddr) -> bool {
     let host = host.clone();
     let asked = std::thread::spawn(move || {
         host.enter().unwrap();
-        let mut stream = TcpStream::connect_timeout(&to, SOON)?;
-        stream.set_read_timeout(Some(SOON))?;
+        let mut stream = TcpStream::connect_timeout(&to, REPLY_TIMEOUT)?;
+        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
         stream.write_all(b"INCR counted\r\n")?;
         stream.read_exact(&mut [0; 2])
     });
@@ -40,16 +40,16 @@ fn partition_blocks_traffic_until_healed() {
     let namespace = |process: &str| std::fs::read_link(format!("/proc/{process}/ns/net")).unwrap();
     assert_ne!(namespace(&server.pid().unwrap().as_raw_nonzero().to_string()), namespace("self"));
     let counted = || ask(&server, &["GET", "counted"]).unwrap();
-    assert!(counts(&net.hosts[1], to) && counts(&net.hosts[2], to));
+    assert!(can_reach(&net.hosts[1], to) && can_reach(&net.hosts[2], to));
     net.cut(&[0], &[1]).unwrap();
-    assert!(!counts(&net.hosts[1], to) && counts(&net.hosts[2], to));
+    assert!(!can_reach(&net.hosts[1], to) && can_reach(&net.hosts[2], to));
     net.heal().unwrap();
-    assert!(counts(&net.hosts[1], to));
+    assert!(can_reach(&net.hosts[1], to));
     assert_eq!(counted(), "$1\r\n4\r\n");
     net.cut(&[0], &net.but(&[0])).unwrap();
-    assert!(!counts(&net.hosts[1], to) && !counts(&net.hosts[2], to));
+    assert!(!can_reach(&net.hosts[1], to) && !can_reach(&net.hosts[2], to));
     net.heal().unwrap();
-    assert!(counts(&net.hosts[1], to));
+    assert!(can_reach(&net.hosts[1], to));
 }
 
 #[test]
@@ -60,17 +60,17 @@ fn one_way_partition_drops_only_replies() {
         let (host, to) = (net.hosts[1].clone(), server.address());
         let connects = std::thread::spawn(move || {
             host.enter().unwrap();
-            TcpStream::connect_timeout(&to, SOON).unwrap()
+            TcpStream::connect_timeout(&to, REPLY_TIMEOUT).unwrap()
         });
         connects.join().unwrap()
     };
-    stream.set_read_timeout(Some(SOON)).unwrap();
+    stream.set_read_timeout(Some(REPLY_TIMEOUT)).unwrap();
     net.cut_from(&[0], &[1]).unwrap();
     stream.write_all(b"SET a b\r\n").unwrap();
     assert!(stream.read(&mut [0; 16]).is_err(), "the reply is lost");
     assert_eq!(ask(&server, &["GET", "a"]).unwrap(), "$1\r\nb\r\n", "the request must arrive");
     net.heal().unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let mut reply = [0; 5];
     stream.read_exact(&mut reply).unwrap();
     assert_eq!(&reply, b"+OK\r\n", "the reply must be retransmitted");
@@ -79,19 +79,20 @@ fn one_way_partition_drops_only_replies() {
 #[test]
 fn nothing_is_left_when_the_test_is_killed() {
     // The test re-executes itself. The child creates a network with a server, then waits.
-    const ALONE: &str = "LEASEHOLD_TEST_MAKES_A_NETWORK";
-    if std::env::var_os(ALONE).is_some() {
+    const CHILD_VARIABLE: &str = "LEASEHOLD_TEST_MAKES_A_NETWORK";
+    if std::env::var_os(CHILD_VARIABLE).is_some() {
         let Some(net) = net(1) else { return };
         let server = Redis::default().on(&net.hosts[0]).start().unwrap();
         println!("\npid {:?}", server.pid().unwrap().as_raw_nonzero());
-        std::thread::sleep(PATIENCE);
+        std::thread::sleep(WAIT_TIMEOUT);
         return;
     }
     let Some(_) = net(1) else { return };
     let Some(_) = there(Redis::default().start()) else { return };
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", "net::nothing_is_left_when_the_test_is_killed", "--nocapture"]);
-    let mut test = command.env(ALONE, "1").stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut test =
+        command.env(CHILD_VARIABLE, "1").stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let lines = BufReader::new(test.stdout.take().unwrap()).lines();
     let pid = lines.map_while(Result::ok).find_map(|line| Some(line.strip_prefix("pid ")?.to_owned()));
     test.kill().unwrap();
@@ -99,7 +100,7 @@ fn nothing_is_left_when_the_test_is_killed() {
     let pid = pid.expect("the child must start a server");
     let process = Path::new("/proc").join(pid);
     let clock = Clock::system();
-    let end = clock.now().after(PATIENCE);
+    let end = clock.now().after(WAIT_TIMEOUT);
     // Check for open files, not existence: a zombie has none and may be reaped late.
     while std::fs::read_dir(process.join("fd")).is_ok_and(|mut files| files.next().is_some()) {
         assert!(clock.now() < end, "the server is still running");

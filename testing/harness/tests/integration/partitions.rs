@@ -13,12 +13,12 @@ use leasehold_core::Clock;
 use leasehold_harness::servers::there;
 
 /// The timeout for any expected event.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Polls until `holds` returns true.
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let clock = Clock::system();
-    let end = clock.now().after(PATIENCE);
+    let end = clock.now().after(WAIT_TIMEOUT);
     while !holds() {
         assert!(clock.now() < end, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(5));

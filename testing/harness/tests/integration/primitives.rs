@@ -2,17 +2,17 @@
 //! runs.
 
 use leasehold_harness::linearizability::{
-    Site, cluster, etcd, etcd_with_faults, memory_with_faults, mysql, mysql_with_faults, postgres,
-    postgres_with_faults, prove, quorum, quorum_with_faults, redis, redis_with_faults, sqlite, zookeeper,
+    Backend, check_store, cluster, etcd, etcd_with_faults, memory_with_faults, mysql, mysql_with_faults,
+    postgres, postgres_with_faults, quorum, quorum_with_faults, redis, redis_with_faults, sqlite, zookeeper,
     zookeeper_with_faults,
 };
 use leasehold_harness::servers::database::Database;
 use leasehold_harness::servers::{NoServer, there};
 
 /// Checks that `histories` histories are linearizable, unless the store is not installed.
-fn linearizable(site: Result<impl Site, NoServer>, histories: u64, faults: bool) {
-    let Some(site) = there(site) else { return };
-    println!("{}", prove(&site, histories, faults).unwrap());
+fn linearizable(backend: Result<impl Backend, NoServer>, histories: u64, faults: bool) {
+    let Some(backend) = there(backend) else { return };
+    println!("{}", check_store(&backend, histories, faults).unwrap());
 }
 
 #[test]

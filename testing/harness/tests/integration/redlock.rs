@@ -13,7 +13,7 @@ use rustix::process::Signal;
 const TTL: Duration = Duration::from_secs(2);
 const RUN_TTL: Duration = Duration::from_secs(3);
 /// The timeout for any expected event.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts `count` nodes, or prints a skip notice and returns `None`.
 fn nodes(count: usize) -> Option<Nodes> {
@@ -30,7 +30,7 @@ async fn connect(url: &str) -> Leasehold {
 }
 
 async fn token(client: &Leasehold, name: &str) -> Token {
-    let lease = client.lock(name).ttl(TTL).acquire_within(PATIENCE).await.unwrap();
+    let lease = client.lock(name).ttl(TTL).acquire_within(WAIT_TIMEOUT).await.unwrap();
     let token = lease.token();
     lease.release().await.unwrap();
     token
@@ -39,7 +39,7 @@ async fn token(client: &Leasehold, name: &str) -> Token {
 /// Polls until `holds` returns true.
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let clock = Clock::system();
-    let end = clock.now().after(PATIENCE);
+    let end = clock.now().after(WAIT_TIMEOUT);
     while !holds() {
         assert!(clock.now() < end, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -51,22 +51,22 @@ async fn tolerates_two_dead_or_paused_nodes() {
     let Some(mut nodes) = nodes(5) else { return };
     let client = client(&nodes).await;
     let mut last = token(&client, "x").await;
-    let mut rises = async |what: &str| {
+    let mut check_token_rises = async |what: &str| {
         let token = token(&client, "x").await;
         assert!(token > last, "{what}: {token:?} after {last:?}");
         last = token;
     };
     nodes.servers[4].signal(Signal::STOP).unwrap();
     for _ in 0..20 {
-        rises("one is paused").await;
+        check_token_rises("one is paused").await;
     }
     nodes.servers[0].kill();
-    rises("and one is dead").await;
+    check_token_rises("and one is dead").await;
     nodes.servers[4].kill();
-    rises("two are dead").await;
+    check_token_rises("two are dead").await;
     nodes.servers[0].go_on().unwrap();
     nodes.servers[4].go_on().unwrap();
-    rises("both have restarted").await;
+    check_token_rises("both have restarted").await;
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn paused_node_adds_no_delay() {
     nodes.servers[2].signal(Signal::STOP).unwrap();
     let clock = Clock::system();
     let start = clock.now();
-    let lease = client.lock("x").ttl(Duration::from_secs(300)).acquire_within(PATIENCE).await.unwrap();
+    let lease = client.lock("x").ttl(Duration::from_secs(300)).acquire_within(WAIT_TIMEOUT).await.unwrap();
     client.inspect("x").await.unwrap();
     lease.release().await.unwrap();
     assert!(clock.now().since(start) < Duration::from_secs(10), "the paused node delayed the client");
@@ -92,13 +92,13 @@ async fn three_dead_nodes_are_reported_within_the_deadline() {
     nodes.servers[..3].iter_mut().for_each(Server::kill);
     let clock = Clock::system();
     let start = clock.now();
-    let error = client.lock("x").ttl(TTL).acquire_within(PATIENCE).await.unwrap_err();
-    assert!(clock.now().since(start) < PATIENCE, "within the deadline: {error}");
+    let error = client.lock("x").ttl(TTL).acquire_within(WAIT_TIMEOUT).await.unwrap_err();
+    assert!(clock.now().since(start) < WAIT_TIMEOUT, "within the deadline: {error}");
     assert_eq!(error.code(), Code::QUORUM, "{error}");
-    let told = error.to_string();
-    assert!(told.contains("2 of 5 nodes answered, 3 are needed"), "{told}");
+    let message = error.to_string();
+    assert!(message.contains("2 of 5 nodes answered, 3 are needed"), "{message}");
     for server in &nodes.servers {
-        assert!(told.contains(&server.address().to_string()), "{told}");
+        assert!(message.contains(&server.address().to_string()), "{message}");
     }
     // The partial grants on the live nodes are released.
     until("no entry is left", || nodes.having("lock:x") == 0).await;
@@ -112,7 +112,7 @@ async fn recently_started_node_has_no_vote() {
     // Freshly started nodes may have lost leases, so they cannot vote. On a busy machine some may also time
     // out.
     let clock = Clock::system();
-    let end = clock.now().after(PATIENCE);
+    let end = clock.now().after(WAIT_TIMEOUT);
     loop {
         let error = one.lock("x").ttl(TTL).attempt().await.unwrap_err();
         assert!(matches!(error, Error::Store(_)), "{error}");
@@ -148,7 +148,7 @@ trait OrWait {
 impl OrWait for leasehold::Lock {
     async fn or_wait(self) -> leasehold::Lease {
         let clock = Clock::system();
-        let end = clock.now().after(PATIENCE);
+        let end = clock.now().after(WAIT_TIMEOUT);
         loop {
             match self.clone().attempt().await {
                 Ok(lease) => return lease,
@@ -184,7 +184,7 @@ async fn replica_has_no_vote() {
     let client = client(&nodes).await;
     token(&client, "x").await;
     nodes.servers[2].kill();
-    let error = client.lock("x").ttl(TTL).acquire_within(PATIENCE).await.unwrap_err();
+    let error = client.lock("x").ttl(TTL).acquire_within(WAIT_TIMEOUT).await.unwrap_err();
     assert_eq!(error.code(), Code::QUORUM, "{error}");
     assert!(error.to_string().contains("a replica of 127.0.0.1"), "{error}");
 }
@@ -208,8 +208,8 @@ async fn command_dies_in_time_when_three_nodes_fail() {
     nodes.servers[2].signal(Signal::STOP).unwrap();
     let output = run.wait_with_output().await.unwrap();
     assert!(!output.status.success());
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(told.contains("LH0031"), "{told}");
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(message.contains("LH0031"), "{message}");
     // The command must die within one TTL, after which its lease has expired on every node.
     let last = std::fs::metadata(&beat).unwrap().modified().unwrap().elapsed().unwrap();
     let lived = clock.now().since(start).saturating_sub(last);
@@ -241,9 +241,9 @@ async fn client_with_a_replaced_node_list_is_refused() {
         .attempt()
         .await
         .expect_err("a client with the replaced node list must be refused");
-    let told = error.to_string();
-    assert!(told.contains("epoch 2 has") && told.contains("this client has epoch 0"), "{told}");
-    assert!(addresses.iter().all(|address| told.contains(address)), "{told}");
+    let message = error.to_string();
+    assert!(message.contains("epoch 2 has") && message.contains("this client has epoch 0"), "{message}");
+    assert!(addresses.iter().all(|address| message.contains(address)), "{message}");
     assert!(error.help().unwrap().contains("epoch=2"), "{error:?}");
     // A connected client continues until its connections close, so the operator must close them when changing
     // the list.
@@ -258,18 +258,18 @@ async fn client_with_a_replaced_node_list_is_refused() {
         Err(error) => error.to_string().contains("epoch 2 has"),
     };
     let clock = Clock::system();
-    let end = clock.now().after(PATIENCE);
+    let end = clock.now().after(WAIT_TIMEOUT);
     while !refused(&old).await {
         assert!(clock.now() < end, "the client still uses the old node list");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     // Current clients work regardless of node order, or of one node that disagrees.
-    let mut turned = addresses.clone();
-    turned.reverse();
-    let turned = url(turned.into_iter(), "?restart_delay=0s&epoch=2");
+    let mut reversed = addresses.clone();
+    reversed.reverse();
+    let reversed = url(reversed.into_iter(), "?restart_delay=0s&epoch=2");
     assert!(ask(&nodes.servers[0], &["HSET", "leasehold:quorum:lock:", "other:1", "9 1"]).is_ok());
-    assert!(token(&connect(&turned).await, "x").await > last);
-    assert_eq!(members(&turned).await.health, Health::Ok);
+    assert!(token(&connect(&reversed).await, "x").await > last);
+    assert_eq!(members(&reversed).await.health, Health::Ok);
 }
 
 #[tokio::test]
@@ -310,7 +310,7 @@ async fn long_wait_does_not_shorten_the_ttl() {
     let Some(nodes) = nodes(3) else { return };
     let (one, two) = (client(&nodes).await, client(&nodes).await);
     let held = one.lock("x").ttl(TTL).acquire().await.unwrap();
-    let waits = tokio::spawn(async move { two.lock("x").ttl(TTL).acquire_within(PATIENCE).await });
+    let waits = tokio::spawn(async move { two.lock("x").ttl(TTL).acquire_within(WAIT_TIMEOUT).await });
     tokio::time::sleep(TTL * 2).await;
     held.release().await.unwrap();
     let lease = waits.await.unwrap().unwrap();
@@ -327,9 +327,9 @@ async fn rolling_data_loss_keeps_the_lease() {
     let lease = one.lock("x").ttl(TTL).acquire().await.unwrap();
     // A node's key may belong to another client's brief attempt, so compare it with the holder's.
     let on = |nodes: &Nodes, node: usize| {
-        let told = ask(&nodes.servers[node], &["GET", "lock:x"]).unwrap_or_default();
+        let message = ask(&nodes.servers[node], &["GET", "lock:x"]).unwrap_or_default();
         // The value starts with the claim ID. The rest differs between nodes.
-        told.lines().nth(1).and_then(|value| value.get(..16)).map(str::to_owned)
+        message.lines().nth(1).and_then(|value| value.get(..16)).map(str::to_owned)
     };
     until("every node has the lock", || nodes.having("lock:x") == 3).await;
     let value = on(&nodes, 0);
@@ -356,11 +356,11 @@ async fn key_of_another_type_is_reported_and_left_unchanged() {
             // Retry, since nodes that granted the lock release it in the background.
             until("the key is a hash", || {
                 drop(ask(server, &["HSET", "lock:data", "field", "user-data"]));
-                ask(server, &["HGET", "lock:data", "field"]).is_ok_and(|said| said.contains("user-data"))
+                ask(server, &["HGET", "lock:data", "field"]).is_ok_and(|reply| reply.contains("user-data"))
             })
             .await;
         }
-        let error = client.lock("data").ttl(TTL).acquire_within(PATIENCE).await.unwrap_err();
+        let error = client.lock("data").ttl(TTL).acquire_within(WAIT_TIMEOUT).await.unwrap_err();
         assert!(error.to_string().contains("the key lock:data is a hash"), "{error}");
     }
     for server in &nodes.servers {

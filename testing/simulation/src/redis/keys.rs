@@ -13,7 +13,7 @@ pub(super) type Sorted = Vec<(f64, Vec<u8>)>;
 
 #[derive(Debug, Clone)]
 pub(super) enum Value {
-    Text(Vec<u8>),
+    Bulk(Vec<u8>),
     Hash(Hash),
     Sorted(Sorted),
 }
@@ -21,7 +21,7 @@ pub(super) enum Value {
 impl Value {
     pub(super) fn kind(&self) -> &'static str {
         match self {
-            Self::Text(_) => "string",
+            Self::Bulk(_) => "string",
             Self::Hash(_) => "hash",
             Self::Sorted(_) => "zset",
         }
@@ -29,7 +29,7 @@ impl Value {
 
     fn is_empty(&self) -> bool {
         match self {
-            Self::Text(_) => false,
+            Self::Bulk(_) => false,
             Self::Hash(fields) => fields.is_empty(),
             Self::Sorted(members) => members.is_empty(),
         }
@@ -43,7 +43,7 @@ struct Entry {
     until: Option<i64>,
 }
 
-/// A server's keys, as of the time last set with `turn_to`.
+/// A server's keys, as of the time last set with `set_time`.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     all: BTreeMap<Vec<u8>, Entry>,
@@ -52,7 +52,7 @@ pub(super) struct Keys {
 
 impl Keys {
     /// Sets the current time, in milliseconds since 1970.
-    pub(super) fn turn_to(&mut self, now: i64) {
+    pub(super) fn set_time(&mut self, now: i64) {
         self.now = now;
     }
 
@@ -76,7 +76,7 @@ impl Keys {
     pub(super) fn text(&mut self, key: &[u8]) -> Result<Option<&[u8]>, String> {
         match self.get(key) {
             None => Ok(None),
-            Some(Value::Text(text)) => Ok(Some(text)),
+            Some(Value::Bulk(text)) => Ok(Some(text)),
             Some(_) => Err(WRONG_TYPE.into()),
         }
     }
@@ -147,7 +147,7 @@ impl Keys {
     }
 
     /// Sets a key's expiry, and deletes the key if that time has passed. Returns whether it existed.
-    pub(super) fn end_at(&mut self, key: &[u8], until: i64) -> bool {
+    pub(super) fn expire_at(&mut self, key: &[u8], until: i64) -> bool {
         let now = self.now;
         let Some(entry) = self.entry(key) else { return false };
         entry.until = Some(until);
@@ -158,7 +158,7 @@ impl Keys {
     }
 
     /// Returns the remaining milliseconds, as `PTTL` does.
-    pub(super) fn left(&mut self, key: &[u8]) -> i64 {
+    pub(super) fn ttl(&mut self, key: &[u8]) -> i64 {
         let now = self.now;
         self.entry(key).map_or(-2, |entry| entry.until.map_or(-1, |until| until - now))
     }

@@ -14,9 +14,9 @@ pub enum Reply {
     /// An integer.
     Number(i64),
     /// A bulk string.
-    Text(Vec<u8>),
+    Bulk(Vec<u8>),
     /// An array.
-    Many(Vec<Reply>),
+    Array(Vec<Reply>),
 }
 
 impl Reply {
@@ -25,7 +25,7 @@ impl Reply {
     }
 
     pub(super) fn text(text: impl AsRef<[u8]>) -> Self {
-        Self::Text(text.as_ref().to_vec())
+        Self::Bulk(text.as_ref().to_vec())
     }
 
     pub(super) fn write(&self, to: &mut Vec<u8>) {
@@ -35,12 +35,12 @@ impl Reply {
             Self::Status(text) => line('+', text),
             Self::Error(text) => line('-', text),
             Self::Number(number) => line(':', &number.to_string()),
-            Self::Text(text) => {
+            Self::Bulk(text) => {
                 line('$', &text.len().to_string());
                 to.extend(text);
                 to.extend(b"\r\n");
             }
-            Self::Many(replies) => {
+            Self::Array(replies) => {
                 line('*', &replies.len().to_string());
                 replies.iter().for_each(|reply| reply.write(to));
             }
@@ -56,17 +56,17 @@ impl Reply {
 pub(super) fn take_request(read: &mut Vec<u8>) -> Result<Option<Vec<Vec<u8>>>, &'static str> {
     let mut rest = read.as_slice();
     let Some(count) = number(&mut rest, b'*')? else { return Ok(None) };
-    let mut words = Vec::new();
+    let mut args = Vec::new();
     for _ in 0..count {
         let Some(length) = number(&mut rest, b'$')? else { return Ok(None) };
-        let Some((word, after)) = rest.split_at_checked(length) else { return Ok(None) };
+        let Some((arg, after)) = rest.split_at_checked(length) else { return Ok(None) };
         let Some(after) = after.get(2..) else { return Ok(None) };
-        words.push(word.to_vec());
+        args.push(arg.to_vec());
         rest = after;
     }
     let taken = read.len() - rest.len();
     read.drain(..taken);
-    Ok(Some(words))
+    Ok(Some(args))
 }
 
 fn number(rest: &mut &[u8], mark: u8) -> Result<Option<usize>, &'static str> {

@@ -14,7 +14,7 @@ use super::reply::Reply;
 
 /// The Lua prelude that defines the `redis` API. Unless `pcall` is used, a command error aborts the script
 /// and becomes its reply.
-const AROUND: &str = "
+const PRELUDE: &str = "
     local obey = ...
     redis = {pcall = obey}
     function redis.call(...)
@@ -41,16 +41,15 @@ impl Scripts {
     pub(super) fn of(server: &Weak<Server>) -> mlua::Result<Self> {
         let lua = Lua::new();
         let server = server.clone();
-        let obey = lua.create_function(move |lua, words: MultiValue| {
-            let words: Vec<Vec<u8>> =
-                words.iter().map(|word| argument(lua, word)).collect::<Result<_, _>>()?;
+        let execute = lua.create_function(move |lua, args: MultiValue| {
+            let args: Vec<Vec<u8>> = args.iter().map(|arg| argument(lua, arg)).collect::<Result<_, _>>()?;
             let reply = match server.upgrade() {
-                Some(server) => server.obey_script(&words),
+                Some(server) => server.execute_in_script(&args),
                 None => Reply::Error("ERR the server is gone".into()),
             };
-            given(lua, reply)
+            to_lua(lua, reply)
         })?;
-        let run = lua.load(AROUND).call(obey)?;
+        let run = lua.load(PRELUDE).call(execute)?;
         Ok(Self { lua, run, known: RefCell::default() })
     }
 
@@ -60,7 +59,7 @@ impl Scripts {
     }
 
     /// Caches and runs a script, like `EVAL`.
-    pub(super) fn run(&self, source: &[u8], words: &[Vec<u8>]) -> Reply {
+    pub(super) fn run(&self, source: &[u8], args: &[Vec<u8>]) -> Reply {
         let hash = Sha1::from(source).digest().to_string();
         if !self.known.borrow().contains_key(&hash) {
             match self.lua.load(source).into_function() {
@@ -68,36 +67,35 @@ impl Scripts {
                 Err(error) => return Reply::Error(format!("ERR Error compiling script {error}")),
             }
         }
-        self.run_known(&hash, words)
+        self.run_known(&hash, args)
     }
 
     /// Runs a cached script, like `EVALSHA`.
-    pub(super) fn run_known(&self, hash: &str, words: &[Vec<u8>]) -> Reply {
+    pub(super) fn run_known(&self, hash: &str, args: &[Vec<u8>]) -> Reply {
         let Some(script) = self.known.borrow().get(hash).cloned() else {
             return Reply::Error("NOSCRIPT No matching script. Please use EVAL.".into());
         };
         let called = || {
-            let count = words.first().and_then(|word| super::commands::integer(word).ok());
+            let count = args.first().and_then(|arg| super::commands::integer(arg).ok());
             let count =
-                count.and_then(|count| usize::try_from(count).ok()).filter(|count| *count < words.len());
+                count.and_then(|count| usize::try_from(count).ok()).filter(|count| *count < args.len());
             let Some(count) = count else {
                 return Ok(Reply::Error("ERR Number of keys can't be greater than number of args".into()));
             };
-            let (keys, args) = words[1..].split_at(count);
-            for (name, words) in [("KEYS", keys), ("ARGV", args)] {
-                let words: mlua::Result<Vec<_>> =
-                    words.iter().map(|word| self.lua.create_string(word)).collect();
-                self.lua.globals().set(name, self.lua.create_sequence_from(words?)?)?;
+            let (keys, args) = args[1..].split_at(count);
+            for (name, args) in [("KEYS", keys), ("ARGV", args)] {
+                let args: mlua::Result<Vec<_>> = args.iter().map(|arg| self.lua.create_string(arg)).collect();
+                self.lua.globals().set(name, self.lua.create_sequence_from(args?)?)?;
             }
-            answered(self.run.call(script)?)
+            from_lua(self.run.call(script)?)
         };
         called().unwrap_or_else(|error: mlua::Error| Reply::Error(format!("ERR {error}")))
     }
 }
 
 /// Converts a Lua value to a command argument.
-fn argument(lua: &Lua, word: &Value) -> mlua::Result<Vec<u8>> {
-    match word {
+fn argument(lua: &Lua, arg: &Value) -> mlua::Result<Vec<u8>> {
+    match arg {
         Value::String(text) => Ok(text.as_bytes().to_vec()),
         Value::Integer(number) => Ok(number.to_string().into_bytes()),
         Value::Number(number) => {
@@ -110,28 +108,28 @@ fn argument(lua: &Lua, word: &Value) -> mlua::Result<Vec<u8>> {
 }
 
 /// Converts a reply to a Lua value.
-fn given(lua: &Lua, reply: Reply) -> mlua::Result<Value> {
-    let told = |kind: &str, text: String| {
+fn to_lua(lua: &Lua, reply: Reply) -> mlua::Result<Value> {
+    let converted = |kind: &str, text: String| {
         let table = lua.create_table()?;
         table.set(kind, text)?;
         Ok(Value::Table(table))
     };
     match reply {
         Reply::Nil => Ok(Value::Boolean(false)),
-        Reply::Status(text) => told("ok", text),
-        Reply::Error(text) => told("err", text),
+        Reply::Status(text) => converted("ok", text),
+        Reply::Error(text) => converted("err", text),
         Reply::Number(number) => Ok(Value::Integer(number)),
-        Reply::Text(text) => Ok(Value::String(lua.create_string(text)?)),
-        Reply::Many(replies) => {
+        Reply::Bulk(text) => Ok(Value::String(lua.create_string(text)?)),
+        Reply::Array(replies) => {
             let replies: mlua::Result<Vec<Value>> =
-                replies.into_iter().map(|reply| given(lua, reply)).collect();
+                replies.into_iter().map(|reply| to_lua(lua, reply)).collect();
             Ok(Value::Table(lua.create_sequence_from(replies?)?))
         }
     }
 }
 
 /// Converts a script's result to a reply. Numbers are truncated, and lists end at the first nil.
-fn answered(value: Value) -> mlua::Result<Reply> {
+fn from_lua(value: Value) -> mlua::Result<Reply> {
     Ok(match value {
         Value::Boolean(true) => Reply::Number(1),
         Value::Integer(number) => Reply::Number(number),
@@ -145,8 +143,8 @@ fn answered(value: Value) -> mlua::Result<Reply> {
             if let Some(text) = table.raw_get::<Option<String>>("ok")? {
                 return Ok(Reply::Status(text));
             }
-            let values = table.sequence_values::<Value>().map(|value| answered(value?));
-            Reply::Many(values.collect::<mlua::Result<_>>()?)
+            let values = table.sequence_values::<Value>().map(|value| from_lua(value?));
+            Reply::Array(values.collect::<mlua::Result<_>>()?)
         }
         _ => Reply::Nil,
     })

@@ -9,7 +9,7 @@ const ROUNDS: usize = 20_000;
 /// A TTL that does not expire during the test.
 const LONG: &str = "600000";
 /// The tolerance between the two servers' clock readings.
-const MOST_MILLIS: u64 = 60_000;
+const MAX_SKEW_MILLIS: u64 = 60_000;
 
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 const WORDS: [&str; 8] = ["x", "y", "", "0", "7", "-1", "2.5", "x y"];
@@ -60,35 +60,35 @@ const SCRIPTS: [&str; 12] = [
 ];
 
 /// Generates a random command.
-fn command(dice: &mut Rng) -> Vec<String> {
-    let one = |dice: &mut Rng, of: &[&str]| of[dice.usize(..of.len())].to_owned();
-    if dice.u8(..5) == 0 {
-        let script = one(dice, &SCRIPTS);
-        return vec!["EVAL".into(), script, "1".into(), one(dice, &KEYS), one(dice, &WORDS)];
+fn command(rng: &mut Rng) -> Vec<String> {
+    let one = |rng: &mut Rng, of: &[&str]| of[rng.usize(..of.len())].to_owned();
+    if rng.u8(..5) == 0 {
+        let script = one(rng, &SCRIPTS);
+        return vec!["EVAL".into(), script, "1".into(), one(rng, &KEYS), one(rng, &WORDS)];
     }
-    let (verb, shapes) = COMMANDS[dice.usize(..COMMANDS.len())];
-    let mut words = vec![verb.to_owned()];
-    if let Some(shape) = shapes.get(dice.usize(..shapes.len().max(1))) {
-        words.push(one(dice, &KEYS));
-        words.extend(shape.split(' ').filter(|part| !part.is_empty()).map(|part| match part {
-            "w" => one(dice, &WORDS),
-            "n" => dice.i32(-3..4).to_string(),
-            "(n" => format!("({}", dice.i32(-3..4)),
+    let (name, shapes) = COMMANDS[rng.usize(..COMMANDS.len())];
+    let mut args = vec![name.to_owned()];
+    if let Some(shape) = shapes.get(rng.usize(..shapes.len().max(1))) {
+        args.push(one(rng, &KEYS));
+        args.extend(shape.split(' ').filter(|part| !part.is_empty()).map(|part| match part {
+            "w" => one(rng, &WORDS),
+            "n" => rng.i32(-3..4).to_string(),
+            "(n" => format!("({}", rng.i32(-3..4)),
             other => other.to_owned(),
         }));
     }
-    words
+    args
 }
 
 fn reply(value: redis::RedisResult<redis::Value>) -> Reply {
     match value {
         Ok(redis::Value::Nil) => Reply::Nil,
         Ok(redis::Value::Int(number)) => Reply::Number(number),
-        Ok(redis::Value::BulkString(text)) => Reply::Text(text),
+        Ok(redis::Value::BulkString(text)) => Reply::Bulk(text),
         Ok(redis::Value::Okay) => Reply::Status("OK".into()),
         Ok(redis::Value::SimpleString(text)) => Reply::Status(text),
         Ok(redis::Value::Array(values)) => {
-            Reply::Many(values.into_iter().map(|value| reply(Ok(value))).collect())
+            Reply::Array(values.into_iter().map(|value| reply(Ok(value))).collect())
         }
         Ok(other) => panic!("{other:?}"),
         Err(error) => Reply::Error(error.code().unwrap_or("ERR").to_owned()),
@@ -97,17 +97,17 @@ fn reply(value: redis::RedisResult<redis::Value>) -> Reply {
 
 /// Normalizes a reply for comparison. Keeps only an error's kind, since wording varies by version; sorts hash
 /// fields, whose order may vary; and keeps only whether a TTL exists.
-fn plain(verb: &str, reply: Reply) -> Reply {
+fn normalize(name: &str, reply: Reply) -> Reply {
     match reply {
         Reply::Error(text) => Reply::Error(text.split(' ').next().unwrap_or_default().to_owned()),
-        Reply::Many(replies) if verb == "HGETALL" => {
+        Reply::Array(replies) if name == "HGETALL" => {
             let mut pairs: Vec<_> = replies.chunks(2).map(|pair| format!("{pair:?}")).collect();
             pairs.sort();
-            Reply::Many(pairs.into_iter().map(Reply::Status).collect())
+            Reply::Array(pairs.into_iter().map(Reply::Status).collect())
         }
-        Reply::Number(left) if verb == "PTTL" && left > 0 => {
+        Reply::Number(ttl) if name == "PTTL" && ttl > 0 => {
             let long: u64 = LONG.parse().unwrap();
-            assert!(long - MOST_MILLIS < left.unsigned_abs() && left.unsigned_abs() <= long, "{left}");
+            assert!(long - MAX_SKEW_MILLIS < ttl.unsigned_abs() && ttl.unsigned_abs() <= long, "{ttl}");
             Reply::Number(1)
         }
         other => other,
@@ -120,18 +120,18 @@ fn random_commands_match_a_real_server() {
     let client = redis::Client::open(servers::url(&real)).unwrap();
     let mut connection = client.get_connection().unwrap();
     let simulated = Server::new(Clock::system());
-    let mut dice = Rng::with_seed(1);
+    let mut rng = Rng::with_seed(1);
     let mut errors = 0;
     for _ in 0..ROUNDS {
-        let words = command(&mut dice);
-        let (verb, rest) = words.split_first().unwrap();
-        let mut asked = redis::cmd(verb);
-        rest.iter().for_each(|word| _ = asked.arg(word));
-        let told = plain(verb, reply(asked.query(&mut connection)));
-        let rest: Vec<Vec<u8>> = rest.iter().map(|word| word.clone().into_bytes()).collect();
-        let ours = plain(verb, simulated.obey(verb, &rest));
-        assert_eq!(ours, told, "to {words:?}");
-        errors += usize::from(matches!(told, Reply::Error(_)));
+        let args = command(&mut rng);
+        let (name, rest) = args.split_first().unwrap();
+        let mut request = redis::cmd(name);
+        rest.iter().for_each(|arg| _ = request.arg(arg));
+        let expected = normalize(name, reply(request.query(&mut connection)));
+        let rest: Vec<Vec<u8>> = rest.iter().map(|arg| arg.clone().into_bytes()).collect();
+        let actual = normalize(name, simulated.execute(name, &rest));
+        assert_eq!(actual, expected, "to {args:?}");
+        errors += usize::from(matches!(expected, Reply::Error(_)));
     }
     assert!((ROUNDS / 50..ROUNDS / 2).contains(&errors), "{errors} of {ROUNDS} were refused");
 }

@@ -2,33 +2,33 @@
 
 use std::process::{Command, Output};
 
-fn tell(words: &[&str]) -> (Output, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_leasehold-simulation")).args(words).output().unwrap();
-    let said =
+fn run(args: &[&str]) -> (Output, String) {
+    let output = Command::new(env!("CARGO_BIN_EXE_leasehold-simulation")).args(args).output().unwrap();
+    let text =
         String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    (output, said)
+    (output, text)
 }
 
 /// Runs a few of the scenarios of `cargo xtask test`.
 #[test]
 fn guarantees_hold_under_random_faults() {
-    let (output, said) = tell(&["--stories", "30"]);
-    assert!(output.status.success(), "{said}");
-    println!("{said}");
+    let (output, text) = run(&["--stories", "30"]);
+    assert!(output.status.success(), "{text}");
+    println!("{text}");
 }
 
 /// After losing a lease, the store grants the lock to another host while the old host keeps handing it off
 /// locally with its lower, reserved tokens.
 #[test]
 fn local_handoff_after_data_loss_is_not_a_new_grant() {
-    let (output, said) = tell(&["--story", "20875"]);
-    assert!(output.status.success(), "{said}");
+    let (output, text) = run(&["--story", "20875"]);
+    assert!(output.status.success(), "{text}");
 }
 
 #[test]
 fn same_seed_gives_the_same_result() {
-    let (first, second) = (tell(&["--json", "--story", "7"]), tell(&["--json", "--story", "7"]));
+    let (first, second) = (run(&["--json", "--story", "7"]), run(&["--json", "--story", "7"]));
     assert!(first.0.status.success(), "{}", first.1);
     assert_eq!(first.1, second.1);
-    assert_ne!(first.1, tell(&["--json", "--story", "8"]).1);
+    assert_ne!(first.1, run(&["--json", "--story", "8"]).1);
 }

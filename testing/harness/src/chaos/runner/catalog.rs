@@ -1,16 +1,16 @@
 //! The fault catalog: each fault's duration and the guarantees that hold under it.
 
-mod sql;
 mod consensus;
+mod sql;
 
 use std::time::Duration;
 
-pub use sql::{MARIADB, MYSQL, POSTGRES};
 pub use consensus::{ETCD, ZOOKEEPER};
+pub use sql::{MARIADB, MYSQL, POSTGRES};
 
 use super::{RECOVERY, TTL};
+use crate::servers::consensus::ConsensusKind;
 use crate::servers::database::Database;
-use crate::servers::consensus::Maker;
 
 /// One fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,19 +22,19 @@ pub struct Fault {
     /// Whether mutual exclusion is guaranteed.
     pub exclusion: bool,
     /// Whether the store loses all earlier grants.
-    pub forgets: bool,
+    pub loses_data: bool,
     /// The minimum and maximum duration, in percent of the TTL.
-    pub lasting: (u64, u64),
+    pub duration: (u64, u64),
     /// The ttl of every lease.
     pub ttl: Duration,
     /// The extra time until grants resume, in percent of the TTL.
-    pub(super) settles: u64,
-    pub(super) blow: Blow,
+    pub(super) restart_delay: u64,
+    pub(super) injection: Injection,
 }
 
 /// How a fault is injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Blow {
+pub(super) enum Injection {
     Stop,
     Restart {
         durable: bool,
@@ -53,7 +53,7 @@ pub(super) enum Blow {
     Refuse,
     Trickle,
     Duplicate,
-    Mishaps,
+    RandomFaults,
     Deny,
     Fill,
     Pause,
@@ -61,20 +61,20 @@ pub(super) enum Blow {
     Demote,
     StepForward,
     StepBack,
-    Tremble,
+    ClockJitter,
     Nodes,
-    Split(Kind),
-    Ring(Turn),
+    Partition(Kind),
+    ClusterEnv(ClusterFault),
     FailOver {
         behind: bool,
     },
-    Elected(Maker, Harm),
-    Database(Database, Plight),
+    Consensus(ConsensusKind, ConsensusFault),
+    Database(Database, SqlFault),
 }
 
 /// A fault of etcd or ZooKeeper, or of the connections to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Harm {
+pub(super) enum ConsensusFault {
     LeaderKilled,
     LeaderStopped,
     MemberKilled,
@@ -90,7 +90,7 @@ pub(super) enum Harm {
 
 /// A fault of an SQL server, or of the connections to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Plight {
+pub(super) enum SqlFault {
     /// An administrator terminates all sessions.
     Ended,
     Restarted,
@@ -99,13 +99,13 @@ pub(super) enum Plight {
     EatReplies,
     Freeze,
     /// The server closes connections that are idle for two seconds.
-    Hasty,
+    IdleTimeout,
     /// The connection pooler restarts.
     Pooler,
     StepBack,
     StepForward,
     /// A replica that lacks the latest writes is promoted.
-    TakenOver,
+    Failover,
 }
 
 /// The deployment whose network is partitioned.
@@ -119,31 +119,41 @@ pub(super) enum Kind {
     Cluster {
         all: bool,
     },
-    Elected(Maker),
+    Consensus(ConsensusKind),
 }
 
 /// A Redis Cluster fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Turn {
+pub(super) enum ClusterFault {
     Moved,
-    HandedOver,
+    ManualFailover,
     Stopped,
     Killed,
     Lagging,
 }
 
-const fn fault(name: &'static str, about: &'static str, lasting: (u64, u64), blow: Blow) -> Fault {
-    Fault { name, about, exclusion: true, forgets: false, lasting, ttl: TTL, settles: 0, blow }
+const fn fault(name: &'static str, about: &'static str, duration: (u64, u64), injection: Injection) -> Fault {
+    Fault { name, about, exclusion: true, loses_data: false, duration, ttl: TTL, restart_delay: 0, injection }
 }
 
 /// Builds a fault that loses all grants, so holders may overlap until the old one is notified.
-const fn forgets(name: &'static str, about: &'static str, lasting: (u64, u64), blow: Blow) -> Fault {
-    Fault { exclusion: false, forgets: true, ..fault(name, about, lasting, blow) }
+const fn loses_data(
+    name: &'static str,
+    about: &'static str,
+    duration: (u64, u64),
+    injection: Injection,
+) -> Fault {
+    Fault { exclusion: false, loses_data: true, ..fault(name, about, duration, injection) }
 }
 
 /// Builds a failover fault, in which the new primary may lack the latest grants.
-const fn loses(name: &'static str, about: &'static str, lasting: (u64, u64), blow: Blow) -> Fault {
-    Fault { exclusion: false, ..fault(name, about, lasting, blow) }
+const fn failover_fault(
+    name: &'static str,
+    about: &'static str,
+    duration: (u64, u64),
+    injection: Injection,
+) -> Fault {
+    Fault { exclusion: false, ..fault(name, about, duration, injection) }
 }
 
 /// Faults of Redlock nodes and of the connections to them.
@@ -151,35 +161,35 @@ pub const QUORUM: &[Fault] = &[fault(
     "quorum",
     "One to three of five nodes are killed, stopped or partitioned at a time, and replies are dropped",
     (10, 150),
-    Blow::Nodes,
+    Injection::Nodes,
 )];
 
 /// One-way and two-way network partitions between servers and clients.
-pub const SPLIT: &[Fault] = &[
-    fault("quorum_split", "Five Redlock nodes", (30, 250), Blow::Split(Kind::Quorum)),
-    loses(
+pub const PARTITIONS: &[Fault] = &[
+    fault("quorum_split", "Five Redlock nodes", (30, 250), Injection::Partition(Kind::Quorum)),
+    failover_fault(
         "sentinel_split",
         "A master and replicas, each with a sentinel",
         (30, 400),
-        Blow::Split(Kind::Sentinel { all: false }),
+        Injection::Partition(Kind::Sentinel { all: false }),
     ),
     fault(
         "sentinel_split_all",
         "The same, and with min_replicas=2, which covers all replicas, exclusion is guaranteed",
         (30, 400),
-        Blow::Split(Kind::Sentinel { all: true }),
+        Injection::Partition(Kind::Sentinel { all: true }),
     ),
-    loses(
+    failover_fault(
         "cluster_split",
         "Three masters with a replica each",
         (30, 400),
-        Blow::Split(Kind::Cluster { all: false }),
+        Injection::Partition(Kind::Cluster { all: false }),
     ),
     fault(
         "cluster_split_all",
         "The same, and with min_replicas=1, which covers all replicas, exclusion is guaranteed",
         (30, 400),
-        Blow::Split(Kind::Cluster { all: true }),
+        Injection::Partition(Kind::Cluster { all: true }),
     ),
 ];
 
@@ -189,31 +199,31 @@ pub const CLUSTER: &[Fault] = &[
         "moved",
         "Contended slots move from master to master, and stay half moved for a ttl",
         (0, 100),
-        Blow::Ring(Turn::Moved),
+        Injection::ClusterEnv(ClusterFault::Moved),
     ),
     fault(
         "handed_over",
         "A manual failover from a master to its replica",
         (0, 0),
-        Blow::Ring(Turn::HandedOver),
+        Injection::ClusterEnv(ClusterFault::ManualFailover),
     ),
-    loses(
+    failover_fault(
         "master_stopped",
         "SIGSTOP of a master, whose replica may take over",
         (30, 280),
-        Blow::Ring(Turn::Stopped),
+        Injection::ClusterEnv(ClusterFault::Stopped),
     ),
-    loses(
+    failover_fault(
         "master_killed",
         "SIGKILL of a master, whose replica may take over",
         (0, 250),
-        Blow::Ring(Turn::Killed),
+        Injection::ClusterEnv(ClusterFault::Killed),
     ),
-    loses(
+    failover_fault(
         "replica_lags",
         "A replica that lacks the latest grants takes over at once",
         (10, 60),
-        Blow::Ring(Turn::Lagging),
+        Injection::ClusterEnv(ClusterFault::Lagging),
     ),
 ];
 
@@ -223,7 +233,7 @@ pub const SENTINEL: &[Fault] = &[
         "failover",
         "Automatic and manual failovers; with min_replicas=2, exclusion is guaranteed",
         (0, 0),
-        Blow::FailOver { behind: false },
+        Injection::FailOver { behind: false },
     ),
     Fault {
         exclusion: false,
@@ -231,97 +241,112 @@ pub const SENTINEL: &[Fault] = &[
             "failover_behind",
             "A disconnected replica that lacks the latest grants takes over; the old holders are notified",
             (0, 0),
-            Blow::FailOver { behind: true },
+            Injection::FailOver { behind: true },
         )
     },
 ];
 
 /// Faults of a single Redis server.
-pub const FAULTS: &[Fault] = &[
-    fault("stopped", "SIGSTOP of the server for three ttl", (300, 300), Blow::Stop),
+pub const REDIS: &[Fault] = &[
+    fault("stopped", "SIGSTOP of the server for three ttl", (300, 300), Injection::Stop),
     fault(
         "restarted",
         "SIGKILL, and started again with all its data (appendfsync always)",
         (0, 120),
-        Blow::Restart { durable: true },
+        Injection::Restart { durable: true },
     ),
-    forgets(
+    loses_data(
         "forgotten",
         "SIGKILL, and started again without data",
         (0, 40),
-        Blow::Restart { durable: false },
+        Injection::Restart { durable: false },
     ),
     Fault {
         exclusion: true,
-        settles: 250,
-        ..forgets(
+        restart_delay: 250,
+        ..loses_data(
             "forgotten_delayed",
             "The same, and with restart_delay= of one TTL, exclusion is guaranteed",
             (0, 40),
-            Blow::Restart { durable: false },
+            Injection::Restart { durable: false },
         )
     },
-    forgets("flushed", "FLUSHALL", (0, 0), Blow::Flush),
-    forgets(
+    loses_data("flushed", "FLUSHALL", (0, 0), Injection::Flush),
+    loses_data(
         "evicted",
         "maxmemory-policy volatile-lru, and no memory left, so locks are evicted",
         (0, 0),
-        Blow::Evict,
+        Injection::Evict,
     ),
-    fault("scripts_flushed", "SCRIPT FLUSH", (0, 0), Blow::FlushScripts),
-    fault("clients_killed", "CLIENT KILL of all connections, subscriptions too", (0, 0), Blow::KillClients),
+    fault("scripts_flushed", "SCRIPT FLUSH", (0, 0), Injection::FlushScripts),
+    fault(
+        "clients_killed",
+        "CLIENT KILL of all connections, subscriptions too",
+        (0, 0),
+        Injection::KillClients,
+    ),
     fault(
         "replies_eaten",
         "Replies of some clients are lost, with their connection",
         (30, 150),
-        Blow::EatReplies,
+        Injection::EatReplies,
     ),
     fault(
         "requests_eaten",
         "Requests of some clients are lost, with their connection",
         (30, 150),
-        Blow::EatRequests,
+        Injection::EatRequests,
     ),
-    fault("frozen", "The connections of some clients stall, then deliver everything", (50, 300), Blow::Freeze),
+    fault(
+        "frozen",
+        "The connections of some clients stall, then deliver everything",
+        (50, 300),
+        Injection::Freeze,
+    ),
     fault(
         "frozen_for_good",
         "The open connections of some clients go silent permanently",
         (50, 200),
-        Blow::FreezeOld,
+        Injection::FreezeOld,
     ),
-    fault("delayed", "The traffic of some clients is delayed", (50, 200), Blow::Delay),
-    fault("cut", "The connections of some clients are cut", (0, 0), Blow::Cut),
-    fault("refused", "Some clients are cut off, and refused", (30, 200), Blow::Refuse),
-    fault("trickled", "The traffic of some clients arrives byte by byte", (50, 150), Blow::Trickle),
+    fault("delayed", "The traffic of some clients is delayed", (50, 200), Injection::Delay),
+    fault("cut", "The connections of some clients are cut", (0, 0), Injection::Cut),
+    fault("refused", "Some clients are cut off, and refused", (30, 200), Injection::Refuse),
+    fault("trickled", "The traffic of some clients arrives byte by byte", (50, 150), Injection::Trickle),
     fault(
         "duplicated",
         "Every request of some clients arrives again, up to half a ttl later",
         (100, 250),
-        Blow::Duplicate,
+        Injection::Duplicate,
     ),
-    fault("mishaps", "One message in five is dropped or delayed", (100, 250), Blow::Mishaps),
-    fault("denied", "The permission to run scripts is revoked, then restored", (50, 200), Blow::Deny),
-    fault("full", "maxmemory is reached: renewals and releases still work", (100, 200), Blow::Fill),
-    fault("paused", "CLIENT PAUSE WRITE", (50, 150), Blow::Pause),
-    fault("busy", "Another client's script runs until SCRIPT KILL", (50, 150), Blow::Busy),
-    fault("demoted", "The server becomes a replica of an unreachable master, then a master again", (50, 150), Blow::Demote),
+    fault("mishaps", "One message in five is dropped or delayed", (100, 250), Injection::RandomFaults),
+    fault("denied", "The permission to run scripts is revoked, then restored", (50, 200), Injection::Deny),
+    fault("full", "maxmemory is reached: renewals and releases still work", (100, 200), Injection::Fill),
+    fault("paused", "CLIENT PAUSE WRITE", (50, 150), Injection::Pause),
+    fault("busy", "Another client's script runs until SCRIPT KILL", (50, 150), Injection::Busy),
+    fault(
+        "demoted",
+        "The server becomes a replica of an unreachable master, then a master again",
+        (50, 150),
+        Injection::Demote,
+    ),
     Fault {
         exclusion: false,
-        ..fault("clock_forward", "The server's clock steps 2 to 20 s forward", (0, 0), Blow::StepForward)
+        ..fault("clock_forward", "The server's clock steps 2 to 20 s forward", (0, 0), Injection::StepForward)
     },
-    fault("clock_back", "The server's clock steps 2 to 20 s back", (0, 0), Blow::StepBack),
+    fault("clock_back", "The server's clock steps 2 to 20 s back", (0, 0), Injection::StepBack),
     fault(
         "clock_trembles",
         "The server's clock steps back and forth by 4 ms, less than the margin",
         (0, 0),
-        Blow::Tremble,
+        Injection::ClockJitter,
     ),
 ];
 
 impl Fault {
     /// Returns all faults.
     pub fn all() -> impl Iterator<Item = &'static Self> {
-        [FAULTS, QUORUM, SPLIT, CLUSTER, SENTINEL, ETCD, ZOOKEEPER, POSTGRES, MARIADB, MYSQL]
+        [REDIS, QUORUM, PARTITIONS, CLUSTER, SENTINEL, ETCD, ZOOKEEPER, POSTGRES, MARIADB, MYSQL]
             .into_iter()
             .flatten()
     }
@@ -329,25 +354,30 @@ impl Fault {
     /// Returns the recovery deadline in TTLs. Redlock has no queue, so an unlucky client can be overtaken
     /// many times; its longer deadline only detects clients that get nothing at all.
     pub(super) fn recovery(&self) -> u32 {
-        match self.blow {
-            Blow::Nodes | Blow::Split(Kind::Quorum) => RECOVERY * 3,
+        match self.injection {
+            Injection::Nodes | Injection::Partition(Kind::Quorum) => RECOVERY * 3,
             _ => RECOVERY,
         }
     }
 
     /// Returns whether this is a failover, which is then the only accepted cause of overlapping holders.
-    pub(super) fn replaces(&self) -> bool {
-        matches!(self.blow, Blow::FailOver { .. } | Blow::Ring(_) | Blow::Database(_, Plight::TakenOver))
+    pub(super) fn is_failover(&self) -> bool {
+        matches!(
+            self.injection,
+            Injection::FailOver { .. }
+                | Injection::ClusterEnv(_)
+                | Injection::Database(_, SqlFault::Failover)
+        )
     }
 
     /// Returns whether the server itself revokes live leases when it resumes.
     pub(super) fn revokes(&self) -> bool {
-        !self.exclusion && matches!(self.blow, Blow::Elected(_, Harm::LeaderStopped))
+        !self.exclusion && matches!(self.injection, Injection::Consensus(_, ConsensusFault::LeaderStopped))
     }
 
     /// Returns a copy that demands mutual exclusion, to verify that the checker detects the violation.
     #[must_use]
-    pub fn demanding(&self) -> &'static Self {
+    pub fn requiring_exclusion(&self) -> &'static Self {
         // The leak is harmless: the program tests only this fault.
         Box::leak(Box::new(Self { exclusion: true, ..*self }))
     }

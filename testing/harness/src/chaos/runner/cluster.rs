@@ -7,8 +7,8 @@ use leasehold_conformance::{Check, Failure};
 use leasehold_core::Clock;
 use rustix::process::Signal;
 
-use super::catalog::Turn;
-use super::environment::{Staged, Stroke, Struck, left, rest};
+use super::catalog::ClusterFault;
+use super::environment::{Environment, FaultLog, FaultWindow, leaked, sleep_measured};
 use super::{NAMES, TTL};
 use crate::servers::NoServer;
 use crate::servers::cluster::{Cluster, Shape};
@@ -16,60 +16,60 @@ use crate::servers::redis::ask;
 use leasehold_witness::Fighter;
 
 /// The node timeout when failover is wanted: a replica takes over within two TTLs.
-const SOON: Duration = Duration::from_millis(700);
+const SHORT_NODE_TIMEOUT: Duration = Duration::from_millis(700);
 /// The node timeout otherwise, so that a busy machine causes no failover.
-const LATE: Duration = Duration::from_secs(15);
+const LONG_NODE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The environment of a Redis Cluster chaos test.
 #[derive(Debug)]
-pub(super) struct Ring {
-    turn: Turn,
+pub(super) struct ClusterEnv {
+    failure: ClusterFault,
     cluster: Cluster,
-    dice: fastrand::Rng,
+    rng: fastrand::Rng,
 }
 
-impl Ring {
-    pub(super) fn open(turn: Turn, seed: u64) -> Result<Self, NoServer> {
-        let node_timeout = match turn {
-            Turn::Moved | Turn::HandedOver | Turn::Lagging => LATE,
-            Turn::Stopped | Turn::Killed => SOON,
+impl ClusterEnv {
+    pub(super) fn open(failure: ClusterFault, seed: u64) -> Result<Self, NoServer> {
+        let node_timeout = match failure {
+            ClusterFault::Moved | ClusterFault::ManualFailover | ClusterFault::Lagging => LONG_NODE_TIMEOUT,
+            ClusterFault::Stopped | ClusterFault::Killed => SHORT_NODE_TIMEOUT,
         };
         let cluster = Cluster::start(&Shape { node_timeout, ..Shape::default() })?;
-        Ok(Self { turn, cluster, dice: fastrand::Rng::with_seed(seed) })
+        Ok(Self { failure, cluster, rng: fastrand::Rng::with_seed(seed) })
     }
 
     /// Picks a contended slot and returns it with its master.
     fn slot(&mut self) -> Check<(usize, usize)> {
-        let key = format!("lock:{}", NAMES[self.dice.usize(..NAMES.len())]);
+        let key = format!("lock:{}", NAMES[self.rng.usize(..NAMES.len())]);
         let slot = self.cluster.slot_of(&key)?;
         Ok((slot, self.cluster.master_of(slot)?))
     }
 
     /// Injects the fault once. The cluster may be unsettled afterwards.
-    fn turns(&mut self, clock: &Clock, struck: &mut Struck) -> Check {
+    fn inject_once(&mut self, clock: &Clock, injected: &mut FaultLog) -> Check {
         let (slot, master) = self.slot()?;
-        match self.turn {
-            Turn::Moved => self.moves(clock, slot, master, struck)?,
-            Turn::HandedOver => self.cluster.fail_over(self.replica_of(master)?, None)?,
-            Turn::Stopped => {
-                let lasts = TTL.mul_f64(0.3 + 2.5 * self.dice.f64());
+        match self.failure {
+            ClusterFault::Moved => self.migrate(clock, slot, master, injected)?,
+            ClusterFault::ManualFailover => self.cluster.fail_over(self.replica_of(master)?, None)?,
+            ClusterFault::Stopped => {
+                let length = TTL.mul_f64(0.3 + 2.5 * self.rng.f64());
                 self.cluster.servers[master].signal(Signal::STOP)?;
-                rest(clock, lasts, struck);
+                sleep_measured(clock, length, injected);
                 self.cluster.servers[master].signal(Signal::CONT)?;
             }
-            Turn::Killed => {
-                let lasts = TTL.mul_f64(2.5 * self.dice.f64());
+            ClusterFault::Killed => {
+                let length = TTL.mul_f64(2.5 * self.rng.f64());
                 self.cluster.servers[master].kill();
-                rest(clock, lasts, struck);
+                sleep_measured(clock, length, injected);
                 self.cluster.servers[master].go_on()?;
             }
-            Turn::Lagging => {
+            ClusterFault::Lagging => {
                 // The replica misses the master's latest grants, then takes over without a vote.
                 let replica = self.replica_of(master)?;
                 self.cluster.cut_off(replica)?;
-                rest(clock, TTL.mul_f64(0.1 + 0.5 * self.dice.f64()), struck);
+                sleep_measured(clock, TTL.mul_f64(0.1 + 0.5 * self.rng.f64()), injected);
                 self.cluster.fail_over(replica, Some("TAKEOVER"))?;
-                self.cluster.let_in(replica)?;
+                self.cluster.resume_replication(replica)?;
             }
         }
         Ok(())
@@ -81,56 +81,57 @@ impl Ring {
     }
 
     /// Migrates a slot to another master. One time in three it pauses midway.
-    fn moves(&mut self, clock: &Clock, slot: usize, from: usize, struck: &mut Struck) -> Check {
+    fn migrate(&mut self, clock: &Clock, slot: usize, from: usize, injected: &mut FaultLog) -> Check {
         let masters: Vec<usize> = (0..3).filter(|master| *master != from).collect();
-        let to = masters[self.dice.usize(..masters.len())];
-        let under_way = self.cluster.begin(slot, to)?;
-        if self.dice.u8(..3) == 0 {
-            let keys = under_way.keys()?;
-            for key in keys.iter().take(self.dice.usize(..=keys.len())) {
-                under_way.key(key)?;
+        let to = masters[self.rng.usize(..masters.len())];
+        let migration = self.cluster.begin(slot, to)?;
+        if self.rng.u8(..3) == 0 {
+            let keys = migration.keys()?;
+            for key in keys.iter().take(self.rng.usize(..=keys.len())) {
+                migration.key(key)?;
             }
-            rest(clock, TTL, struck);
+            sleep_measured(clock, TTL, injected);
         }
-        under_way.all()?;
-        under_way.finish()?;
+        migration.all()?;
+        migration.finish()?;
         Ok(())
     }
 }
 
-impl Staged for Ring {
+impl Environment for ClusterEnv {
     fn url(&self, _number: usize) -> String {
         self.cluster.url("?timeout=250ms")
     }
 
-    fn strike(&mut self, clock: &Clock, lasting: Duration, fighters: &[Arc<Fighter>]) -> Check<Struck> {
-        let mut struck = Struck::default();
-        rest(clock, TTL / 2, &mut struck);
-        let end = clock.now().after(lasting);
+    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Fighter>]) -> Check<FaultLog> {
+        let mut injected = FaultLog::default();
+        sleep_measured(clock, TTL / 2, &mut injected);
+        let end = clock.now().after(duration);
         while clock.now() < end {
             let from = clock.now();
-            self.turns(clock, &mut struck)?;
-            struck.strokes.push(Stroke { from, to: clock.now() });
+            self.inject_once(clock, &mut injected)?;
+            injected.windows.push(FaultWindow { from, to: clock.now() });
             // Migrations can follow each other at once. Other faults wait for the cluster to settle.
-            if self.turn != Turn::Moved {
+            if self.failure != ClusterFault::Moved {
                 self.cluster.settled()?;
             }
-            let calm = if self.turn == Turn::Moved { 0.05 } else { 0.3 + 0.9 * self.dice.f64() };
-            rest(clock, TTL.mul_f64(calm), &mut struck);
+            let quiet_time =
+                if self.failure == ClusterFault::Moved { 0.05 } else { 0.3 + 0.9 * self.rng.f64() };
+            sleep_measured(clock, TTL.mul_f64(quiet_time), &mut injected);
         }
         self.cluster.settled()?;
-        struck.endangered = fighters.iter().map(|fighter| fighter.pen.endangered()).sum();
-        Ok(struck)
+        injected.endangered = workers.iter().map(|worker| worker.pen.endangered()).sum();
+        Ok(injected)
     }
 
-    fn left(&self) -> Check<Vec<String>> {
-        left_in(&self.cluster)
+    fn leaked(&self) -> Check<Vec<String>> {
+        leaked_in_cluster(&self.cluster)
     }
 }
 
 /// Lists the lock keys that still exist on their masters.
-pub(super) fn left_in(cluster: &Cluster) -> Check<Vec<String>> {
-    left(|key| {
+pub(super) fn leaked_in_cluster(cluster: &Cluster) -> Check<Vec<String>> {
+    leaked(|key| {
         let master = cluster.master_of(cluster.slot_of(key)?)?;
         Ok(!ask(&cluster.servers[master], &["EXISTS", key])?.starts_with(":0"))
     })

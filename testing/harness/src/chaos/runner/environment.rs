@@ -9,8 +9,8 @@ use leasehold_conformance::{Check, ensure};
 use leasehold_core::{BootTime, Clock};
 use rustix::process::Signal;
 
-use super::catalog::{Blow, Fault};
-use super::{FIGHTERS, NAMES, TTL};
+use super::catalog::{Fault, Injection};
+use super::{DEFAULT_CLIENTS, NAMES, TTL};
 use crate::faults::proxy::{Mode, Odds, Proxy};
 use crate::servers::net::Host;
 use crate::servers::redis::{Redis, ask, socket, step};
@@ -22,17 +22,17 @@ const TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The interval that encloses one injected fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Stroke {
+pub(super) struct FaultWindow {
     pub(super) from: BootTime,
     pub(super) to: BootTime,
 }
 
 /// All faults injected in one round.
 #[derive(Debug, Default)]
-pub(super) struct Struck {
-    pub(super) strokes: Vec<Stroke>,
+pub(super) struct FaultLog {
+    pub(super) windows: Vec<FaultWindow>,
     /// The intervals from resuming paused servers until they agreed on a leader again.
-    pub(super) wakes: Vec<Stroke>,
+    pub(super) resumes: Vec<FaultWindow>,
     /// How often a lease was reported as endangered.
     pub(super) endangered: u64,
     /// The injector thread's worst wake-up delay.
@@ -40,130 +40,134 @@ pub(super) struct Struck {
 }
 
 /// The environment of a chaos test.
-pub(super) trait Staged {
+pub(super) trait Environment {
     /// Returns the store URL for a client.
     fn url(&self, number: usize) -> String;
     /// Returns a client's host, or `None` if it runs locally.
-    fn home(&self, _number: usize) -> Option<Host> {
+    fn client_host(&self, _number: usize) -> Option<Host> {
         None
     }
-    /// Injects the fault repeatedly for `lasting`, and returns once the last one has ended.
-    fn strike(&mut self, clock: &Clock, lasting: Duration, fighters: &[Arc<Fighter>]) -> Check<Struck>;
+    /// Injects the fault repeatedly for `duration`, and returns once the last one has ended.
+    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Fighter>]) -> Check<FaultLog>;
     /// Lists what leaked after all clients exited and all leases expired, such as orphaned holders and
     /// waiters.
-    fn left(&self) -> Check<Vec<String>>;
+    fn leaked(&self) -> Check<Vec<String>>;
 }
 
 /// A single Redis with one proxy per client.
 #[derive(Debug)]
-pub(super) struct Stage {
+pub(super) struct RedisEnv {
     fault: &'static Fault,
     server: Server,
     proxies: Arc<Vec<Proxy>>,
-    dice: fastrand::Rng,
+    rng: fastrand::Rng,
     /// The server's clock offset in nanoseconds.
-    ahead: i64,
+    clock_offset: i64,
 }
 
-impl Stage {
+impl RedisEnv {
     pub(super) fn open(fault: &'static Fault, seed: u64) -> Result<Self, NoServer> {
         let mut redis = Redis::default().line("maxmemory-policy noeviction");
-        match fault.blow {
-            Blow::Restart { durable: true } => {
+        match fault.injection {
+            Injection::Restart { durable: true } => {
                 redis = redis.line("appendonly yes").line("appendfsync always");
             }
-            Blow::StepForward | Blow::StepBack | Blow::Tremble => {
+            Injection::StepForward | Injection::StepBack | Injection::ClockJitter => {
                 redis.clock = Some(clock::library()?);
             }
-            Blow::Busy => redis = redis.line("lua-time-limit 50"),
+            Injection::Busy => redis = redis.line("lua-time-limit 50"),
             _ => {}
         }
         // Define the user in the config file so that it survives restarts.
         redis = redis.line("user fighter on >secret ~* &* +@all");
         let server = redis.start()?;
-        let proxies =
-            (0..FIGHTERS).map(|number| Proxy::start(server.address(), seed.wrapping_add(number as u64)));
+        let proxies = (0..DEFAULT_CLIENTS)
+            .map(|number| Proxy::start(server.address(), seed.wrapping_add(number as u64)));
         let proxies = Arc::new(proxies.collect::<Result<Vec<_>, _>>()?);
-        let dice = fastrand::Rng::with_seed(seed);
-        Ok(Self { fault, server, proxies, dice, ahead: 0 })
+        let rng = fastrand::Rng::with_seed(seed);
+        Ok(Self { fault, server, proxies, rng, clock_offset: 0 })
     }
 
-    fn begin(&mut self, victims: &[usize], lasts: Duration) -> Check {
+    fn begin(&mut self, victims: &[usize], length: Duration) -> Check {
         let all = |mode| victims.iter().for_each(|number| self.proxies[*number].set(mode));
-        let far = self.dice.i64(2_000_000_000..20_000_000_000);
-        match self.fault.blow {
-            Blow::Stop => self.server.signal(Signal::STOP)?,
-            Blow::Restart { .. } => self.server.kill(),
-            Blow::Flush => self.ok(&["FLUSHALL"])?,
-            Blow::Evict => {
+        let step_nanos = self.rng.i64(2_000_000_000..20_000_000_000);
+        match self.fault.injection {
+            Injection::Stop => self.server.signal(Signal::STOP)?,
+            Injection::Restart { .. } => self.server.kill(),
+            Injection::Flush => self.ok(&["FLUSHALL"])?,
+            Injection::Evict => {
                 self.ok(&["CONFIG", "SET", "maxmemory-policy", "volatile-lru", "maxmemory", "1"])?;
                 // The next command triggers eviction.
-                self.say(&["PING"])?;
+                self.command(&["PING"])?;
                 self.ok(&["CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", "0"])?;
             }
-            Blow::FlushScripts => self.ok(&["SCRIPT", "FLUSH"])?,
-            Blow::KillClients => {
+            Injection::FlushScripts => self.ok(&["SCRIPT", "FLUSH"])?,
+            Injection::KillClients => {
                 for kind in ["normal", "pubsub"] {
-                    self.say(&["CLIENT", "KILL", "TYPE", kind])?;
+                    self.command(&["CLIENT", "KILL", "TYPE", kind])?;
                 }
             }
-            Blow::EatReplies => all(Mode::EatReplies),
-            Blow::EatRequests => all(Mode::EatRequests),
-            Blow::Freeze => all(Mode::Freeze),
-            Blow::FreezeOld => all(Mode::FreezeOld),
-            Blow::Delay => {
-                let by = TTL.mul_f64(0.02 + 0.3 * self.dice.f64());
+            Injection::EatReplies => all(Mode::EatReplies),
+            Injection::EatRequests => all(Mode::EatRequests),
+            Injection::Freeze => all(Mode::Freeze),
+            Injection::FreezeOld => all(Mode::FreezeOld),
+            Injection::Delay => {
+                let by = TTL.mul_f64(0.02 + 0.3 * self.rng.f64());
                 victims.iter().for_each(|number| self.proxies[*number].set(Mode::Delay(by)));
             }
-            Blow::Cut => victims.iter().for_each(|number| self.proxies[*number].cut()),
-            Blow::Refuse => all(Mode::Refuse),
-            Blow::Trickle => all(Mode::Trickle(Duration::from_micros(50))),
-            Blow::Duplicate => {
-                let by = (TTL / 2).mul_f64(self.dice.f64());
+            Injection::Cut => victims.iter().for_each(|number| self.proxies[*number].cut()),
+            Injection::Refuse => all(Mode::Refuse),
+            Injection::Trickle => all(Mode::Trickle(Duration::from_micros(50))),
+            Injection::Duplicate => {
+                let by = (TTL / 2).mul_f64(self.rng.f64());
                 victims.iter().for_each(|number| self.proxies[*number].set(Mode::Duplicate(by)));
             }
-            Blow::Mishaps => {
+            Injection::RandomFaults => {
                 let odds = Odds { eat_reply: 5, eat_request: 5, late: 10, late_by: TTL.mul_f64(0.4) };
                 victims.iter().for_each(|number| self.proxies[*number].odds(odds));
             }
-            Blow::Deny => self.ok(&["ACL", "SETUSER", "fighter", "-eval", "-evalsha"])?,
-            Blow::Fill => self.ok(&["CONFIG", "SET", "maxmemory", "1"])?,
-            Blow::Pause => {
-                let millis = lasts.as_millis().to_string();
+            Injection::Deny => self.ok(&["ACL", "SETUSER", "fighter", "-eval", "-evalsha"])?,
+            Injection::Fill => self.ok(&["CONFIG", "SET", "maxmemory", "1"])?,
+            Injection::Pause => {
+                let millis = length.as_millis().to_string();
                 self.ok(&["CLIENT", "PAUSE", &millis, "WRITE"])?;
             }
-            Blow::Busy => {
+            Injection::Busy => {
                 // Send it without waiting for a reply.
                 let mut stream = UnixStream::connect(socket(&self.server))?;
                 let script = "while true do end";
                 write!(stream, "*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n$1\r\n0\r\n", script.len())?;
             }
-            Blow::Demote => self.ok(&["REPLICAOF", "127.0.0.1", "1"])?,
-            Blow::StepForward => self.step(far)?,
-            Blow::StepBack => self.step(-far)?,
+            Injection::Demote => self.ok(&["REPLICAOF", "127.0.0.1", "1"])?,
+            Injection::StepForward => self.step(step_nanos)?,
+            Injection::StepBack => self.step(-step_nanos)?,
             // These use other environments.
-            Blow::Nodes
-            | Blow::Split(_)
-            | Blow::Ring(_)
-            | Blow::FailOver { .. }
-            | Blow::Elected(..)
-            | Blow::Database(..) => {}
-            Blow::Tremble => self.step(if self.ahead == 0 { 4_000_000 } else { -self.ahead })?,
+            Injection::Nodes
+            | Injection::Partition(_)
+            | Injection::ClusterEnv(_)
+            | Injection::FailOver { .. }
+            | Injection::Consensus(..)
+            | Injection::Database(..) => {}
+            Injection::ClockJitter => {
+                self.step(if self.clock_offset == 0 { 4_000_000 } else { -self.clock_offset })?
+            }
         }
         Ok(())
     }
 
     fn end(&mut self, victims: &[usize]) -> Check {
-        match self.fault.blow {
-            Blow::Stop => self.server.signal(Signal::CONT)?,
-            Blow::Restart { .. } => self.server.go_on()?,
-            Blow::Deny => self.ok(&["ACL", "SETUSER", "fighter", "+eval", "+evalsha"])?,
-            Blow::Fill => self.ok(&["CONFIG", "SET", "maxmemory", "0"])?,
-            Blow::Pause => self.ok(&["CLIENT", "UNPAUSE"])?,
+        match self.fault.injection {
+            Injection::Stop => self.server.signal(Signal::CONT)?,
+            Injection::Restart { .. } => self.server.go_on()?,
+            Injection::Deny => self.ok(&["ACL", "SETUSER", "fighter", "+eval", "+evalsha"])?,
+            Injection::Fill => self.ok(&["CONFIG", "SET", "maxmemory", "0"])?,
+            Injection::Pause => self.ok(&["CLIENT", "UNPAUSE"])?,
             // Retry: the script may not have started, and can be killed only after its time limit.
-            Blow::Busy => while !self.say(&["SCRIPT", "KILL"])?.starts_with("+OK") {},
-            Blow::Demote => self.ok(&["REPLICAOF", "NO", "ONE"])?,
-            Blow::Mishaps => victims.iter().for_each(|number| self.proxies[*number].odds(Odds::default())),
+            Injection::Busy => while !self.command(&["SCRIPT", "KILL"])?.starts_with("+OK") {},
+            Injection::Demote => self.ok(&["REPLICAOF", "NO", "ONE"])?,
+            Injection::RandomFaults => {
+                victims.iter().for_each(|number| self.proxies[*number].odds(Odds::default()))
+            }
             _ => victims.iter().for_each(|number| self.proxies[*number].set(Mode::Pass)),
         }
         Ok(())
@@ -171,97 +175,97 @@ impl Stage {
 
     /// Steps the clock by `by` nanoseconds.
     fn step(&mut self, by: i64) -> Check {
-        self.ahead += by;
-        Ok(step(&self.server, self.ahead)?)
+        self.clock_offset += by;
+        Ok(step(&self.server, self.clock_offset)?)
     }
 
-    fn say(&self, words: &[&str]) -> Check<String> {
-        Ok(ask(&self.server, words)?)
+    fn command(&self, args: &[&str]) -> Check<String> {
+        Ok(ask(&self.server, args)?)
     }
 
-    fn ok(&self, words: &[&str]) -> Check {
-        let answer = self.say(words)?;
-        ensure!(answer.starts_with("+OK"), "{words:?}: {answer}");
+    fn ok(&self, args: &[&str]) -> Check {
+        let answer = self.command(args)?;
+        ensure!(answer.starts_with("+OK"), "{args:?}: {answer}");
         Ok(())
     }
 }
 
-impl Staged for Stage {
+impl Environment for RedisEnv {
     fn url(&self, number: usize) -> String {
         // The restart delay must cover the longest TTL of any client.
-        let more = if self.fault.settles > 0 { "&restart_delay=1s" } else { "" };
+        let more = if self.fault.restart_delay > 0 { "&restart_delay=1s" } else { "" };
         let (address, timeout) = (self.proxies[number].address(), TIMEOUT.as_millis());
         format!("redis://fighter:secret@{address}?timeout={timeout}ms{more}")
     }
 
-    fn strike(&mut self, clock: &Clock, lasting: Duration, fighters: &[Arc<Fighter>]) -> Check<Struck> {
-        let mut struck = Struck::default();
-        let settles = TTL.mul_f64(self.fault.settles as f64 / 100.0);
+    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Fighter>]) -> Check<FaultLog> {
+        let mut injected = FaultLog::default();
+        let restart_delay = TTL.mul_f64(self.fault.restart_delay as f64 / 100.0);
         // Let the clients acquire locks first.
-        rest(clock, TTL / 2 + settles, &mut struck);
-        let end = clock.now().after(lasting);
+        sleep_measured(clock, TTL / 2 + restart_delay, &mut injected);
+        let end = clock.now().after(duration);
         while clock.now() < end {
-            let (least, most) = self.fault.lasting;
-            let hundredths = self.dice.u64(least..=most);
-            let lasts = TTL.mul_f64(hundredths as f64 / 100.0);
+            let (min, max) = self.fault.duration;
+            let percent = self.rng.u64(min..=max);
+            let length = TTL.mul_f64(percent as f64 / 100.0);
             let from = clock.now();
-            let victims = victims(&mut self.dice, FIGHTERS);
-            self.begin(&victims, lasts)?;
-            rest(clock, lasts, &mut struck);
+            let victims = victims(&mut self.rng, DEFAULT_CLIENTS);
+            self.begin(&victims, length)?;
+            sleep_measured(clock, length, &mut injected);
             self.end(&victims)?;
-            struck.strokes.push(Stroke { from, to: clock.now() });
-            let calm = TTL.mul_f64(0.3 + 0.9 * self.dice.f64());
-            rest(clock, settles + calm, &mut struck);
+            injected.windows.push(FaultWindow { from, to: clock.now() });
+            let quiet_time = TTL.mul_f64(0.3 + 0.9 * self.rng.f64());
+            sleep_measured(clock, restart_delay + quiet_time, &mut injected);
         }
-        struck.endangered = fighters.iter().map(|fighter| fighter.pen.endangered()).sum();
-        Ok(struck)
+        injected.endangered = workers.iter().map(|worker| worker.pen.endangered()).sum();
+        Ok(injected)
     }
 
-    fn left(&self) -> Check<Vec<String>> {
+    fn leaked(&self) -> Check<Vec<String>> {
         // After a backward clock step, only the next request shortens an overlong lease, and no client is
         // left to send one.
-        if self.ahead < 0 {
+        if self.clock_offset < 0 {
             return Ok(Vec::new());
         }
-        left(|key| Ok(!self.say(&["EXISTS", key])?.starts_with(":0")))
+        leaked(|key| Ok(!self.command(&["EXISTS", key])?.starts_with(":0")))
     }
 }
 
 /// Picks the affected clients: never all, so that others can take over their locks.
-pub(super) fn victims(dice: &mut fastrand::Rng, clients: usize) -> Vec<usize> {
+pub(super) fn victims(rng: &mut fastrand::Rng, clients: usize) -> Vec<usize> {
     let mut all: Vec<usize> = (0..clients).collect();
-    dice.shuffle(&mut all);
-    all.truncate(dice.usize(1..clients));
+    rng.shuffle(&mut all);
+    all.truncate(rng.usize(1..clients));
     all
 }
 
 /// Lists the lock keys that still exist well after the last lease expired.
-pub(super) fn left(is_there: impl Fn(&str) -> Check<bool>) -> Check<Vec<String>> {
+pub(super) fn leaked(exists: impl Fn(&str) -> Check<bool>) -> Check<Vec<String>> {
     let clock = Clock::system();
     let until = clock.now().after(TTL * 4);
     loop {
-        let mut left = Vec::new();
+        let mut leaked = Vec::new();
         for key in NAMES.iter().map(|name| format!("lock:{name}")) {
-            if is_there(&key)? {
-                left.push(key);
+            if exists(&key)? {
+                leaked.push(key);
             }
         }
-        if left.is_empty() || clock.now() >= until {
-            return Ok(left);
+        if leaked.is_empty() || clock.now() >= until {
+            return Ok(leaked);
         }
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
 /// Sleeps and records the worst wake-up delay.
-pub(super) fn rest(clock: &Clock, pause: Duration, struck: &mut Struck) {
-    let mut left = pause;
-    while !left.is_zero() {
+pub(super) fn sleep_measured(clock: &Clock, pause: Duration, injected: &mut FaultLog) {
+    let mut leaked = pause;
+    while !leaked.is_zero() {
         // Sleep in short steps to detect starvation at any point.
-        let part = left.min(Duration::from_millis(20));
+        let part = leaked.min(Duration::from_millis(20));
         let wanted = clock.now().after(part);
         std::thread::sleep(part);
-        struck.starved = struck.starved.max(clock.now().since(wanted));
-        left -= part;
+        injected.starved = injected.starved.max(clock.now().since(wanted));
+        leaked -= part;
     }
 }

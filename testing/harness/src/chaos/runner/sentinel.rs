@@ -8,7 +8,7 @@ use leasehold_core::Clock;
 use rustix::process::Signal;
 
 use super::TTL;
-use super::environment::{Staged, Stroke, Struck, left, rest};
+use super::environment::{Environment, FaultLog, FaultWindow, leaked, sleep_measured};
 use crate::servers::NoServer;
 use crate::servers::redis::Redis;
 use crate::servers::sentinel::{Shape, Watched};
@@ -16,13 +16,13 @@ use leasehold_witness::Fighter;
 
 /// The environment of a Sentinel chaos test.
 #[derive(Debug)]
-pub(super) struct Ward {
-    watched: Watched,
+pub(super) struct SentinelEnv {
+    deployment: Watched,
     /// Whether the new master lacks the latest grants. Otherwise each grant must reach both replicas.
     behind: bool,
-    dice: fastrand::Rng,
+    rng: fastrand::Rng,
     /// The epoch and master of the latest known failover.
-    reign: (u64, usize),
+    epoch_and_master: (u64, usize),
 }
 
 /// The cause of a failover.
@@ -33,101 +33,101 @@ enum Reason {
     /// The master is killed, and restarts without its data.
     Killed,
     /// A manual failover of a healthy master.
-    Ordered,
+    Manual,
 }
 
-impl Ward {
+impl SentinelEnv {
     pub(super) fn open(behind: bool, seed: u64) -> Result<Self, NoServer> {
         let down_after = TTL / 2;
-        let watched = Watched::start(&Shape { redis: Redis::default(), down_after, ..Shape::default() })?;
-        let reign = watched.reign()?;
-        Ok(Self { watched, behind, dice: fastrand::Rng::with_seed(seed), reign })
+        let deployment = Watched::start(&Shape { redis: Redis::default(), down_after, ..Shape::default() })?;
+        let epoch_and_master = deployment.epoch_and_master()?;
+        Ok(Self { deployment, behind, rng: fastrand::Rng::with_seed(seed), epoch_and_master })
     }
 
     /// Records an unplanned failover, caused by a repeated command or by a server that stalled on a busy
     /// machine.
-    fn look_around(&mut self, clock: &Clock, struck: &mut Struck) -> Check {
-        let reign = self.watched.reign()?;
-        if std::mem::replace(&mut self.reign, reign) != reign {
+    fn record_unplanned_failover(&mut self, clock: &Clock, injected: &mut FaultLog) -> Check {
+        let epoch_and_master = self.deployment.epoch_and_master()?;
+        if std::mem::replace(&mut self.epoch_and_master, epoch_and_master) != epoch_and_master {
             let to = clock.now();
-            let from = struck.strokes.last().map_or(to, |stroke| stroke.to);
-            struck.strokes.push(Stroke { from, to });
+            let from = injected.windows.last().map_or(to, |window| window.to);
+            injected.windows.push(FaultWindow { from, to });
         }
         Ok(())
     }
 
     /// Runs one failover, starting from a healthy deployment.
-    fn stroke(&mut self, clock: &Clock, struck: &mut Struck) -> Check {
+    fn fail_over_once(&mut self, clock: &Clock, injected: &mut FaultLog) -> Check {
         let from = clock.now();
-        let old = self.watched.master()?;
-        let replicas = self.watched.replicas()?;
+        let old = self.deployment.master()?;
+        let replicas = self.deployment.replicas()?;
         if self.behind {
             for replica in &replicas {
-                self.watched.cut_off(*replica)?;
+                self.deployment.cut_off(*replica)?;
             }
             // The replicas will miss these grants.
-            let meanwhile = TTL.mul_f64(0.1 + 0.5 * self.dice.f64());
-            rest(clock, meanwhile, struck);
+            let during_fault = TTL.mul_f64(0.1 + 0.5 * self.rng.f64());
+            sleep_measured(clock, during_fault, injected);
         }
         // Sometimes pause a sentinel, so that it reports the old master when it resumes.
-        let deaf = self.dice.bool().then(|| self.dice.usize(..self.watched.sentinels.len()));
-        if let Some(deaf) = deaf {
-            self.watched.sentinels[deaf].signal(Signal::STOP)?;
+        let paused_sentinel = self.rng.bool().then(|| self.rng.usize(..self.deployment.sentinels.len()));
+        if let Some(paused_sentinel) = paused_sentinel {
+            self.deployment.sentinels[paused_sentinel].signal(Signal::STOP)?;
         }
         // Favor manual failovers, which are fast enough for leases to survive.
-        let reason = match self.dice.u8(..4) {
+        let reason = match self.rng.u8(..4) {
             0 => Reason::Stopped,
             1 => Reason::Killed,
-            _ => Reason::Ordered,
+            _ => Reason::Manual,
         };
         match reason {
-            Reason::Stopped => self.watched.servers[old].signal(Signal::STOP)?,
-            Reason::Killed => self.watched.servers[old].kill(),
-            Reason::Ordered => drop(self.watched.fail_over(old)?),
+            Reason::Stopped => self.deployment.servers[old].signal(Signal::STOP)?,
+            Reason::Killed => self.deployment.servers[old].kill(),
+            Reason::Manual => drop(self.deployment.fail_over(old)?),
         }
-        self.watched.master_after(old)?;
-        self.reign = self.watched.reign()?;
+        self.deployment.master_after(old)?;
+        self.epoch_and_master = self.deployment.epoch_and_master()?;
         match reason {
-            Reason::Stopped => self.watched.servers[old].signal(Signal::CONT)?,
-            Reason::Killed => self.watched.servers[old].go_on()?,
-            Reason::Ordered => {}
+            Reason::Stopped => self.deployment.servers[old].signal(Signal::CONT)?,
+            Reason::Killed => self.deployment.servers[old].go_on()?,
+            Reason::Manual => {}
         }
-        struck.strokes.push(Stroke { from, to: clock.now() });
-        if let Some(deaf) = deaf {
-            self.watched.sentinels[deaf].signal(Signal::CONT)?;
+        injected.windows.push(FaultWindow { from, to: clock.now() });
+        if let Some(paused_sentinel) = paused_sentinel {
+            self.deployment.sentinels[paused_sentinel].signal(Signal::CONT)?;
         }
         if self.behind {
             for replica in &replicas {
-                self.watched.let_in(*replica)?;
+                self.deployment.resume_replication(*replica)?;
             }
         }
-        self.watched.settled()?;
-        self.look_around(clock, struck)
+        self.deployment.settled()?;
+        self.record_unplanned_failover(clock, injected)
     }
 }
 
-impl Staged for Ward {
+impl Environment for SentinelEnv {
     fn url(&self, _number: usize) -> String {
-        self.watched.url(if self.behind { "?timeout=250ms" } else { "?timeout=250ms&min_replicas=2" })
+        self.deployment.url(if self.behind { "?timeout=250ms" } else { "?timeout=250ms&min_replicas=2" })
     }
 
-    fn strike(&mut self, clock: &Clock, lasting: Duration, fighters: &[Arc<Fighter>]) -> Check<Struck> {
-        let mut struck = Struck::default();
-        rest(clock, TTL / 2, &mut struck);
-        let end = clock.now().after(lasting);
+    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Fighter>]) -> Check<FaultLog> {
+        let mut injected = FaultLog::default();
+        sleep_measured(clock, TTL / 2, &mut injected);
+        let end = clock.now().after(duration);
         while clock.now() < end {
-            self.stroke(clock, &mut struck)?;
-            let calm = TTL.mul_f64(0.5 + 0.9 * self.dice.f64());
-            rest(clock, calm, &mut struck);
-            self.look_around(clock, &mut struck)?;
+            self.fail_over_once(clock, &mut injected)?;
+            let quiet_time = TTL.mul_f64(0.5 + 0.9 * self.rng.f64());
+            sleep_measured(clock, quiet_time, &mut injected);
+            self.record_unplanned_failover(clock, &mut injected)?;
         }
-        struck.endangered = fighters.iter().map(|fighter| fighter.pen.endangered()).sum();
-        Ok(struck)
+        injected.endangered = workers.iter().map(|worker| worker.pen.endangered()).sum();
+        Ok(injected)
     }
 
     /// Keys that the master still has long after the last lease has run out.
-    fn left(&self) -> Check<Vec<String>> {
-        let master = self.watched.master()?;
-        left(|key| Ok(self.watched.has(master, key)))
+    fn leaked(&self) -> Check<Vec<String>> {
+        let master = self.deployment.master()?;
+        leaked(|key| Ok(self.deployment.has(master, key)))
     }
 }

@@ -7,9 +7,9 @@ use leasehold_conformance::Check;
 use leasehold_core::Clock;
 use rustix::process::Signal;
 
-use super::OF_MANY;
-use super::catalog::{Fault, Plight};
-use super::environment::{Staged, Stroke, Struck, rest, victims};
+use super::MANY_CLIENTS;
+use super::catalog::{Fault, SqlFault};
+use super::environment::{Environment, FaultLog, FaultWindow, sleep_measured, victims};
 use crate::faults::proxy::{Mode, Proxy};
 use crate::servers::clock::ToldClock;
 use crate::servers::database::{Database, Follower};
@@ -22,92 +22,92 @@ const MINUTE: i64 = HOUR / 60;
 
 /// The environment of an SQL chaos test.
 #[derive(Debug)]
-pub(super) struct Vault {
+pub(super) struct SqlEnv {
     fault: &'static Fault,
     database: Database,
-    plight: Plight,
+    failure: SqlFault,
     /// One proxy per client, for connection faults and failovers.
     proxies: Vec<Proxy>,
     pooler: Option<Server>,
     follower: Option<Follower>,
     server: Server,
     /// The server's clock offset in nanoseconds.
-    ahead: i64,
-    dice: fastrand::Rng,
+    clock_offset: i64,
+    rng: fastrand::Rng,
 }
 
-impl Plight {
-    fn is_on_the_way(self) -> bool {
-        matches!(self, Self::EatReplies | Self::Freeze | Self::TakenOver)
+impl SqlFault {
+    fn affects_connections(self) -> bool {
+        matches!(self, Self::EatReplies | Self::Freeze | Self::Failover)
     }
 }
 
-impl Vault {
+impl SqlEnv {
     pub(super) fn open(
         fault: &'static Fault,
         database: Database,
-        plight: Plight,
+        failure: SqlFault,
         seed: u64,
     ) -> Result<Self, NoServer> {
-        let told_clock = matches!(plight, Plight::StepBack | Plight::StepForward);
-        let more = match plight {
-            Plight::Hasty => &["wait_timeout = 2"],
-            Plight::TakenOver => database.followed(),
+        let fake_clock = matches!(failure, SqlFault::StepBack | SqlFault::StepForward);
+        let more = match failure {
+            SqlFault::IdleTimeout => &["wait_timeout = 2"],
+            SqlFault::Failover => database.followed(),
             _ => &[],
         };
-        let server = database.start(more, told_clock)?;
-        let pooler = (plight == Plight::Pooler)
+        let server = database.start(more, fake_clock)?;
+        let pooler = (failure == SqlFault::Pooler)
             .then(|| PgBouncer::at(server.address()).line("max_client_conn = 400").start());
-        let follower = (plight == Plight::TakenOver).then(|| database.follow(&server));
-        let ways = if plight.is_on_the_way() { OF_MANY } else { 0 };
+        let follower = (failure == SqlFault::Failover).then(|| database.follow(&server));
+        let proxy_count = if failure.affects_connections() { MANY_CLIENTS } else { 0 };
         let proxies =
-            (0..ways).map(|number| Proxy::start(server.address(), seed.wrapping_add(number as u64)));
+            (0..proxy_count).map(|number| Proxy::start(server.address(), seed.wrapping_add(number as u64)));
         Ok(Self {
             fault,
             database,
-            plight,
+            failure,
             proxies: proxies.collect::<Result<_, _>>()?,
             pooler: pooler.transpose()?,
             follower: follower.transpose()?,
             server,
-            ahead: 0,
-            dice: fastrand::Rng::with_seed(seed),
+            clock_offset: 0,
+            rng: fastrand::Rng::with_seed(seed),
         })
     }
 
     fn begin(&mut self, clients: &[usize]) -> Check {
-        match self.plight {
-            Plight::Ended => self.database.end_sessions(&self.server)?,
-            Plight::Restarted => self.database.shut_down(&mut self.server)?,
-            Plight::Stopped => self.server.signal(Signal::STOP)?,
-            Plight::Killed => self.server.kill(),
-            Plight::EatReplies => self.all(clients, Mode::EatReplies),
-            Plight::Freeze => self.all(clients, Mode::Freeze),
-            Plight::Pooler => self.pooler.iter_mut().for_each(Server::kill),
-            Plight::StepBack => self.step(-HOUR)?,
-            Plight::StepForward => self.step(MINUTE)?,
+        match self.failure {
+            SqlFault::Ended => self.database.end_sessions(&self.server)?,
+            SqlFault::Restarted => self.database.shut_down(&mut self.server)?,
+            SqlFault::Stopped => self.server.signal(Signal::STOP)?,
+            SqlFault::Killed => self.server.kill(),
+            SqlFault::EatReplies => self.all(clients, Mode::EatReplies),
+            SqlFault::Freeze => self.all(clients, Mode::Freeze),
+            SqlFault::Pooler => self.pooler.iter_mut().for_each(Server::kill),
+            SqlFault::StepBack => self.step(-HOUR)?,
+            SqlFault::StepForward => self.step(MINUTE)?,
             // The replica will miss every grant from now on.
-            Plight::TakenOver => self.follower.iter().try_for_each(Follower::fall_behind)?,
+            SqlFault::Failover => self.follower.iter().try_for_each(Follower::fall_behind)?,
             // The server closes idle connections on its own.
-            Plight::Hasty => {}
+            SqlFault::IdleTimeout => {}
         }
         Ok(())
     }
 
     fn end(&mut self, clients: &[usize]) -> Check {
-        match self.plight {
-            Plight::Restarted | Plight::Killed => self.server.go_on()?,
-            Plight::Stopped => self.server.signal(Signal::CONT)?,
-            Plight::EatReplies | Plight::Freeze => self.all(clients, Mode::Pass),
-            Plight::Pooler => self.pooler.iter_mut().try_for_each(Server::go_on)?,
-            Plight::TakenOver => {
+        match self.failure {
+            SqlFault::Restarted | SqlFault::Killed => self.server.go_on()?,
+            SqlFault::Stopped => self.server.signal(Signal::CONT)?,
+            SqlFault::EatReplies | SqlFault::Freeze => self.all(clients, Mode::Pass),
+            SqlFault::Pooler => self.pooler.iter_mut().try_for_each(Server::go_on)?,
+            SqlFault::Failover => {
                 if let Some(follower) = self.follower.take() {
                     self.server.kill();
                     self.server = follower.take_over()?;
-                    self.proxies.iter().for_each(|proxy| proxy.lead_to(self.server.address()));
+                    self.proxies.iter().for_each(|proxy| proxy.redirect_to(self.server.address()));
                 }
             }
-            Plight::Ended | Plight::Hasty | Plight::StepBack | Plight::StepForward => {}
+            SqlFault::Ended | SqlFault::IdleTimeout | SqlFault::StepBack | SqlFault::StepForward => {}
         }
         Ok(())
     }
@@ -118,53 +118,53 @@ impl Vault {
 
     /// Steps the clock by `by` nanoseconds.
     fn step(&mut self, by: i64) -> Check {
-        self.ahead += by;
-        Ok(ToldClock::of(&self.server)?.step(self.ahead)?)
+        self.clock_offset += by;
+        Ok(ToldClock::of(&self.server)?.step(self.clock_offset)?)
     }
 }
 
-impl Staged for Vault {
+impl Environment for SqlEnv {
     fn url(&self, number: usize) -> String {
         let server = self.pooler.as_ref().unwrap_or(&self.server).address();
         let address = self.proxies.get(number).map_or(server, Proxy::address);
         format!("{}?timeout=500ms", self.database.url(address))
     }
 
-    fn strike(&mut self, clock: &Clock, lasting: Duration, fighters: &[Arc<Fighter>]) -> Check<Struck> {
-        let mut struck = Struck::default();
+    fn inject(&mut self, clock: &Clock, duration: Duration, workers: &[Arc<Fighter>]) -> Check<FaultLog> {
+        let mut injected = FaultLog::default();
         let ttl = self.fault.ttl;
-        rest(clock, ttl / 2, &mut struck);
-        let end = clock.now().after(lasting);
+        sleep_measured(clock, ttl / 2, &mut injected);
+        let end = clock.now().after(duration);
         while clock.now() < end {
-            let (least, most) = self.fault.lasting;
-            let lasts = ttl.mul_f64(self.dice.u64(least..=most) as f64 / 100.0);
-            let mut clients = victims(&mut self.dice, OF_MANY);
+            let (min, max) = self.fault.duration;
+            let length = ttl.mul_f64(self.rng.u64(min..=max) as f64 / 100.0);
+            let mut clients = victims(&mut self.rng, MANY_CLIENTS);
             // Include a long-term holder, so that a lease is lost.
-            if self.plight == Plight::Freeze && !clients.contains(&0) {
+            if self.failure == SqlFault::Freeze && !clients.contains(&0) {
                 clients.push(0);
             }
             let from = clock.now();
             self.begin(&clients)?;
-            rest(clock, lasts, &mut struck);
+            sleep_measured(clock, length, &mut injected);
             self.end(&clients)?;
-            struck.strokes.push(Stroke { from, to: clock.now() });
-            if self.plight == Plight::TakenOver {
+            injected.windows.push(FaultWindow { from, to: clock.now() });
+            if self.failure == SqlFault::Failover {
                 self.follower = Some(self.database.follow(&self.server)?);
             }
-            let calm = ttl.mul_f64(0.3 + 0.6 * self.dice.f64());
-            rest(clock, calm, &mut struck);
+            let quiet_time = ttl.mul_f64(0.3 + 0.6 * self.rng.f64());
+            sleep_measured(clock, quiet_time, &mut injected);
         }
-        struck.endangered = fighters.iter().map(|fighter| fighter.pen.endangered()).sum();
-        Ok(struck)
+        injected.endangered = workers.iter().map(|worker| worker.pen.endangered()).sum();
+        Ok(injected)
     }
 
-    fn left(&self) -> Check<Vec<String>> {
+    fn leaked(&self) -> Check<Vec<String>> {
         let clock = Clock::system();
         let until = clock.now().after(self.fault.ttl * 4);
         loop {
-            let left = self.database.left(&self.server, self.pooler.is_some())?;
-            if left.is_empty() || clock.now() >= until {
-                return Ok(left);
+            let leaked = self.database.leaked(&self.server, self.pooler.is_some())?;
+            if leaked.is_empty() || clock.now() >= until {
+                return Ok(leaked);
             }
             std::thread::sleep(Duration::from_millis(50));
         }

@@ -9,45 +9,45 @@ use leasehold_conformance::{Check, ClaimKey, Happened, Record, Report, Violation
 use leasehold_core::BootTime;
 use leasehold_witness::Books;
 
-use super::catalog::{Blow, Fault, Harm, Plight};
-use super::environment::{Stroke, Struck};
+use super::catalog::{ConsensusFault, Fault, Injection, SqlFault};
+use super::environment::{FaultLog, FaultWindow};
 pub use tally::Tally;
 
 /// The deadline for notifying a holder after data loss or failover: the next renewal starts within a third of
 /// the TTL and may take a quarter.
-fn told_after(ttl: Duration) -> Duration {
+fn notification_deadline(ttl: Duration) -> Duration {
     ttl * 2 / 3
 }
 
 /// The tolerance for scheduling delays.
-const LATE: Duration = Duration::from_millis(100);
+const SCHEDULING_SLACK: Duration = Duration::from_millis(100);
 
 /// The results of one round.
 #[derive(Debug)]
-pub struct Fought {
+pub struct RoundResult {
     fault: &'static Fault,
     seed: u64,
-    strokes: Vec<Stroke>,
+    windows: Vec<FaultWindow>,
     report: Report,
     /// Claims whose holder was notified too late after expiry or data loss.
-    believed: Vec<(ClaimKey, Duration)>,
+    notified_late: Vec<(ClaimKey, Duration)>,
     /// Overlaps that no fault explains or that lasted too long, with their times.
     unexplained: Vec<String>,
     /// Leases that were lost.
     lost: u64,
     endangered: u64,
     /// Grants, renewals and releases while the fault struck.
-    meanwhile: Meanwhile,
+    during_fault: DuringFault,
     books: Books,
     recovered: Vec<Option<Duration>>,
-    left: Vec<String>,
+    leaked: Vec<String>,
     /// The worst observed wake-up delay.
     pub starved: Duration,
 }
 
 /// Events that occurred during a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Meanwhile {
+struct DuringFault {
     grants: u64,
     renewals: u64,
     releases: u64,
@@ -56,7 +56,7 @@ struct Meanwhile {
 
 /// A lease, reconstructed from the history.
 #[derive(Debug, Clone, Copy)]
-struct Held {
+struct LeaseSpan {
     from: BootTime,
     until: BootTime,
     /// When it was released or reported lost.
@@ -64,41 +64,45 @@ struct Held {
     lost: bool,
 }
 
-impl Fought {
+impl RoundResult {
     pub(super) fn new(
         fault: &'static Fault,
         seed: u64,
-        struck: Struck,
+        injected: FaultLog,
         history: Vec<Record>,
         books: Books,
         recovered: Vec<Option<Duration>>,
-        left: Vec<String>,
+        leaked: Vec<String>,
     ) -> Self {
-        let Struck { strokes, wakes, endangered, starved } = struck;
+        let FaultLog { windows, resumes, endangered, starved } = injected;
         let report = check_history(&history);
         let held = leases(&history);
-        let mut believed = believed_after_end(&held);
-        if fault.forgets {
-            believed.extend(believed_what_is_gone(&held, &strokes, told_after(fault.ttl)));
+        let mut notified_late = notified_late_after_expiry(&held);
+        if fault.loses_data {
+            notified_late.extend(notified_late_after_data_loss(
+                &held,
+                &windows,
+                notification_deadline(fault.ttl),
+            ));
         }
         // A server bug on resuming does not excuse overlaps from before the resume.
-        let excused = if fault.revokes() { &wakes } else { &strokes };
-        let unexplained = unexplained(&report.violations, &held, excused, told_after(fault.ttl));
+        let excused = if fault.revokes() { &resumes } else { &windows };
+        let unexplained = unexplained(&report.violations, &held, excused, notification_deadline(fault.ttl));
         let lost = held.values().filter(|held| held.lost).count() as u64;
-        let meanwhile = meanwhile(&history, &strokes);
+        let during_fault = during_fault(&history, &windows);
         Self {
             fault,
             seed,
-            strokes,
+            windows,
             report,
-            believed,
+            notified_late,
             unexplained,
             lost,
             endangered,
-            meanwhile,
+            during_fault,
             books,
             recovered,
-            left,
+            leaked,
             starved,
         }
     }
@@ -128,12 +132,12 @@ impl Fought {
     /// # Errors
     ///
     /// Returns the first violated guarantee.
-    pub fn judge(&self) -> Check {
+    pub fn verify(&self) -> Check {
         let violations = self.violations();
-        ensure!(violations.is_empty(), "{} of {self}", told(&violations));
+        ensure!(violations.is_empty(), "{} of {self}", describe(&violations));
         ensure!(self.books.lost == 0, "accepted writes were lost or reordered: {self}");
-        ensure!(self.believed.is_empty(), "not notified in time: {:?} of {self}", self.believed);
-        if self.fault.revokes() || self.fault.replaces() {
+        ensure!(self.notified_late.is_empty(), "not notified in time: {:?} of {self}", self.notified_late);
+        if self.fault.revokes() || self.fault.is_failover() {
             let Self { unexplained, .. } = self;
             ensure!(unexplained.is_empty(), "no failover explains the overlaps of {unexplained:?}: {self}");
         }
@@ -143,21 +147,17 @@ impl Fought {
             "client {late:?} acquired no lock within {} TTLs of the last fault: {self}",
             self.fault.recovery()
         );
-        ensure!(self.left.is_empty(), "{:?} leaked after all clients exited: {self}", self.left);
-        if self.fault.blow == Blow::Fill {
-            let Meanwhile { renewals, releases, grants: _, lost } = self.meanwhile;
+        ensure!(self.leaked.is_empty(), "{:?} leaked after all clients exited: {self}", self.leaked);
+        if self.fault.injection == Injection::Fill {
+            let DuringFault { renewals, releases, grants: _, lost } = self.during_fault;
             ensure!(lost == 0, "a lease was lost while the server was full: {self}");
             ensure!(
                 renewals > 0 && releases > 0,
                 "no renewals or releases while the server was full: {self}"
             );
         }
-        if self.fault.exclusion && !matches!(self.fault.blow, Blow::StepBack) {
-            ensure!(
-                self.books.lost_open == 0,
-                "{} unfenced writes were lost: {self}",
-                self.books.lost_open
-            );
+        if self.fault.exclusion && !matches!(self.fault.injection, Injection::StepBack) {
+            ensure!(self.books.lost_open == 0, "{} unfenced writes were lost: {self}", self.books.lost_open);
         }
         Ok(())
     }
@@ -168,34 +168,43 @@ impl Fought {
             return Err(leasehold_conformance::Failure::new("no round was run"));
         };
         let sum = |count: fn(&Self) -> u64| rounds.iter().map(count).sum::<u64>();
-        let strokes = sum(|round| round.strokes.len() as u64);
+        let windows = sum(|round| round.windows.len() as u64);
         let (grants, contended) = (sum(|round| round.report.grants), sum(|round| round.report.contended));
-        ensure!(strokes > 0 && grants >= 5 * strokes && contended >= strokes, "inconclusive, too few events: {last}");
-        let is_felt = matches!(
-            last.fault.blow,
-            Blow::Split(_)
-                | Blow::Elected(_, Harm::Freeze | Harm::AllStopped | Harm::Revoke)
-                | Blow::Database(_, Plight::Stopped | Plight::Freeze)
+        ensure!(
+            windows > 0 && grants >= 5 * windows && contended >= windows,
+            "inconclusive, too few events: {last}"
         );
-        let was_felt = !is_felt || rounds.iter().any(|round| round.endangered + round.lost > 0);
-        ensure!(was_felt, "inconclusive, no client noticed the fault: {last}");
+        let must_be_noticed = matches!(
+            last.fault.injection,
+            Injection::Partition(_)
+                | Injection::Consensus(
+                    _,
+                    ConsensusFault::Freeze | ConsensusFault::AllStopped | ConsensusFault::Revoke
+                )
+                | Injection::Database(_, SqlFault::Stopped | SqlFault::Freeze)
+        );
+        let was_noticed = !must_be_noticed || rounds.iter().any(|round| round.endangered + round.lost > 0);
+        ensure!(was_noticed, "inconclusive, no client noticed the fault: {last}");
         Ok(())
     }
 }
 
-fn told(violations: &[&Violation]) -> String {
+fn describe(violations: &[&Violation]) -> String {
     violations.iter().take(5).map(|violation| format!("{violation:?}")).collect::<Vec<_>>().join(", ")
 }
 
-fn leases(history: &[Record]) -> HashMap<ClaimKey, Held> {
+fn leases(history: &[Record]) -> HashMap<ClaimKey, LeaseSpan> {
     let mut ordered: Vec<&Record> = history.iter().collect();
     ordered.sort_by_key(|record| record.at);
-    let mut held: HashMap<ClaimKey, Held> = HashMap::new();
+    let mut held: HashMap<ClaimKey, LeaseSpan> = HashMap::new();
     for record in ordered {
         let key = (record.process, record.claim);
         match (&record.what, held.get_mut(&key)) {
             (Happened::Granted { valid_until, .. }, _) => {
-                held.insert(key, Held { from: record.at, until: *valid_until, ended: None, lost: false });
+                held.insert(
+                    key,
+                    LeaseSpan { from: record.at, until: *valid_until, ended: None, lost: false },
+                );
             }
             (Happened::Renewed { valid_until }, Some(lease)) => lease.until = *valid_until,
             (Happened::ReleaseCalled, Some(lease)) => lease.ended = Some(record.at),
@@ -207,26 +216,26 @@ fn leases(history: &[Record]) -> HashMap<ClaimKey, Held> {
 }
 
 /// Finds leases that were neither released by their expiry nor reported lost right after it.
-fn believed_after_end(held: &HashMap<ClaimKey, Held>) -> Vec<(ClaimKey, Duration)> {
+fn notified_late_after_expiry(held: &HashMap<ClaimKey, LeaseSpan>) -> Vec<(ClaimKey, Duration)> {
     let late = held.iter().filter_map(|(key, lease)| {
         let over = lease.ended.map(|ended| ended.since(lease.until))?;
-        (over > LATE).then_some((*key, over))
+        (over > SCHEDULING_SLACK).then_some((*key, over))
     });
     late.collect()
 }
 
 /// Finds holders that were notified too late after the store lost their lease.
-fn believed_what_is_gone(
-    held: &HashMap<ClaimKey, Held>,
-    strokes: &[Stroke],
-    told: Duration,
+fn notified_late_after_data_loss(
+    held: &HashMap<ClaimKey, LeaseSpan>,
+    windows: &[FaultWindow],
+    history: Duration,
 ) -> Vec<(ClaimKey, Duration)> {
     let mut found = Vec::new();
     for (key, lease) in held {
         let end = lease.ended.unwrap_or(lease.until).min(lease.until);
-        for Stroke { from, to } in strokes {
+        for FaultWindow { from, to } in windows {
             // A grant during the fault may have come before or after the data loss.
-            if lease.from < *from && end > to.after(told + LATE) {
+            if lease.from < *from && end > to.after(history + SCHEDULING_SLACK) {
                 found.push((*key, end.since(*to)));
             }
         }
@@ -237,39 +246,39 @@ fn believed_what_is_gone(
 /// Describes the overlaps that fall outside a failover and its notification deadline.
 fn unexplained(
     violations: &[Violation],
-    held: &HashMap<ClaimKey, Held>,
-    strokes: &[Stroke],
-    told: Duration,
+    held: &HashMap<ClaimKey, LeaseSpan>,
+    windows: &[FaultWindow],
+    history: Duration,
 ) -> Vec<String> {
-    let over = |lease: &Held| lease.ended.unwrap_or(lease.until).min(lease.until);
-    let explains = |stroke: &Stroke, key: &ClaimKey, others: &[ClaimKey]| {
-        let told = stroke.to.after(told + LATE);
-        let within = |lease: &Held| (stroke.from..=told).contains(&lease.from);
-        let over = |lease: &Held| over(lease) <= told;
+    let over = |lease: &LeaseSpan| lease.ended.unwrap_or(lease.until).min(lease.until);
+    let explains = |window: &FaultWindow, key: &ClaimKey, others: &[ClaimKey]| {
+        let history = window.to.after(history + SCHEDULING_SLACK);
+        let within = |lease: &LeaseSpan| (window.from..=history).contains(&lease.from);
+        let over = |lease: &LeaseSpan| over(lease) <= history;
         held.get(key).is_some_and(within) && others.iter().all(|other| held.get(other).is_some_and(over))
     };
-    let tell = |key: &ClaimKey, others: &[ClaimKey]| {
+    let push = |key: &ClaimKey, others: &[ClaimKey]| {
         let from = held.get(key)?.from;
-        let last = strokes.iter().rfind(|stroke| stroke.from <= from)?;
+        let last = windows.iter().rfind(|window| window.from <= from)?;
         let others = others.iter().filter_map(|other| held.get(other)).map(over).max()?;
-        let [came, left] = [from, others].map(|at| at.since(last.to).as_secs_f64());
+        let [entered, leaked] = [from, others].map(|at| at.since(last.to).as_secs_f64());
         Some(format!(
-            "{key:?} was granted {came:.3} s after the last fault, and the other leases ended after {left:.3} s"
+            "{key:?} was granted {entered:.3} s after the last fault, and the other leases ended after {leaked:.3} s"
         ))
     };
     let bad = violations.iter().filter_map(|violation| match violation {
-        Violation::Overlap { key, others } if !strokes.iter().any(|stroke| explains(stroke, key, others)) => {
-            Some(tell(key, others).unwrap_or_else(|| format!("{key:?} was granted before any fault")))
+        Violation::Overlap { key, others } if !windows.iter().any(|window| explains(window, key, others)) => {
+            Some(push(key, others).unwrap_or_else(|| format!("{key:?} was granted before any fault")))
         }
         _ => None,
     });
     bad.collect()
 }
 
-fn meanwhile(history: &[Record], strokes: &[Stroke]) -> Meanwhile {
-    let mut seen = Meanwhile::default();
+fn during_fault(history: &[Record], windows: &[FaultWindow]) -> DuringFault {
+    let mut seen = DuringFault::default();
     for record in history {
-        if !strokes.iter().any(|stroke| (stroke.from..=stroke.to).contains(&record.at)) {
+        if !windows.iter().any(|window| (window.from..=window.to).contains(&record.at)) {
             continue;
         }
         match record.what {
@@ -293,103 +302,105 @@ mod tests {
     const MS: u64 = 1_000_000;
 
     /// A test history with times in milliseconds. The fault is injected at 1,000.
-    struct Told(Vec<Record>);
+    struct History(Vec<Record>);
 
-    impl Told {
-        fn tell(&mut self, at: u64, process: u32, claim: u64, what: Happened) {
+    impl History {
+        fn push(&mut self, at: u64, process: u32, claim: u64, what: Happened) {
             self.0.push(Record { at: BootTime::from_nanos(at * MS), process, claim, what });
         }
 
-        fn asks(&mut self, at: u64, process: u32, claim: u64) {
+        fn request(&mut self, at: u64, process: u32, claim: u64) {
             let name = LockName::parse("x").unwrap();
             let asked =
                 Happened::Asked { name, attempt: 1, turn: QueuePolicy::Any, share: LockMode::EXCLUSIVE };
-            self.tell(at, process, claim, asked);
+            self.push(at, process, claim, asked);
         }
 
-        fn gets(&mut self, at: u64, process: u32, claim: u64, token: u64, until: u64) {
+        fn grant(&mut self, at: u64, process: u32, claim: u64, token: u64, until: u64) {
             let (token, valid_until) = (Token::new(token).unwrap(), BootTime::from_nanos(until * MS));
-            self.tell(at, process, claim, Happened::Granted { token, valid_until });
+            self.push(at, process, claim, Happened::Granted { token, valid_until });
         }
     }
 
-    fn good() -> Told {
-        good_from(0)
+    fn valid_history() -> History {
+        valid_history_from(0)
     }
 
-    fn good_from(start: u64) -> Told {
-        let mut told = Told(Vec::new());
+    fn valid_history_from(start: u64) -> History {
+        let mut history = History(Vec::new());
         for turn in 0..10_u64 {
             let (at, process) = (start + turn * 300, u32::try_from(turn % 2).unwrap());
-            told.asks(at.saturating_sub(100), process, turn + 1);
-            told.gets(at + 1, process, turn + 1, turn + 2, at + 900);
-            told.tell(at + 290, process, turn + 1, Happened::ReleaseCalled);
-            told.tell(at + 291, process, turn + 1, Happened::Released);
+            history.request(at.saturating_sub(100), process, turn + 1);
+            history.grant(at + 1, process, turn + 1, turn + 2, at + 900);
+            history.push(at + 290, process, turn + 1, Happened::ReleaseCalled);
+            history.push(at + 291, process, turn + 1, Happened::Released);
         }
-        told
+        history
     }
 
-    fn judged(fault: &str, told: &Told, books: Books, recovered: Option<Duration>) -> Check {
+    fn verify_with(fault: &str, history: &History, books: Books, recovered: Option<Duration>) -> Check {
         let at = |at: u64| BootTime::from_nanos(at * MS);
-        let strokes = vec![Stroke { from: at(1000), to: at(1010) }];
-        let wakes = vec![Stroke { from: at(1010), to: at(1010) }];
-        let struck = Struck { strokes, wakes, ..Struck::default() };
+        let windows = vec![FaultWindow { from: at(1000), to: at(1010) }];
+        let resumes = vec![FaultWindow { from: at(1010), to: at(1010) }];
+        let injected = FaultLog { windows, resumes, ..FaultLog::default() };
         let fault = Fault::named(fault).unwrap();
-        Fought::new(fault, 1, struck, told.0.clone(), books, vec![recovered], Vec::new()).judge()
+        RoundResult::new(fault, 1, injected, history.0.clone(), books, vec![recovered], Vec::new()).verify()
     }
 
-    fn judge(fault: &str, told: &Told) -> Check {
-        judged(fault, told, Books::default(), Some(TTL))
+    fn verify(fault: &str, history: &History) -> Check {
+        verify_with(fault, history, Books::default(), Some(TTL))
     }
 
     #[test]
     fn valid_history_passes_under_every_fault() {
-        for fault in Fault::all().filter(|fault| fault.blow != Blow::Fill) {
-            judge(fault.name, &good()).unwrap();
+        for fault in Fault::all().filter(|fault| fault.injection != Injection::Fill) {
+            verify(fault.name, &valid_history()).unwrap();
         }
-        assert!(judge("full", &good()).is_err(), "no renewal was seen while it was full");
+        assert!(verify("full", &valid_history()).is_err(), "no renewal was seen while it was full");
     }
 
     #[test]
     fn overlap_fails_where_exclusion_is_guaranteed() {
-        let mut told = good();
-        told.asks(3100, 7, 1);
-        told.gets(3110, 7, 1, 50, 4000);
-        told.asks(3120, 8, 1);
-        told.gets(3130, 8, 1, 51, 4000);
-        assert!(judge("stopped", &told).unwrap_err().to_string().contains("Overlap"));
-        judge("flushed", &told).unwrap();
+        let mut history = valid_history();
+        history.request(3100, 7, 1);
+        history.grant(3110, 7, 1, 50, 4000);
+        history.request(3120, 8, 1);
+        history.grant(3130, 8, 1, 51, 4000);
+        assert!(verify("stopped", &history).unwrap_err().to_string().contains("Overlap"));
+        verify("flushed", &history).unwrap();
     }
 
     #[test]
     fn failover_excuses_overlap_until_the_notification_deadline() {
         let overlap = |old_until: u64| {
-            let mut told = Told(Vec::new());
-            told.asks(900, 7, 1);
-            told.gets(905, 7, 1, 1, old_until);
-            told.asks(1000, 8, 1);
-            told.gets(1005, 8, 1, 2, 1500);
-            judge("failover_behind", &told)
+            let mut history = History(Vec::new());
+            history.request(900, 7, 1);
+            history.grant(905, 7, 1, 1, old_until);
+            history.request(1000, 8, 1);
+            history.grant(1005, 8, 1, 2, 1500);
+            verify("failover_behind", &history)
         };
         overlap(1700).unwrap();
         assert!(overlap(1900).unwrap_err().to_string().contains("no failover explains"));
-        let mut told = good();
-        told.asks(3100, 7, 1);
-        told.gets(3110, 7, 1, 50, 3200);
-        told.asks(3120, 8, 1);
-        told.gets(3130, 8, 1, 51, 4000);
-        assert!(judge("failover_behind", &told).unwrap_err().to_string().contains("no failover explains"));
+        let mut history = valid_history();
+        history.request(3100, 7, 1);
+        history.grant(3110, 7, 1, 50, 3200);
+        history.request(3120, 8, 1);
+        history.grant(3130, 8, 1, 51, 4000);
+        assert!(
+            verify("failover_behind", &history).unwrap_err().to_string().contains("no failover explains")
+        );
     }
 
     #[test]
     fn only_a_resumed_leader_excuses_overlap() {
         let overlap = |old: u64, at: u64| {
-            let mut told = Told(Vec::new());
-            told.asks(old - 10, 7, 1);
-            told.gets(old, 7, 1, 1, at + 500);
-            told.asks(at - 10, 8, 1);
-            told.gets(at, 8, 1, 2, at + 1500);
-            judge("etcd_leader_stopped", &told)
+            let mut history = History(Vec::new());
+            history.request(old - 10, 7, 1);
+            history.grant(old, 7, 1, 1, at + 500);
+            history.request(at - 10, 8, 1);
+            history.grant(at, 8, 1, 2, at + 1500);
+            verify("etcd_leader_stopped", &history)
         };
         // The leader is paused from 1000 to 1010.
         overlap(900, 1015).unwrap();
@@ -401,41 +412,41 @@ mod tests {
 
     #[test]
     fn decreasing_token_always_fails() {
-        let mut told = good();
-        told.asks(3100, 7, 1);
-        told.gets(3110, 7, 1, 3, 4000);
+        let mut history = valid_history();
+        history.request(3100, 7, 1);
+        history.grant(3110, 7, 1, 3, 4000);
         for fault in ["stopped", "flushed", "clock_forward"] {
-            assert!(judge(fault, &told).unwrap_err().to_string().contains("TokenOrder"), "{fault}");
+            assert!(verify(fault, &history).unwrap_err().to_string().contains("TokenOrder"), "{fault}");
         }
     }
 
     #[test]
     fn lost_writes_fail_if_fenced_or_exclusion_is_guaranteed() {
         let lost = Books { lost: 1, ..Books::default() };
-        assert!(judged("flushed", &good(), lost, Some(TTL)).is_err());
+        assert!(verify_with("flushed", &valid_history(), lost, Some(TTL)).is_err());
         let open = Books { lost_open: 1, ..Books::default() };
-        judged("flushed", &good(), open, Some(TTL)).unwrap();
-        assert!(judged("cut", &good(), open, Some(TTL)).is_err());
+        verify_with("flushed", &valid_history(), open, Some(TTL)).unwrap();
+        assert!(verify_with("cut", &valid_history(), open, Some(TTL)).is_err());
     }
 
     #[test]
     fn client_that_never_recovers_fails() {
-        assert!(judged("cut", &good(), Books::default(), None).is_err());
+        assert!(verify_with("cut", &valid_history(), Books::default(), None).is_err());
     }
 
     #[test]
     fn late_loss_notification_fails() {
         // Granted before the data loss, and wrongly renewed after it.
-        let mut told = good_from(10_000);
-        told.asks(900, 7, 1);
-        told.gets(910, 7, 1, 1, 1800);
+        let mut history = valid_history_from(10_000);
+        history.request(900, 7, 1);
+        history.grant(910, 7, 1, 1, 1800);
         let until = BootTime::from_nanos(2200 * MS);
-        told.tell(1240, 7, 1, Happened::Renewed { valid_until: until });
-        let failure = judge("flushed", &told).unwrap_err().to_string();
+        history.push(1240, 7, 1, Happened::Renewed { valid_until: until });
+        let failure = verify("flushed", &history).unwrap_err().to_string();
         assert!(failure.contains("not notified in time"), "{failure}");
-        judge("cut", &told).unwrap();
+        verify("cut", &history).unwrap();
         // The loss is reported long after expiry.
-        told.tell(2400, 7, 1, Happened::Lost);
-        assert!(judge("cut", &told).unwrap_err().to_string().contains("not notified in time"));
+        history.push(2400, 7, 1, Happened::Lost);
+        assert!(verify("cut", &history).unwrap_err().to_string().contains("not notified in time"));
     }
 }

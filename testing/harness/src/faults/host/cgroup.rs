@@ -10,41 +10,42 @@ use crate::servers::NoServer;
 
 /// A cgroup control file and the values that turn the fault on and off.
 #[derive(Debug)]
-pub(super) struct Lever {
+pub(super) struct Control {
     /// The v1 controller, or empty for the unified v2 hierarchy.
-    tree: &'static str,
+    controller: &'static str,
     file: &'static str,
     on: &'static str,
     off: &'static str,
 }
 
 /// Freezes like `docker pause`, without a signal to the process or its parent.
-pub(super) const FREEZE: &[Lever] = &[
-    Lever { tree: "", file: "cgroup.freeze", on: "1", off: "0" },
-    Lever { tree: "freezer", file: "freezer.state", on: "FROZEN", off: "THAWED" },
+pub(super) const FREEZE: &[Control] = &[
+    Control { controller: "", file: "cgroup.freeze", on: "1", off: "0" },
+    Control { controller: "freezer", file: "freezer.state", on: "FROZEN", off: "THAWED" },
 ];
 /// Limits the whole group to 1 ms of CPU per 100 ms.
-pub(super) const STARVE: &[Lever] = &[
-    Lever { tree: "", file: "cpu.max", on: "1000", off: "max" },
-    Lever { tree: "cpu", file: "cpu.cfs_quota_us", on: "1000", off: "-1" },
+pub(super) const STARVE: &[Control] = &[
+    Control { controller: "", file: "cpu.max", on: "1000", off: "max" },
+    Control { controller: "cpu", file: "cpu.cfs_quota_us", on: "1000", off: "-1" },
 ];
 
 /// A cgroup. Dropping it ends the fault, and removes the group if it is empty.
 #[derive(Debug)]
 pub(super) struct Cgroup {
     folder: PathBuf,
-    lever: &'static Lever,
+    control: &'static Control,
 }
 
 impl Cgroup {
-    /// Creates a cgroup with the first of `levers` that this machine supports.
-    pub(super) fn with(levers: &'static [Lever]) -> Result<Self, NoServer> {
-        let make = |lever: &'static Lever| {
-            let folder = own(lever.tree)?.join(format!("leasehold-{:016x}", fastrand::u64(..)));
+    /// Creates a cgroup with the first of `controls` that this machine supports.
+    pub(super) fn with(controls: &'static [Control]) -> Result<Self, NoServer> {
+        let make = |control: &'static Control| {
+            let folder =
+                own_directory(control.controller)?.join(format!("leasehold-{:016x}", fastrand::u64(..)));
             fs::create_dir(&folder).ok()?;
-            Some(Self { folder, lever }).filter(|group| group.hold_back(false).is_ok())
+            Some(Self { folder, control }).filter(|group| group.set_active(false).is_ok())
         };
-        levers.iter().find_map(make).ok_or(NoServer::Missing("writable cgroup"))
+        controls.iter().find_map(make).ok_or(NoServer::Missing("writable cgroup"))
     }
 
     /// Returns a command that runs `program` in the group.
@@ -55,22 +56,22 @@ impl Cgroup {
         command
     }
 
-    pub(super) fn hold_back(&self, held: bool) -> io::Result<()> {
-        let Lever { file, on, off, .. } = self.lever;
+    pub(super) fn set_active(&self, held: bool) -> io::Result<()> {
+        let Control { file, on, off, .. } = self.control;
         fs::write(self.folder.join(file), if held { on } else { off })
     }
 }
 
 impl Drop for Cgroup {
     fn drop(&mut self) {
-        drop(self.hold_back(false));
+        drop(self.set_active(false));
         drop(fs::remove_dir(&self.folder));
     }
 }
 
 /// Returns the directory of this process's cgroup.
-fn own(tree: &str) -> Option<PathBuf> {
-    let names = |list: &str| list.split(',').any(|name| name == tree);
+fn own_directory(controller: &str) -> Option<PathBuf> {
+    let names = |list: &str| list.split(',').any(|name| name == controller);
     let (groups, mounts) =
         (fs::read_to_string("/proc/self/cgroup").ok()?, fs::read_to_string("/proc/mounts").ok()?);
     let group = groups.lines().find_map(|line| match line.splitn(3, ':').collect::<Vec<_>>()[..] {
@@ -78,7 +79,7 @@ fn own(tree: &str) -> Option<PathBuf> {
         _ => None,
     })?;
     let mount = mounts.lines().find_map(|line| match line.split(' ').collect::<Vec<_>>()[..] {
-        [_, at, "cgroup2", ..] if tree.is_empty() => Some(at),
+        [_, at, "cgroup2", ..] if controller.is_empty() => Some(at),
         [_, at, "cgroup", options, ..] if names(options) => Some(at),
         _ => None,
     })?;
@@ -98,25 +99,25 @@ mod tests {
 
     #[test]
     fn frozen_or_throttled_process_gets_almost_no_cpu() {
-        for levers in [FREEZE, STARVE] {
-            let Some(group) = there(Cgroup::with(levers)) else { continue };
+        for controls in [FREEZE, STARVE] {
+            let Some(group) = there(Cgroup::with(controls)) else { continue };
             let mut busy = group.command("sh");
             let mut busy =
                 busy.args(["-c", "echo; while :; do :; done"]).stdout(Stdio::piped()).spawn().unwrap();
             busy.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
-            let worked = || {
-                let said = fs::read_to_string(format!("/proc/{}/schedstat", busy.id())).unwrap();
-                Duration::from_nanos(said.split(' ').next().unwrap().parse().unwrap())
+            let cpu_time = || {
+                let stat = fs::read_to_string(format!("/proc/{}/schedstat", busy.id())).unwrap();
+                Duration::from_nanos(stat.split(' ').next().unwrap().parse().unwrap())
             };
-            group.hold_back(true).unwrap();
+            group.set_active(true).unwrap();
             let clock = Clock::system();
-            let (begun, before) = (clock.now(), worked());
+            let (begun, before) = (clock.now(), cpu_time());
             std::thread::sleep(Duration::from_secs(1));
-            let (worked, lasted) = (worked() - before, clock.now().since(begun));
-            group.hold_back(false).unwrap();
+            let (cpu_time, lasted) = (cpu_time() - before, clock.now().since(begun));
+            group.set_active(false).unwrap();
             busy.kill().unwrap();
             busy.wait().unwrap();
-            assert!(worked < lasted / 8, "{worked:?} in {lasted:?} under {group:?}");
+            assert!(cpu_time < lasted / 8, "{cpu_time:?} in {lasted:?} under {group:?}");
         }
     }
 }

@@ -104,25 +104,25 @@ fn redirect_switches_the_target() {
     let proxy = Proxy::start(echo(), 1).unwrap();
     let mut one = client(&proxy);
     ask(&mut one, "x").unwrap();
-    let nobody = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
-    proxy.lead_to(nobody);
+    let unused = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
+    proxy.redirect_to(unused);
     assert!(ask(&mut one, "y").is_err() && ask(&mut client(&proxy), "z").is_err());
-    proxy.lead_to(echo());
+    proxy.redirect_to(echo());
     assert_eq!(ask(&mut client(&proxy), "w").unwrap(), "w");
 }
 
 #[test]
 fn duplicated_request_gets_one_reply() {
-    let (heard, hears) = std::sync::mpsc::channel();
+    let (sender, received) = std::sync::mpsc::channel();
     let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
         for client in listener.incoming() {
-            let (mut client, heard) = (client.unwrap(), heard.clone());
+            let (mut client, sender) = (client.unwrap(), sender.clone());
             std::thread::spawn(move || {
                 let mut bytes = [0; 5];
                 while client.read_exact(&mut bytes).is_ok() && client.write_all(&bytes).is_ok() {
-                    heard.send(bytes).unwrap();
+                    sender.send(bytes).unwrap();
                 }
             });
         }
@@ -130,12 +130,12 @@ fn duplicated_request_gets_one_reply() {
     let proxy = Proxy::start(address, 1).unwrap();
     proxy.set(Mode::Duplicate(Duration::from_millis(1)));
     let mut one = client(&proxy);
-    for said in ["hello", "again"] {
-        assert_eq!(ask(&mut one, said).unwrap(), said, "no reply belongs to another request");
+    for text in ["hello", "again"] {
+        assert_eq!(ask(&mut one, text).unwrap(), text, "no reply belongs to another request");
     }
-    let mut all: Vec<_> = (0..4).map(|_| hears.recv_timeout(Duration::from_secs(10)).unwrap()).collect();
+    let mut all: Vec<_> = (0..4).map(|_| received.recv_timeout(Duration::from_secs(10)).unwrap()).collect();
     all.sort_unstable();
-    assert_eq!(all, [b"again", b"again", b"hello", b"hello"].map(|said| *said));
+    assert_eq!(all, [b"again", b"again", b"hello", b"hello"].map(|text| *text));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::super::redis::{ask, ok, refused};
+use super::super::redis::{ask, check_reply, ok};
 use super::{Cluster, until};
 
 /// The timeout for migrating one key.
@@ -14,12 +14,12 @@ impl Cluster {
     /// # Errors
     ///
     /// Fails if either master refuses.
-    pub fn begin(&self, slot: usize, to: usize) -> io::Result<Move<'_>> {
+    pub fn begin(&self, slot: usize, to: usize) -> io::Result<Migration<'_>> {
         let from = self.master_of(slot)?;
         let number = slot.to_string();
         ok(&self.servers[to], &["CLUSTER", "SETSLOT", &number, "IMPORTING", &self.ids[from]])?;
         ok(&self.servers[from], &["CLUSTER", "SETSLOT", &number, "MIGRATING", &self.ids[to]])?;
-        Ok(Move { cluster: self, slot: number, from, to })
+        Ok(Migration { cluster: self, slot: number, from, to })
     }
 
     /// Migrates a slot with all its keys.
@@ -29,9 +29,9 @@ impl Cluster {
     /// Fails if any step fails.
     pub fn move_slot(&self, slot: usize, to: usize) -> io::Result<()> {
         if self.master_of(slot)? != to {
-            let under_way = self.begin(slot, to)?;
-            under_way.all()?;
-            under_way.finish()?;
+            let migration = self.begin(slot, to)?;
+            migration.all()?;
+            migration.finish()?;
         }
         Ok(())
     }
@@ -39,14 +39,14 @@ impl Cluster {
 
 /// A slot migration in progress. Dropping it leaves the slot half migrated.
 #[derive(Debug)]
-pub struct Move<'a> {
+pub struct Migration<'a> {
     cluster: &'a Cluster,
     slot: String,
     from: usize,
     to: usize,
 }
 
-impl Move<'_> {
+impl Migration<'_> {
     /// Returns up to 100 keys that have not been migrated yet.
     ///
     /// # Errors
@@ -54,7 +54,7 @@ impl Move<'_> {
     /// Fails if the old master does not respond.
     pub fn keys(&self) -> io::Result<Vec<String>> {
         let answer = ask(&self.cluster.servers[self.from], &["CLUSTER", "GETKEYSINSLOT", &self.slot, "100"])?;
-        refused(&answer)?;
+        check_reply(&answer)?;
         Ok(answer.lines().skip(1).filter(|line| !line.starts_with('$')).map(str::to_owned).collect())
     }
 
@@ -67,7 +67,7 @@ impl Move<'_> {
         let Self { cluster, slot: _, from, to } = self;
         let address = cluster.servers[*to].address();
         let (ip, port) = (address.ip().to_string(), address.port().to_string());
-        refused(&ask(&cluster.servers[*from], &["MIGRATE", &ip, &port, key, "0", MIGRATE_MILLIS])?)
+        check_reply(&ask(&cluster.servers[*from], &["MIGRATE", &ip, &port, key, "0", MIGRATE_MILLIS])?)
     }
 
     /// Migrates all keys.
@@ -90,12 +90,12 @@ impl Move<'_> {
     /// Fails if either master refuses, as the old one does while it has keys in the slot.
     pub fn finish(self) -> io::Result<()> {
         let Self { cluster, slot, from, to } = self;
-        let words = ["CLUSTER", "SETSLOT", &slot, "NODE", &cluster.ids[to]];
-        ok(&cluster.servers[to], &words)?;
-        ok(&cluster.servers[from], &words)?;
+        let args = ["CLUSTER", "SETSLOT", &slot, "NODE", &cluster.ids[to]];
+        ok(&cluster.servers[to], &args)?;
+        ok(&cluster.servers[from], &args)?;
         for server in &cluster.servers {
             // Replicas reject this command. They and paused nodes learn of the change later.
-            drop(ask(server, &words));
+            drop(ask(server, &args));
         }
         Ok(())
     }

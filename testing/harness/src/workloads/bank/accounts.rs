@@ -6,7 +6,7 @@ use leasehold::Token;
 
 use super::NAME;
 use super::db::{self, Db};
-use crate::Trouble;
+use crate::BoxError;
 
 /// How many accounts there are, numbered from 0.
 pub const ACCOUNTS: i64 = 6;
@@ -14,12 +14,12 @@ pub const ACCOUNTS: i64 = 6;
 const START: i64 = 1000;
 
 /// One teller's connection to the accounts.
-pub struct Vault {
+pub struct Accounts {
     db: Box<dyn Db>,
     fenced: bool,
 }
 
-impl fmt::Debug for Vault {
+impl fmt::Debug for Accounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { db: _, fenced } = self;
         f.debug_struct("Vault").field("fenced", fenced).finish_non_exhaustive()
@@ -30,54 +30,54 @@ impl fmt::Debug for Vault {
 #[derive(Debug, Clone, Copy)]
 pub struct Pair {
     /// The source account and its balance.
-    pub giver: (i64, i64),
+    pub source: (i64, i64),
     /// The destination account and its balance.
-    pub taker: (i64, i64),
+    pub target: (i64, i64),
 }
 
 /// An audit of the database.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Books {
+pub struct Audit {
     /// The total balance.
     pub sum: i64,
     /// The opening total.
     pub expected: i64,
     /// Accounts whose balance differs from the transfer log, because an update was lost.
-    pub off: usize,
+    pub wrong_accounts: usize,
     /// The number of transfers.
-    pub moves: usize,
+    pub transfers: usize,
     /// Transfers written after one with a higher token.
     pub late: usize,
     /// Transactions that the fence rejected.
     pub refused: usize,
 }
 
-impl Books {
+impl Audit {
     /// Whether all the money is there, and in the right place.
     #[must_use]
-    pub fn is_right(&self) -> bool {
-        self.sum == self.expected && self.off == 0
+    pub fn is_balanced(&self) -> bool {
+        self.sum == self.expected && self.wrong_accounts == 0
     }
 }
 
-impl fmt::Display for Books {
+impl fmt::Display for Audit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { sum, expected, off, moves, late, refused } = self;
+        let Self { sum, expected, wrong_accounts, transfers, late, refused } = self;
         write!(
             f,
-            "{moves} transfers, {late} of them stale; {refused} stale writes rejected; the accounts have {sum} of \
-             {expected}, and {off} of {ACCOUNTS} are wrong"
+            "{transfers} transfers, {late} of them stale; {refused} stale writes rejected; the accounts have {sum} of \
+             {expected}, and {wrong_accounts} of {ACCOUNTS} are wrong"
         )
     }
 }
 
-impl Vault {
+impl Accounts {
     /// Opens the database. With `fenced`, each transaction checks its token.
     ///
     /// # Errors
     ///
     /// Fails if the database is unreachable.
-    pub async fn open(url: &str, fenced: bool) -> Result<Self, Trouble> {
+    pub async fn open(url: &str, fenced: bool) -> Result<Self, BoxError> {
         Ok(Self { db: db::open(url).await?, fenced })
     }
 
@@ -86,7 +86,7 @@ impl Vault {
     /// # Errors
     ///
     /// Fails if a statement fails.
-    pub async fn fill(&mut self) -> Result<(), Trouble> {
+    pub async fn fill(&mut self) -> Result<(), BoxError> {
         self.db.make().await?;
         for account in 0..ACCOUNTS {
             self.db.ask("INSERT INTO account (id, balance) VALUES (?, ?)", &[account, START]).await?;
@@ -99,14 +99,14 @@ impl Vault {
     /// # Errors
     ///
     /// Fails if a statement fails.
-    pub async fn read(&mut self, token: Token, giver: i64, taker: i64) -> Result<Option<Pair>, Trouble> {
+    pub async fn read(&mut self, token: Token, source: i64, target: i64) -> Result<Option<Pair>, BoxError> {
         if !self.enter(token).await? {
             return Ok(None);
         }
-        let giver = (giver, self.balance(giver).await?);
-        let taker = (taker, self.balance(taker).await?);
+        let source = (source, self.balance(source).await?);
+        let target = (target, self.balance(target).await?);
         self.db.commit().await?;
-        Ok(Some(Pair { giver, taker }))
+        Ok(Some(Pair { source, target }))
     }
 
     /// Writes back the balances in `pair` with `amount` transferred. Returns `false` if the token is stale.
@@ -114,27 +114,27 @@ impl Vault {
     /// # Errors
     ///
     /// Fails if a statement fails.
-    pub async fn write(&mut self, token: Token, pair: Pair, amount: i64) -> Result<bool, Trouble> {
+    pub async fn write(&mut self, token: Token, pair: Pair, amount: i64) -> Result<bool, BoxError> {
         if !self.enter(token).await? {
             return Ok(false);
         }
-        let Pair { giver, taker } = pair;
-        let mut both = [(giver.0, giver.1 - amount), (taker.0, taker.1 + amount)];
+        let Pair { source, target } = pair;
+        let mut both = [(source.0, source.1 - amount), (target.0, target.1 + amount)];
         // Update in a fixed order, since concurrent unfenced writers would otherwise deadlock.
         both.sort_unstable();
         for (account, balance) in both {
             self.db.ask("UPDATE account SET balance = ? WHERE id = ?", &[balance, account]).await?;
         }
-        let row = [giver.0, taker.0, amount, token.as_i64()];
+        let row = [source.0, target.0, amount, token.as_i64()];
         self.db.ask("INSERT INTO move (giver, taker, amount, token) VALUES (?, ?, ?, ?)", &row).await?;
         self.db.commit().await?;
         Ok(true)
     }
 
     /// Begins a transaction and, if fenced, checks the token.
-    async fn enter(&mut self, token: Token) -> Result<bool, Trouble> {
+    async fn enter(&mut self, token: Token) -> Result<bool, BoxError> {
         self.db.begin().await?;
-        if !self.fenced || self.db.shows(NAME, token).await? {
+        if !self.fenced || self.db.check_token(NAME, token).await? {
             return Ok(true);
         }
         self.db.roll_back().await?;
@@ -142,7 +142,7 @@ impl Vault {
         Ok(false)
     }
 
-    async fn balance(&mut self, account: i64) -> Result<i64, Trouble> {
+    async fn balance(&mut self, account: i64) -> Result<i64, BoxError> {
         let rows = self.db.ask("SELECT balance FROM account WHERE id = ?", &[account]).await?;
         Ok(rows.first().and_then(|row| row.first()).copied().ok_or("no such account")?)
     }
@@ -152,38 +152,40 @@ impl Vault {
     /// # Errors
     ///
     /// Fails if a query fails.
-    pub async fn books(&mut self) -> Result<Books, Trouble> {
+    pub async fn audit(&mut self) -> Result<Audit, BoxError> {
         loop {
-            let moves = self.db.ask("SELECT giver, taker, amount, token FROM move ORDER BY id", &[]).await?;
+            let transfers =
+                self.db.ask("SELECT giver, taker, amount, token FROM move ORDER BY id", &[]).await?;
             let balances = self.db.ask("SELECT id, balance FROM account ORDER BY id", &[]).await?;
             let refused = self.db.ask("SELECT token FROM refused", &[]).await?.len();
             // Every balance change logs a transfer, so an unchanged count means that the reads are
             // consistent.
-            if self.db.ask("SELECT count(*) FROM move", &[]).await? == [[i64::try_from(moves.len())?]] {
-                return Ok(books(&balances, &moves, refused));
+            if self.db.ask("SELECT count(*) FROM move", &[]).await? == [[i64::try_from(transfers.len())?]] {
+                return Ok(audit(&balances, &transfers, refused));
             }
         }
     }
 }
 
-fn books(balances: &[Vec<i64>], moves: &[Vec<i64>], refused: usize) -> Books {
-    let mut books = Books { expected: START * ACCOUNTS, moves: moves.len(), refused, ..Books::default() };
+fn audit(balances: &[Vec<i64>], transfers: &[Vec<i64>], refused: usize) -> Audit {
+    let mut audit =
+        Audit { expected: START * ACCOUNTS, transfers: transfers.len(), refused, ..Audit::default() };
     let mut highest = 0;
     let mut right = vec![START; balances.len()];
-    for row in moves {
-        let [giver, taker, amount, token] = row[..] else { continue };
-        for (account, change) in [(giver, -amount), (taker, amount)] {
+    for row in transfers {
+        let [source, target, amount, token] = row[..] else { continue };
+        for (account, change) in [(source, -amount), (target, amount)] {
             if let Some(balance) = usize::try_from(account).ok().and_then(|at| right.get_mut(at)) {
                 *balance += change;
             }
         }
-        books.late += usize::from(token < highest);
+        audit.late += usize::from(token < highest);
         highest = highest.max(token);
     }
     let balances = || balances.iter().filter_map(|row| row.get(1));
-    books.sum = balances().sum();
-    books.off = balances().zip(&right).filter(|(is, right)| is != right).count();
-    books
+    audit.sum = balances().sum();
+    audit.wrong_accounts = balances().zip(&right).filter(|(is, right)| is != right).count();
+    audit
 }
 
 #[cfg(test)]
@@ -195,25 +197,25 @@ mod tests {
     }
 
     /// Two tellers: the first reads, the second moves money, the first writes.
-    async fn day(fenced: bool) -> Books {
+    async fn outcome(fenced: bool) -> Audit {
         let folder = tempfile::tempdir().unwrap();
         let url = format!("sqlite:{}", folder.path().join("bank.db").display());
-        let mut first = Vault::open(&url, fenced).await.unwrap();
+        let mut first = Accounts::open(&url, fenced).await.unwrap();
         first.fill().await.unwrap();
-        let mut second = Vault::open(&url, fenced).await.unwrap();
+        let mut second = Accounts::open(&url, fenced).await.unwrap();
         let old = first.read(token(41), 0, 1).await.unwrap().unwrap();
         let new = second.read(token(42), 1, 2).await.unwrap().unwrap();
         assert!(second.write(token(42), new, 100).await.unwrap());
         assert_eq!(first.write(token(41), old, 10).await.unwrap(), !fenced);
-        first.books().await.unwrap()
+        first.audit().await.unwrap()
     }
 
     #[tokio::test]
     async fn stale_write_is_rejected_only_with_fencing() {
-        let right = Books { sum: 6000, expected: 6000, off: 0, moves: 1, late: 0, refused: 1 };
-        assert_eq!(day(true).await, right);
-        let wrong = day(false).await;
-        assert_eq!(wrong, Books { sum: 6100, off: 1, moves: 2, late: 1, refused: 0, ..right });
-        assert!(!wrong.is_right());
+        let right = Audit { sum: 6000, expected: 6000, wrong_accounts: 0, transfers: 1, late: 0, refused: 1 };
+        assert_eq!(outcome(true).await, right);
+        let wrong = outcome(false).await;
+        assert_eq!(wrong, Audit { sum: 6100, wrong_accounts: 1, transfers: 2, late: 1, refused: 0, ..right });
+        assert!(!wrong.is_balanced());
     }
 }

@@ -10,24 +10,24 @@ use sqlx::{Connection as _, Row as _};
 use tokio_postgres::NoTls;
 use tokio_postgres::types::ToSql;
 
-use crate::Trouble;
+use crate::BoxError;
 
 /// A connection to a database, and the transaction on it.
 #[async_trait]
 pub(super) trait Db: Send {
     /// Recreates the tables.
-    async fn make(&mut self) -> Result<(), Trouble>;
-    async fn begin(&mut self) -> Result<(), Trouble>;
+    async fn make(&mut self) -> Result<(), BoxError>;
+    async fn begin(&mut self) -> Result<(), BoxError>;
     /// Returns whether the fence accepts this token. Others are blocked until the transaction ends.
-    async fn shows(&mut self, name: &str, token: Token) -> Result<bool, Trouble>;
+    async fn check_token(&mut self, name: &str, token: Token) -> Result<bool, BoxError>;
     /// Runs a statement with one number per `?` and returns the rows.
-    async fn ask(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, Trouble>;
-    async fn commit(&mut self) -> Result<(), Trouble>;
-    async fn roll_back(&mut self) -> Result<(), Trouble>;
+    async fn ask(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, BoxError>;
+    async fn commit(&mut self) -> Result<(), BoxError>;
+    async fn roll_back(&mut self) -> Result<(), BoxError>;
 }
 
 /// Connects to the database that this URL names.
-pub(super) async fn open(url: &str) -> Result<Box<dyn Db>, Trouble> {
+pub(super) async fn open(url: &str) -> Result<Box<dyn Db>, BoxError> {
     match url.split_once(':') {
         Some(("sqlite", path)) => {
             let db = rusqlite::Connection::open(path)?;
@@ -58,7 +58,7 @@ CREATE TABLE refused (token BIGINT NOT NULL);
 
 #[async_trait]
 impl Db for rusqlite::Connection {
-    async fn make(&mut self) -> Result<(), Trouble> {
+    async fn make(&mut self) -> Result<(), BoxError> {
         // Tests kill processes, not machines, so syncing is unnecessary.
         self.execute_batch("PRAGMA journal_mode = WAL; PRAGMA synchronous = OFF;")?;
         self.execute_batch(DROP)?;
@@ -68,15 +68,15 @@ impl Db for rusqlite::Connection {
         Ok(self.execute_batch(sqlite::TABLE)?)
     }
 
-    async fn begin(&mut self) -> Result<(), Trouble> {
+    async fn begin(&mut self) -> Result<(), BoxError> {
         Ok(self.execute_batch("BEGIN IMMEDIATE")?)
     }
 
-    async fn shows(&mut self, name: &str, token: Token) -> Result<bool, Trouble> {
+    async fn check_token(&mut self, name: &str, token: Token) -> Result<bool, BoxError> {
         Ok(self.execute(sqlite::SHOW_TOKEN, (name, token.as_i64()))? == 1)
     }
 
-    async fn ask(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, Trouble> {
+    async fn ask(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, BoxError> {
         let mut statement = self.prepare_cached(sql)?;
         let columns = statement.column_count();
         let rows = statement.query_map(params_from_iter(numbers), |row| {
@@ -85,18 +85,18 @@ impl Db for rusqlite::Connection {
         Ok(rows.collect::<Result<_, _>>()?)
     }
 
-    async fn commit(&mut self) -> Result<(), Trouble> {
+    async fn commit(&mut self) -> Result<(), BoxError> {
         Ok(self.execute_batch("COMMIT")?)
     }
 
-    async fn roll_back(&mut self) -> Result<(), Trouble> {
+    async fn roll_back(&mut self) -> Result<(), BoxError> {
         Ok(self.execute_batch("ROLLBACK")?)
     }
 }
 
 #[async_trait]
 impl Db for tokio_postgres::Client {
-    async fn make(&mut self) -> Result<(), Trouble> {
+    async fn make(&mut self) -> Result<(), BoxError> {
         self.batch_execute(DROP).await?;
         self.batch_execute(
             "CREATE TABLE move (id BIGSERIAL PRIMARY KEY, giver BIGINT, taker BIGINT, amount BIGINT, token BIGINT)",
@@ -105,15 +105,15 @@ impl Db for tokio_postgres::Client {
         Ok(self.batch_execute(postgres::TABLE).await?)
     }
 
-    async fn begin(&mut self) -> Result<(), Trouble> {
+    async fn begin(&mut self) -> Result<(), BoxError> {
         Ok(self.batch_execute("BEGIN").await?)
     }
 
-    async fn shows(&mut self, name: &str, token: Token) -> Result<bool, Trouble> {
+    async fn check_token(&mut self, name: &str, token: Token) -> Result<bool, BoxError> {
         Ok(self.execute(postgres::SHOW_TOKEN, &[&name, &token.as_i64()]).await? == 1)
     }
 
-    async fn ask(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, Trouble> {
+    async fn ask(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, BoxError> {
         let mut parts = sql.split('?');
         let mut text = parts.next().unwrap_or_default().to_owned();
         for (at, part) in parts.enumerate() {
@@ -124,18 +124,18 @@ impl Db for tokio_postgres::Client {
         Ok(rows.iter().map(|row| (0..row.len()).map(|column| row.get(column)).collect()).collect())
     }
 
-    async fn commit(&mut self) -> Result<(), Trouble> {
+    async fn commit(&mut self) -> Result<(), BoxError> {
         Ok(self.batch_execute("COMMIT").await?)
     }
 
-    async fn roll_back(&mut self) -> Result<(), Trouble> {
+    async fn roll_back(&mut self) -> Result<(), BoxError> {
         Ok(self.batch_execute("ROLLBACK").await?)
     }
 }
 
 #[async_trait]
 impl Db for sqlx::MySqlConnection {
-    async fn make(&mut self) -> Result<(), Trouble> {
+    async fn make(&mut self) -> Result<(), BoxError> {
         sqlx::raw_sql(DROP).execute(&mut *self).await?;
         sqlx::raw_sql(
             "CREATE TABLE move (id BIGINT AUTO_INCREMENT PRIMARY KEY, giver BIGINT, taker BIGINT, amount BIGINT, \
@@ -147,19 +147,19 @@ impl Db for sqlx::MySqlConnection {
         Ok(())
     }
 
-    async fn begin(&mut self) -> Result<(), Trouble> {
+    async fn begin(&mut self) -> Result<(), BoxError> {
         sqlx::raw_sql("BEGIN").execute(self).await?;
         Ok(())
     }
 
-    async fn shows(&mut self, name: &str, token: Token) -> Result<bool, Trouble> {
+    async fn check_token(&mut self, name: &str, token: Token) -> Result<bool, BoxError> {
         let token = token.as_i64();
         sqlx::query(mysql::SHOW_TOKEN).bind(name).bind(token).bind(token).execute(&mut *self).await?;
         let highest: i64 = sqlx::query_scalar(mysql::HIGHEST_TOKEN).bind(name).fetch_one(self).await?;
         Ok(highest == token)
     }
 
-    async fn ask(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, Trouble> {
+    async fn ask(&mut self, sql: &'static str, numbers: &[i64]) -> Result<Vec<Vec<i64>>, BoxError> {
         let query = numbers.iter().fold(sqlx::query(sql), |query, number| query.bind(*number));
         let rows = query.fetch_all(self).await?;
         let numbers =
@@ -167,12 +167,12 @@ impl Db for sqlx::MySqlConnection {
         Ok(rows.iter().map(numbers).collect::<Result<_, _>>()?)
     }
 
-    async fn commit(&mut self) -> Result<(), Trouble> {
+    async fn commit(&mut self) -> Result<(), BoxError> {
         sqlx::raw_sql("COMMIT").execute(self).await?;
         Ok(())
     }
 
-    async fn roll_back(&mut self) -> Result<(), Trouble> {
+    async fn roll_back(&mut self) -> Result<(), BoxError> {
         sqlx::raw_sql("ROLLBACK").execute(self).await?;
         Ok(())
     }

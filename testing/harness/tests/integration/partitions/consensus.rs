@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_core::Clock;
 use leasehold_harness::servers::NoServer;
-use leasehold_harness::servers::consensus::{Elected, Maker};
+use leasehold_harness::servers::consensus::{Consensus, ConsensusKind};
 use leasehold_harness::servers::net::Net;
 use rustix::process::Signal;
 
@@ -13,22 +13,22 @@ use super::command::Run;
 use super::{there, until};
 
 /// The hosts of the two clients.
-const ONE: usize = 3;
-const OTHER: usize = 4;
+const FIRST_HOST: usize = 3;
+const SECOND_HOST: usize = 4;
 /// Longer than a run's TTL and than a leader election.
-const LONG: Duration = Duration::from_secs(5);
+const LONG_PAUSE: Duration = Duration::from_secs(5);
 
-struct World {
+struct Fixture {
     // Declared first, so that the servers are dropped before the network.
-    members: Elected,
+    members: Consensus,
     net: Net,
     folder: tempfile::TempDir,
 }
 
-impl World {
-    fn start(maker: Maker) -> Result<Self, NoServer> {
+impl Fixture {
+    fn start(kind: ConsensusKind) -> Result<Self, NoServer> {
         let net = Net::start(5)?;
-        let members = Elected::on(maker, &net.hosts[..3])?;
+        let members = Consensus::on(kind, &net.hosts[..3])?;
         members.settled()?;
         Ok(Self { members, net, folder: tempfile::tempdir()? })
     }
@@ -39,10 +39,10 @@ impl World {
 
     /// Starts two runs: a holder and a waiter.
     fn two(&self) -> (Run, Run) {
-        let first = self.run(ONE, "first");
-        first.runs();
-        let second = self.run(OTHER, "second");
-        until("the second is queued", || self.members.in_line("x").is_ok_and(|count| count == 2));
+        let first = self.run(FIRST_HOST, "first");
+        first.wait_started();
+        let second = self.run(SECOND_HOST, "second");
+        until("the second is queued", || self.members.queue_len("x").is_ok_and(|count| count == 2));
         (first, second)
     }
 
@@ -51,39 +51,43 @@ impl World {
     }
 
     /// Isolates a member with the first client, and checks that its command dies before the second starts.
-    fn parts(&self, member: usize) {
+    fn partition(&self, member: usize) {
         let (mut first, mut second) = self.two();
-        let (_, low) = first.runs();
-        let alone = [member, ONE];
+        let (_, low) = first.wait_started();
+        let alone = [member, FIRST_HOST];
         self.net.cut(&alone, &self.net.but(&alone)).unwrap();
-        first.is_lost();
-        let (entered, high) = second.runs();
-        assert!(first.last() < entered, "commands overlapped: the first ran until {:?}, the second from {entered:?}", first.last());
+        first.assert_lost();
+        let (entered, high) = second.wait_started();
+        assert!(
+            first.last() < entered,
+            "commands overlapped: the first ran until {:?}, the second from {entered:?}",
+            first.last()
+        );
         assert!(low < high, "{low:?}, {high:?}");
         self.net.heal().unwrap();
         self.members.settled().unwrap();
-        second.stops();
-        let mut third = self.run(ONE, "third");
-        let (_, highest) = third.runs();
+        second.stop();
+        let mut third = self.run(FIRST_HOST, "third");
+        let (_, highest) = third.wait_started();
         assert!(high < highest, "{high:?}, {highest:?}");
-        third.stops();
+        third.stop();
         self.is_empty();
     }
 
     /// Pauses a member for a long time, and checks that the two commands do not overlap.
-    fn stops(&self, member: usize, may_revoke: bool) {
+    fn stop(&self, member: usize, may_revoke: bool) {
         let clock = Clock::system();
         let (mut first, mut second) = self.two();
-        let (_, low) = first.runs();
+        let (_, low) = first.wait_started();
         let server = &self.members.servers()[member];
         server.signal(Signal::STOP).unwrap();
-        std::thread::sleep(LONG);
+        std::thread::sleep(LONG_PAUSE);
         let woke = clock.now();
         server.signal(Signal::CONT).unwrap();
         self.members.settled().unwrap();
         // The first run either kept its lease or lost it in time.
-        first.stops();
-        let (entered, high) = second.runs();
+        first.stop();
+        let (entered, high) = second.wait_started();
         assert!(low < high, "{low:?}, {high:?}");
         let alone = first.last() < entered;
         // A resumed etcd leader may revoke leases that its successor renewed. This server bug excuses an
@@ -93,43 +97,43 @@ impl World {
             "commands overlapped: the first ran until {:?}, the second from {entered:?}",
             first.last()
         );
-        second.stops();
+        second.stop();
         self.is_empty();
     }
 
     fn is_empty(&self) {
-        until("no entry is left", || self.members.in_line("x").is_ok_and(|count| count == 0));
+        until("no entry is left", || self.members.queue_len("x").is_ok_and(|count| count == 0));
     }
 }
 
 /// Defines the tests for one kind of server.
 macro_rules! of {
-    ($maker:ident, $store:ident, $may_revoke:literal) => {
+    ($kind:ident, $store:ident, $may_revoke:literal) => {
         mod $store {
             use super::*;
 
             #[test]
             fn command_isolated_with_the_leader_dies_before_the_next_starts() {
-                let Some(world) = there(World::start(Maker::$maker)) else { return };
-                world.parts(world.members.leader().unwrap());
+                let Some(fixture) = there(Fixture::start(ConsensusKind::$kind)) else { return };
+                fixture.partition(fixture.members.leader().unwrap());
             }
 
             #[test]
             fn command_isolated_with_a_follower_dies_before_the_next_starts() {
-                let Some(world) = there(World::start(Maker::$maker)) else { return };
-                world.parts(world.follower());
+                let Some(fixture) = there(Fixture::start(ConsensusKind::$kind)) else { return };
+                fixture.partition(fixture.follower());
             }
 
             #[test]
             fn commands_do_not_overlap_when_the_leader_is_paused() {
-                let Some(world) = there(World::start(Maker::$maker)) else { return };
-                world.stops(world.members.leader().unwrap(), $may_revoke);
+                let Some(fixture) = there(Fixture::start(ConsensusKind::$kind)) else { return };
+                fixture.stop(fixture.members.leader().unwrap(), $may_revoke);
             }
 
             #[test]
             fn commands_do_not_overlap_when_a_follower_is_paused() {
-                let Some(world) = there(World::start(Maker::$maker)) else { return };
-                world.stops(world.follower(), false);
+                let Some(fixture) = there(Fixture::start(ConsensusKind::$kind)) else { return };
+                fixture.stop(fixture.follower(), false);
             }
         }
     };

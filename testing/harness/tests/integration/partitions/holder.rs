@@ -8,7 +8,7 @@ use std::time::Duration;
 use leasehold::{BootTime, Clock, Code, Event, Leasehold, Observer, Token};
 use leasehold_harness::servers::net::Host;
 
-use super::PATIENCE;
+use super::WAIT_TIMEOUT;
 
 pub(crate) const TTL: Duration = Duration::from_secs(2);
 /// The request timeout.
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The times of a lease's events.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Told {
+pub(crate) struct LeaseTimes {
     /// The latest validity deadline.
     pub(crate) valid_until: Option<BootTime>,
     pub(crate) endangered: Option<BootTime>,
@@ -26,20 +26,20 @@ pub(crate) struct Told {
 /// A program that takes a lock and keeps it until it is lost.
 pub(crate) struct Holder {
     granted: Receiver<(BootTime, Token)>,
-    told: JoinHandle<Told>,
+    times: JoinHandle<LeaseTimes>,
 }
 
 #[derive(Debug)]
-struct Ears(Clock, Mutex<Told>);
+struct Recorder(Clock, Mutex<LeaseTimes>);
 
-impl Observer for Ears {
+impl Observer for Recorder {
     fn on(&self, event: &Event) {
-        let (now, mut told) = (self.0.now(), self.1.lock().unwrap());
+        let (now, mut times) = (self.0.now(), self.1.lock().unwrap());
         match event {
             Event::Acquired { remaining, .. } | Event::Renewed { remaining, .. } => {
-                told.valid_until = Some(now.after(*remaining));
+                times.valid_until = Some(now.after(*remaining));
             }
-            Event::Endangered { .. } => told.endangered = Some(now),
+            Event::Endangered { .. } => times.endangered = Some(now),
             _ => {}
         }
     }
@@ -50,17 +50,17 @@ impl Holder {
     pub(crate) fn start(host: &Host, store: &str, name: &'static str) -> Self {
         let (send, granted) = channel();
         let (host, store) = (host.clone(), store.to_owned());
-        Self { granted, told: std::thread::spawn(move || hold(&host, &store, name, &send)) }
+        Self { granted, times: std::thread::spawn(move || hold(&host, &store, name, &send)) }
     }
 
     /// Waits until it holds the lock.
-    pub(crate) fn has(&self) -> (BootTime, Token) {
-        self.granted.recv_timeout(PATIENCE).unwrap()
+    pub(crate) fn wait_granted(&self) -> (BootTime, Token) {
+        self.granted.recv_timeout(WAIT_TIMEOUT).unwrap()
     }
 
     /// Waits until it has lost the lock.
-    pub(crate) fn loses(self) -> Told {
-        self.told.join().unwrap()
+    pub(crate) fn wait_lost(self) -> LeaseTimes {
+        self.times.join().unwrap()
     }
 }
 
@@ -69,23 +69,27 @@ fn on<T>(host: &Host, what: impl AsyncFnOnce() -> T) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(what())
 }
 
-fn hold(host: &Host, store: &str, name: &str, granted: &Sender<(BootTime, Token)>) -> Told {
+fn hold(host: &Host, store: &str, name: &str, granted: &Sender<(BootTime, Token)>) -> LeaseTimes {
     on(host, async || {
         let clock = Clock::system();
-        let ears = Arc::new(Ears(clock.clone(), Mutex::default()));
-        let client = Leasehold::builder().timeout(TIMEOUT).observer(ears.clone());
+        let recorder = Arc::new(Recorder(clock.clone(), Mutex::default()));
+        let client = Leasehold::builder().timeout(TIMEOUT).observer(recorder.clone());
         let client = client.connect(store).await.unwrap();
-        let lease = client.lock(name).ttl(TTL).acquire_within(PATIENCE).await.unwrap();
+        let lease = client.lock(name).ttl(TTL).acquire_within(WAIT_TIMEOUT).await.unwrap();
         granted.send((clock.now(), lease.token())).unwrap();
         lease.lost().await;
-        Told { lost: Some(clock.now()), ..*ears.1.lock().unwrap() }
+        LeaseTimes { lost: Some(clock.now()), ..*recorder.1.lock().unwrap() }
     })
 }
 
 /// Acquires and releases a lock from `host`, waiting at most one TTL. Returns the token or the error.
-pub(crate) fn gets(host: &Host, store: &str, name: &'static str) -> Result<Token, (Option<Code>, String)> {
+pub(crate) fn acquire_once(
+    host: &Host,
+    store: &str,
+    name: &'static str,
+) -> Result<Token, (Option<Code>, String)> {
     let (host, store) = (host.clone(), store.to_owned());
-    let asks = std::thread::spawn(move || {
+    let request = std::thread::spawn(move || {
         on(&host, async || {
             let client = Leasehold::builder().timeout(TIMEOUT).connect(&store).await?;
             let lease = client.lock(name).ttl(TTL).acquire_within(TTL).await?;
@@ -94,5 +98,5 @@ pub(crate) fn gets(host: &Host, store: &str, name: &'static str) -> Result<Token
             Ok(token)
         })
     });
-    asks.join().unwrap().map_err(|error: leasehold::Error| (Some(error.code()), error.to_string()))
+    request.join().unwrap().map_err(|error: leasehold::Error| (Some(error.code()), error.to_string()))
 }

@@ -12,11 +12,11 @@ use super::command::Run;
 use super::{there, until};
 
 /// The hosts of the two clients.
-const ONE: usize = 6;
-const OTHER: usize = 7;
+const FIRST_HOST: usize = 6;
+const SECOND_HOST: usize = 7;
 const NODE_TIMEOUT: Duration = Duration::from_millis(1500);
 
-struct World {
+struct Fixture {
     // Declared first, so that the servers are dropped before the network.
     cluster: Cluster,
     /// The master that owns the lock's slot.
@@ -25,7 +25,7 @@ struct World {
     folder: tempfile::TempDir,
 }
 
-impl World {
+impl Fixture {
     fn start() -> Result<Self, NoServer> {
         let net = Net::start(8)?;
         let hosts = net.hosts[..6].to_vec();
@@ -38,53 +38,57 @@ impl World {
         Run::start(&self.net.hosts[host], &self.cluster.url(more), self.folder.path(), who)
     }
 
-    fn asks(&self, words: &[&str]) -> String {
-        ask(&self.cluster.servers[self.master], words).unwrap_or_default()
+    fn request(&self, args: &[&str]) -> String {
+        ask(&self.cluster.servers[self.master], args).unwrap_or_default()
     }
 
     /// Waits until the second client is queued, then isolates the master with the first client.
-    fn parts(&self) {
-        until("the second is queued", || self.asks(&["EXISTS", "lh:{lock:x}:p"]).starts_with(":1"));
-        let alone = [self.master, ONE];
+    fn partition(&self) {
+        until("the second is queued", || self.request(&["EXISTS", "lh:{lock:x}:p"]).starts_with(":1"));
+        let alone = [self.master, FIRST_HOST];
         self.net.cut(&alone, &self.net.but(&alone)).unwrap();
     }
 }
 
 #[test]
 fn min_replicas_stops_the_isolated_command_before_the_next_starts() {
-    let Some(world) = there(World::start()) else { return };
-    let mut first = world.run(ONE, "first", "?min_replicas=1");
-    let (_, low) = first.runs();
+    let Some(fixture) = there(Fixture::start()) else { return };
+    let mut first = fixture.run(FIRST_HOST, "first", "?min_replicas=1");
+    let (_, low) = first.wait_started();
     // The promoted replica has no replica of its own, so the second client cannot require one.
-    let mut second = world.run(OTHER, "second", "");
-    world.parts();
-    first.is_lost();
-    let (entered, high) = second.runs();
-    assert!(first.last() < entered, "commands overlapped: the first ran until {:?}, the second from {entered:?}", first.last());
+    let mut second = fixture.run(SECOND_HOST, "second", "");
+    fixture.partition();
+    first.assert_lost();
+    let (entered, high) = second.wait_started();
+    assert!(
+        first.last() < entered,
+        "commands overlapped: the first ran until {:?}, the second from {entered:?}",
+        first.last()
+    );
     assert!(low < high, "{low:?}, {high:?}");
-    world.net.heal().unwrap();
-    world.cluster.settled().unwrap();
-    second.stops();
-    let mut third = world.run(ONE, "third", "?min_replicas=1");
-    let (_, highest) = third.runs();
+    fixture.net.heal().unwrap();
+    fixture.cluster.settled().unwrap();
+    second.stop();
+    let mut third = fixture.run(FIRST_HOST, "third", "?min_replicas=1");
+    let (_, highest) = third.wait_started();
     assert!(high < highest, "{high:?}, {highest:?}");
-    third.stops();
+    third.stop();
 }
 
 #[test]
 fn without_min_replicas_tokens_still_increase() {
-    let Some(world) = there(World::start()) else { return };
-    let mut first = world.run(ONE, "first", "");
-    let (_, low) = first.runs();
-    let second = world.run(OTHER, "second", "");
-    world.parts();
+    let Some(fixture) = there(Fixture::start()) else { return };
+    let mut first = fixture.run(FIRST_HOST, "first", "");
+    let (_, low) = first.wait_started();
+    let second = fixture.run(SECOND_HOST, "second", "");
+    fixture.partition();
     // The isolated master stops accepting writes on its own.
-    first.is_lost();
-    assert!(world.asks(&["SET", "lock:x", "y"]).starts_with("-CLUSTERDOWN"));
-    let (_, high) = second.runs();
+    first.assert_lost();
+    assert!(fixture.request(&["SET", "lock:x", "y"]).starts_with("-CLUSTERDOWN"));
+    let (_, high) = second.wait_started();
     assert!(low < high, "{low:?}, {high:?}");
-    world.net.heal().unwrap();
-    world.cluster.settled().unwrap();
+    fixture.net.heal().unwrap();
+    fixture.cluster.settled().unwrap();
     let healed = second.last();
     until("the second command keeps running", || second.last() > healed);
 }

@@ -9,17 +9,17 @@ use super::command::Run;
 use super::{there, until};
 
 /// The hosts of the two clients.
-const ONE: usize = 3;
-const OTHER: usize = 4;
+const FIRST_HOST: usize = 3;
+const SECOND_HOST: usize = 4;
 
-struct World {
+struct Fixture {
     // Declared first, so that the servers are dropped before the network.
     watched: Watched,
     net: Net,
     folder: tempfile::TempDir,
 }
 
-impl World {
+impl Fixture {
     fn start() -> Result<Self, NoServer> {
         let net = Net::start(5)?;
         let watched = Watched::start(&Shape { hosts: net.hosts[..3].to_vec(), ..Shape::default() })?;
@@ -32,46 +32,50 @@ impl World {
 
     /// Waits until the second client is queued, isolates the master with the first client, and waits for the
     /// failover.
-    fn parts(&self) {
+    fn partition(&self) {
         until("the second is queued", || self.watched.has(0, "lh:{lock:x}:p"));
-        self.net.cut(&[0, ONE], &[1, 2, OTHER]).unwrap();
+        self.net.cut(&[0, FIRST_HOST], &[1, 2, SECOND_HOST]).unwrap();
         self.watched.master_after(0).unwrap();
     }
 }
 
 #[test]
 fn min_replicas_stops_the_isolated_command_before_the_next_starts() {
-    let Some(world) = there(World::start()) else { return };
-    let mut first = world.run(ONE, "first", "?min_replicas=1");
-    let (_, low) = first.runs();
-    let mut second = world.run(OTHER, "second", "?min_replicas=1");
-    world.parts();
-    first.is_lost();
-    let (entered, high) = second.runs();
-    assert!(first.last() < entered, "commands overlapped: the first ran until {:?}, the second from {entered:?}", first.last());
+    let Some(fixture) = there(Fixture::start()) else { return };
+    let mut first = fixture.run(FIRST_HOST, "first", "?min_replicas=1");
+    let (_, low) = first.wait_started();
+    let mut second = fixture.run(SECOND_HOST, "second", "?min_replicas=1");
+    fixture.partition();
+    first.assert_lost();
+    let (entered, high) = second.wait_started();
+    assert!(
+        first.last() < entered,
+        "commands overlapped: the first ran until {:?}, the second from {entered:?}",
+        first.last()
+    );
     assert!(low < high, "{low:?}, {high:?}");
-    world.net.heal().unwrap();
-    second.stops();
-    let mut third = world.run(ONE, "third", "?min_replicas=1");
-    let (_, highest) = third.runs();
+    fixture.net.heal().unwrap();
+    second.stop();
+    let mut third = fixture.run(FIRST_HOST, "third", "?min_replicas=1");
+    let (_, highest) = third.wait_started();
     assert!(high < highest, "{high:?}, {highest:?}");
-    third.stops();
+    third.stop();
 }
 
 #[test]
 fn without_min_replicas_commands_overlap_but_tokens_increase() {
-    let Some(world) = there(World::start()) else { return };
-    let mut first = world.run(ONE, "first", "");
-    let (_, low) = first.runs();
-    let second = world.run(OTHER, "second", "");
-    world.parts();
-    let (entered, high) = second.runs();
+    let Some(fixture) = there(Fixture::start()) else { return };
+    let mut first = fixture.run(FIRST_HOST, "first", "");
+    let (_, low) = first.wait_started();
+    let second = fixture.run(SECOND_HOST, "second", "");
+    fixture.partition();
+    let (entered, high) = second.wait_started();
     assert!(low < high, "{low:?}, {high:?}");
     // This is why exclusion is not guaranteed: the old master keeps renewing the first lease.
     until("the first command keeps running", || first.last() > entered);
-    world.net.heal().unwrap();
+    fixture.net.heal().unwrap();
     // Once the old master is demoted, the first client learns of its loss.
-    first.is_lost();
+    first.assert_lost();
     let dead = first.last();
     until("the second command keeps running", || second.last() > dead);
 }

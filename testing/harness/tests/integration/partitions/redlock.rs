@@ -9,14 +9,14 @@ use leasehold_harness::servers::nodes::Nodes;
 use leasehold_harness::servers::redis::Redis;
 
 use super::command::Run;
-use super::holder::{Holder, gets};
+use super::holder::{Holder, acquire_once};
 use super::{there, until};
 
 /// The hosts of the two clients.
-const ONE: usize = 5;
-const OTHER: usize = 6;
+const FIRST_HOST: usize = 5;
+const SECOND_HOST: usize = 6;
 
-struct World {
+struct Fixture {
     // Declared first, so that the servers are dropped before the network.
     nodes: Nodes,
     net: Net,
@@ -24,7 +24,7 @@ struct World {
     folder: tempfile::TempDir,
 }
 
-impl World {
+impl Fixture {
     fn start() -> Result<Self, NoServer> {
         let net = Net::start(7)?;
         let nodes = Nodes::on(&net.hosts[..5], &Redis::default())?;
@@ -42,14 +42,18 @@ impl World {
 
     /// Starts a holder and a waiter on different hosts, applies the partition, and checks that the first
     /// command dies before the second starts.
-    fn hands_over(&self, befalls: impl Fn(&Net)) -> (Run, Run) {
-        let mut first = self.run(ONE, "first");
-        let (_, low) = first.runs();
-        let second = self.run(OTHER, "second");
-        befalls(&self.net);
-        first.is_lost();
-        let (entered, high) = second.runs();
-        assert!(first.last() < entered, "commands overlapped: the first ran until {:?}, the second from {entered:?}", first.last());
+    fn check_takeover(&self, cut: impl Fn(&Net)) -> (Run, Run) {
+        let mut first = self.run(FIRST_HOST, "first");
+        let (_, low) = first.wait_started();
+        let second = self.run(SECOND_HOST, "second");
+        cut(&self.net);
+        first.assert_lost();
+        let (entered, high) = second.wait_started();
+        assert!(
+            first.last() < entered,
+            "commands overlapped: the first ran until {:?}, the second from {entered:?}",
+            first.last()
+        );
         assert!(low < high, "{low:?}, {high:?}");
         (first, second)
     }
@@ -57,53 +61,56 @@ impl World {
 
 #[test]
 fn minority_command_dies_before_the_majority_grants() {
-    let Some(world) = there(World::start()) else { return };
-    let (_first, mut second) = world.hands_over(|net| net.cut(&[0, 1, ONE], &[2, 3, 4, OTHER]).unwrap());
-    let (_, high) = second.runs();
+    let Some(fixture) = there(Fixture::start()) else { return };
+    let (_first, mut second) =
+        fixture.check_takeover(|net| net.cut(&[0, 1, FIRST_HOST], &[2, 3, 4, SECOND_HOST]).unwrap());
+    let (_, high) = second.wait_started();
     // A new client on the minority side gets a quorum error.
-    let (code, told) = gets(&world.net.hosts[ONE], &world.url, "y").unwrap_err();
-    assert_eq!(code, Some(Code::QUORUM), "{told}");
-    assert!(told.contains("2 of 5 nodes answered, 3 are needed"), "{told}");
+    let (code, times) = acquire_once(&fixture.net.hosts[FIRST_HOST], &fixture.url, "y").unwrap_err();
+    assert_eq!(code, Some(Code::QUORUM), "{times}");
+    assert!(times.contains("2 of 5 nodes answered, 3 are needed"), "{times}");
     // The majority side keeps working: the lease is renewed beyond its TTL, and other locks are granted.
-    let (since, _) = second.runs();
+    let (since, _) = second.wait_started();
     until("the majority keeps the lease renewed", || second.last().since(since) > Duration::from_secs(4));
-    gets(&world.net.hosts[OTHER], &world.url, "y").unwrap();
-    world.net.heal().unwrap();
-    second.stops();
-    let mut third = world.run(ONE, "third");
-    let (_, highest) = third.runs();
+    acquire_once(&fixture.net.hosts[SECOND_HOST], &fixture.url, "y").unwrap();
+    fixture.net.heal().unwrap();
+    second.stop();
+    let mut third = fixture.run(FIRST_HOST, "third");
+    let (_, highest) = third.wait_started();
     assert!(high < highest, "{high:?}, {highest:?}");
-    third.stops();
-    until("no entry is left", || world.nodes.having("lock:x") == 0);
+    third.stop();
+    until("no entry is left", || fixture.nodes.having("lock:x") == 0);
 }
 
 #[test]
 fn minority_holder_is_endangered_and_then_lost() {
-    let Some(world) = there(World::start()) else { return };
-    let holder = world.holder(ONE, "x");
-    let (_, low) = holder.has();
-    let next = world.holder(OTHER, "x");
-    world.net.cut(&[0, 1, ONE], &[2, 3, 4, OTHER]).unwrap();
-    let told = holder.loses();
-    let (entered, high) = next.has();
-    let (endangered, lost, until) = (told.endangered.unwrap(), told.lost.unwrap(), told.valid_until.unwrap());
-    assert!(endangered < until && endangered < lost, "{told:?}");
+    let Some(fixture) = there(Fixture::start()) else { return };
+    let holder = fixture.holder(FIRST_HOST, "x");
+    let (_, low) = holder.wait_granted();
+    let next = fixture.holder(SECOND_HOST, "x");
+    fixture.net.cut(&[0, 1, FIRST_HOST], &[2, 3, 4, SECOND_HOST]).unwrap();
+    let times = holder.wait_lost();
+    let (entered, high) = next.wait_granted();
+    let (endangered, lost, until) =
+        (times.endangered.unwrap(), times.lost.unwrap(), times.valid_until.unwrap());
+    assert!(endangered < until && endangered < lost, "{times:?}");
     assert!(until < entered, "the lease was valid until {until:?}, but the next was granted at {entered:?}");
     assert!(low < high, "{low:?}, {high:?}");
 }
 
 #[test]
 fn command_without_replies_dies_before_the_next_starts() {
-    let Some(world) = there(World::start()) else { return };
-    world.hands_over(|net| net.cut_from(&[2, 3, 4], &[ONE]).unwrap());
+    let Some(fixture) = there(Fixture::start()) else { return };
+    fixture.check_takeover(|net| net.cut_from(&[2, 3, 4], &[FIRST_HOST]).unwrap());
 }
 
 #[test]
 fn isolated_command_dies_before_the_next_starts() {
-    let Some(world) = there(World::start()) else { return };
-    let (first, mut second) = world.hands_over(|net| net.cut(&[ONE], &net.but(&[ONE])).unwrap());
+    let Some(fixture) = there(Fixture::start()) else { return };
+    let (first, mut second) =
+        fixture.check_takeover(|net| net.cut(&[FIRST_HOST], &net.but(&[FIRST_HOST])).unwrap());
     drop(first);
-    world.net.heal().unwrap();
-    second.stops();
-    until("no entry is left", || world.nodes.having("lock:x") == 0);
+    fixture.net.heal().unwrap();
+    second.stop();
+    until("no entry is left", || fixture.nodes.having("lock:x") == 0);
 }

@@ -9,16 +9,16 @@ const MAX_ROUNDS: u64 = 10;
 fn cancelled_acquires_leak_nothing() {
     let Some(server) = there(server()) else { return };
     // How many acquires complete before they are dropped depends on the machine's load.
-    let (mut dropped, mut done, mut looks) = (0, 0, 0);
+    let (mut dropped, mut done, mut inspections) = (0, 0, 0);
     for seed in 1..=MAX_ROUNDS {
         let round = cancelled(&server, 1000, seed).unwrap();
         println!("{round:?}");
         dropped += round.dropped;
         done += round.done;
-        looks += round.looks;
-        if dropped > 300 && done > 100 && looks > 100 {
+        inspections += round.inspections;
+        if dropped > 300 && done > 100 && inspections > 100 {
             return;
         }
     }
-    panic!("inconclusive, too few events: {dropped} dropped, {done} completed, {looks} inspections");
+    panic!("inconclusive, too few events: {dropped} dropped, {done} completed, {inspections} inspections");
 }

@@ -17,22 +17,22 @@ fn starts_and_migrates_a_slot_step_by_step() {
     let slot = cluster.slot_of("{x}:1").unwrap();
     let from = cluster.master_of(slot).unwrap();
     let to = (from + 1) % 3;
-    let at = |node: usize, words: &[&str]| ask(&cluster.servers[node], words).unwrap();
+    let at = |node: usize, args: &[&str]| ask(&cluster.servers[node], args).unwrap();
     for key in ["{x}:1", "{x}:2", "{x}:3"] {
         assert_eq!(at(from, &["SET", key, "here", "PX", "60000"]), "+OK\r\n");
     }
     assert!(at(to, &["GET", "{x}:1"]).starts_with("-MOVED"));
-    let under_way = cluster.begin(slot, to).unwrap();
-    let mut keys = under_way.keys().unwrap();
+    let migration = cluster.begin(slot, to).unwrap();
+    let mut keys = migration.keys().unwrap();
     keys.sort();
     assert_eq!(keys, ["{x}:1", "{x}:2", "{x}:3"]);
-    under_way.key("{x}:1").unwrap();
+    migration.key("{x}:1").unwrap();
     // Mid-migration, a moved key redirects, an unmoved key is served, and a request for both must be retried.
     assert!(at(from, &["GET", "{x}:1"]).starts_with("-ASK"));
     assert_eq!(at(from, &["GET", "{x}:2"]), "$4\r\nhere\r\n");
     assert!(at(from, &["MGET", "{x}:1", "{x}:2"]).starts_with("-TRYAGAIN"));
-    under_way.all().unwrap();
-    under_way.finish().unwrap();
+    migration.all().unwrap();
+    migration.finish().unwrap();
     cluster.settled().unwrap();
     assert_eq!(cluster.master_of(slot).unwrap(), to);
     assert_eq!(at(to, &["GET", "{x}:3"]), "$4\r\nhere\r\n");

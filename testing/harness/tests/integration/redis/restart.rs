@@ -11,35 +11,35 @@ use leasehold_harness::servers::{Server, there};
 /// Long enough that no renewal, due after a third of it, falls within a test.
 const TTL: Duration = Duration::from_secs(600);
 /// The timeout for events that must not wait for a scheduled renewal.
-const SOON: Duration = Duration::from_secs(20);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
 struct Log(Mutex<Vec<&'static str>>);
 
 impl Observer for Log {
     fn on(&self, event: &Event) {
-        let word = match event {
+        let name = match event {
             Event::Endangered { .. } => "endangered",
             Event::Renewed { .. } => "renewed",
             Event::Lost { .. } => "lost",
             _ => return,
         };
-        self.0.lock().unwrap().push(word);
+        self.0.lock().unwrap().push(name);
     }
 }
 
 impl Log {
-    async fn until(&self, word: &str) -> Vec<&'static str> {
+    async fn until(&self, name: &str) -> Vec<&'static str> {
         let clock = Clock::system();
-        let end = clock.now().after(SOON);
+        let end = clock.now().after(EVENT_TIMEOUT);
         loop {
-            let mut said = self.0.lock().unwrap().clone();
+            let mut events = self.0.lock().unwrap().clone();
             // Suspected data loss during a renewal triggers another renewal, so events may repeat.
-            said.dedup();
-            if said.contains(&word) {
-                return said;
+            events.dedup();
+            if events.contains(&name) {
+                return events;
             }
-            assert!(clock.now() < end, "{word} is not among {said:?}");
+            assert!(clock.now() < end, "{name} is not among {events:?}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
@@ -59,7 +59,7 @@ async fn restart_without_data_loses_the_lease_at_once() {
     let Some((mut server, log, lease)) = held(Redis::default()).await else { return };
     server.kill();
     server.go_on().unwrap();
-    let lost = tokio::time::timeout(SOON, lease.lost()).await.unwrap();
+    let lost = tokio::time::timeout(EVENT_TIMEOUT, lease.lost()).await.unwrap();
     assert_eq!(lost.reason, LostReason::StoreForgot);
     assert_eq!(log.until("lost").await, ["endangered", "lost"]);
 }

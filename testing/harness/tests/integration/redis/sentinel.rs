@@ -17,12 +17,12 @@ use tokio::io::AsyncReadExt as _;
 /// Longer than any failover here takes.
 const TTL: Duration = Duration::from_secs(20);
 /// The deadline for reporting a lost lease once a sentinel knows the new master.
-const TOLD: Duration = Duration::from_secs(4);
+const NOTIFY_DEADLINE: Duration = Duration::from_secs(4);
 /// The timeout for any expected event.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts the default deployment, or prints a skip notice and returns `None`.
-fn watched() -> Option<Watched> {
+fn deployment() -> Option<Watched> {
     start(&Shape::default())
 }
 
@@ -30,8 +30,8 @@ fn start(shape: &Shape) -> Option<Watched> {
     there(Watched::start(shape))
 }
 
-async fn connect(watched: &Watched, more: &str) -> Leasehold {
-    Leasehold::builder().timeout(Duration::from_secs(1)).connect(&watched.url(more)).await.unwrap()
+async fn connect(deployment: &Watched, more: &str) -> Leasehold {
+    Leasehold::builder().timeout(Duration::from_secs(1)).connect(&deployment.url(more)).await.unwrap()
 }
 
 /// The lease events of one client.
@@ -51,10 +51,10 @@ impl Observer for Seen {
 }
 
 impl Seen {
-    async fn client(watched: &Watched, more: &str) -> (Leasehold, Arc<Self>) {
+    async fn client(deployment: &Watched, more: &str) -> (Leasehold, Arc<Self>) {
         let seen = Arc::new(Self::default());
         let builder = Leasehold::builder().timeout(Duration::from_secs(5)).observer(seen.clone());
-        (builder.connect(&watched.url(more)).await.unwrap(), seen)
+        (builder.connect(&deployment.url(more)).await.unwrap(), seen)
     }
 
     /// Waits until a lease was reported endangered and the latest event is `last`.
@@ -67,14 +67,14 @@ impl Seen {
             })
             .await;
         };
-        tokio::time::timeout(PATIENCE / 2, known).await.unwrap_or_else(|_| panic!("{:?}", seen()));
+        tokio::time::timeout(WAIT_TIMEOUT / 2, known).await.unwrap_or_else(|_| panic!("{:?}", seen()));
     }
 }
 
 /// Polls until `holds` returns true.
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let clock = Clock::system();
-    let end = clock.now().after(PATIENCE);
+    let end = clock.now().after(WAIT_TIMEOUT);
     while !holds() {
         assert!(clock.now() < end, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -82,7 +82,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 async fn acquire(client: &Leasehold, name: &str) -> Lease {
-    client.lock(name).ttl(TTL).acquire_within(PATIENCE).await.unwrap()
+    client.lock(name).ttl(TTL).acquire_within(WAIT_TIMEOUT).await.unwrap()
 }
 
 async fn token(client: &Leasehold, name: &str) -> Token {
@@ -94,35 +94,36 @@ async fn token(client: &Leasehold, name: &str) -> Token {
 
 #[tokio::test]
 async fn replicated_lease_survives_a_failover() {
-    let Some(watched) = watched() else { return };
-    let ((other, _), (holder, seen)) = (Seen::client(&watched, "").await, Seen::client(&watched, "").await);
+    let Some(deployment) = deployment() else { return };
+    let ((other, _), (holder, seen)) =
+        (Seen::client(&deployment, "").await, Seen::client(&deployment, "").await);
     let lease = acquire(&holder, "x").await;
-    until("both replicas have the lock", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
-    watched.servers[0].signal(Signal::STOP).unwrap();
-    let new = watched.master_after(0).unwrap();
+    until("both replicas have the lock", || deployment.has(1, "lock:x") && deployment.has(2, "lock:x")).await;
+    deployment.servers[0].signal(Signal::STOP).unwrap();
+    let new = deployment.master_after(0).unwrap();
     // The lease is renewed on the new master at once.
     seen.ends_with("renewed").await;
     assert_eq!(lease.state(), LeaseState::Held);
     assert!(other.lock("x").ttl(TTL).try_acquire().await.unwrap().is_none());
-    watched.servers[0].signal(Signal::CONT).unwrap();
+    deployment.servers[0].signal(Signal::CONT).unwrap();
     let held = lease.token();
     lease.release().await.unwrap();
-    assert!(!watched.has(new, "lock:x"), "the release must reach the new master");
+    assert!(!deployment.has(new, "lock:x"), "the release must reach the new master");
     assert!(token(&other, "x").await > held);
 }
 
 #[tokio::test]
 async fn manual_failover_keeps_leases_and_waiters() {
-    let Some(watched) = watched() else { return };
-    let (waiter, (holder, seen)) = (connect(&watched, "").await, Seen::client(&watched, "").await);
+    let Some(deployment) = deployment() else { return };
+    let (waiter, (holder, seen)) = (connect(&deployment, "").await, Seen::client(&deployment, "").await);
     let lease = acquire(&holder, "x").await;
     let held = lease.token();
     let waiting = tokio::spawn(async move { token(&waiter, "x").await });
     let listens =
-        |server| watched.say(server, &["PUBSUB", "CHANNELS", "lh:wake:*"]).unwrap().contains("lh:wake");
+        |server| deployment.say(server, &["PUBSUB", "CHANNELS", "lh:wake:*"]).unwrap().contains("lh:wake");
     until("the waiter subscribes", || listens(0)).await;
-    until("both replicas have the lock", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
-    let new = watched.fail_over(0).unwrap();
+    until("both replicas have the lock", || deployment.has(1, "lock:x") && deployment.has(2, "lock:x")).await;
+    let new = deployment.fail_over(0).unwrap();
     seen.ends_with("renewed").await;
     until("the waiter subscribes on the new master", || listens(new)).await;
     assert_eq!(lease.state(), LeaseState::Held);
@@ -132,25 +133,27 @@ async fn manual_failover_keeps_leases_and_waiters() {
 
 #[tokio::test]
 async fn unreplicated_lease_is_lost_at_once_and_tokens_increase() {
-    let Some(watched) = watched() else { return };
-    let (other, holder) = (connect(&watched, "").await, connect(&watched, "").await);
+    let Some(deployment) = deployment() else { return };
+    let (other, holder) = (connect(&deployment, "").await, connect(&deployment, "").await);
     let before = token(&other, "x").await;
-    watched.cut_off(1).unwrap();
-    watched.cut_off(2).unwrap();
+    deployment.cut_off(1).unwrap();
+    deployment.cut_off(2).unwrap();
     let lease = acquire(&holder, "x").await;
     assert!(lease.token() > before);
-    watched.servers[0].signal(Signal::STOP).unwrap();
-    let new = watched.master_after(0).unwrap();
-    let lost = tokio::time::timeout(TOLD, lease.lost()).await.expect("the loss must be reported long before expiry");
+    deployment.servers[0].signal(Signal::STOP).unwrap();
+    let new = deployment.master_after(0).unwrap();
+    let lost = tokio::time::timeout(NOTIFY_DEADLINE, lease.lost())
+        .await
+        .expect("the loss must be reported long before expiry");
     assert_eq!(lost.reason, LostReason::StoreForgot);
-    assert!(!watched.has(new, "lock:x"), "the lease must not be silently reacquired");
+    assert!(!deployment.has(new, "lock:x"), "the lease must not be silently reacquired");
     let next = acquire(&other, "x").await;
     assert!(next.token() > lease.token(), "the new token must fence the old holder");
     // The old master still has the old lease, but no longer has any effect.
-    watched.servers[0].signal(Signal::CONT).unwrap();
-    watched.let_in(1).unwrap();
-    watched.let_in(2).unwrap();
-    watched.settled().unwrap();
+    deployment.servers[0].signal(Signal::CONT).unwrap();
+    deployment.resume_replication(1).unwrap();
+    deployment.resume_replication(2).unwrap();
+    deployment.settled().unwrap();
     assert_eq!(next.state(), LeaseState::Held);
     next.release().await.unwrap();
 }
@@ -160,18 +163,18 @@ async fn promoted_master_is_used_before_replicas_follow() {
     // The failover leader announces the switch only once the other replica follows, or after three times
     // `down_after`.
     let shape = Shape { sentinels: 1, down_after: Duration::from_secs(5), ..Shape::default() };
-    let Some(watched) = start(&shape) else { return };
-    let holder = connect(&watched, "").await;
-    watched.cut_off(1).unwrap();
-    watched.cut_off(2).unwrap();
+    let Some(deployment) = start(&shape) else { return };
+    let holder = connect(&deployment, "").await;
+    deployment.cut_off(1).unwrap();
+    deployment.cut_off(2).unwrap();
     let lease = acquire(&holder, "x").await;
     until("a replica is promoted", || {
         // Repeat the command in case the failover is aborted.
-        let _ = ask(&watched.sentinels[0], &["SENTINEL", "FAILOVER", NAME]);
-        [1, 2].iter().any(|replica| watched.say(*replica, &["ROLE"]).unwrap().contains("master"))
+        let _ = ask(&deployment.sentinels[0], &["SENTINEL", "FAILOVER", NAME]);
+        [1, 2].iter().any(|replica| deployment.say(*replica, &["ROLE"]).unwrap().contains("master"))
     })
     .await;
-    let lost = tokio::time::timeout(TOLD, lease.lost())
+    let lost = tokio::time::timeout(NOTIFY_DEADLINE, lease.lost())
         .await
         .expect("the loss must be reported once a replica is promoted");
     assert_eq!(lost.reason, LostReason::StoreForgot);
@@ -179,19 +182,19 @@ async fn promoted_master_is_used_before_replicas_follow() {
 
 #[tokio::test]
 async fn min_replicas_prevents_grants_that_a_failover_would_lose() {
-    let Some(watched) = watched() else { return };
+    let Some(deployment) = deployment() else { return };
     // The store's wait for replicas times out well before the engine's timeout.
-    let careful = connect(&watched, "?min_replicas=2&timeout=400ms").await;
-    let (holder, other) = (connect(&watched, "?min_replicas=2").await, connect(&watched, "").await);
+    let careful = connect(&deployment, "?min_replicas=2&timeout=400ms").await;
+    let (holder, other) = (connect(&deployment, "?min_replicas=2").await, connect(&deployment, "").await);
     let ttl = Duration::from_secs(4);
-    let lease = holder.lock("x").ttl(ttl).acquire_within(PATIENCE).await.unwrap();
+    let lease = holder.lock("x").ttl(ttl).acquire_within(WAIT_TIMEOUT).await.unwrap();
     // The replica that will be promoted has the grant, but receives no further renewals.
-    watched.never_promote(1).unwrap();
-    watched.cut_off(2).unwrap();
+    deployment.never_promote(1).unwrap();
+    deployment.cut_off(2).unwrap();
     let error = careful.lock("y").ttl(ttl).acquire_within(Duration::from_secs(3)).await.unwrap_err();
     assert!(error.to_string().contains("fewer than 2 replicas"), "{error}");
-    watched.servers[0].signal(Signal::STOP).unwrap();
-    assert_eq!(watched.master_after(0).unwrap(), 2);
+    deployment.servers[0].signal(Signal::STOP).unwrap();
+    assert_eq!(deployment.master_after(0).unwrap(), 2);
     let next = acquire(&other, "x").await;
     assert_eq!(lease.state(), LeaseState::Lost, "two clients hold the lock");
     assert!(next.token() > lease.token());
@@ -200,106 +203,109 @@ async fn min_replicas_prevents_grants_that_a_failover_would_lose() {
 
 #[tokio::test]
 async fn resumed_old_master_is_never_used_again() {
-    let Some(watched) = watched() else { return };
-    let idle = RedisStore::open(&watched.url("").parse().unwrap()).unwrap();
+    let Some(deployment) = deployment() else { return };
+    let idle = RedisStore::open(&deployment.url("").parse().unwrap()).unwrap();
     idle.inspect(&LockName::parse("x").unwrap()).await.unwrap();
     // No request is sent during the pause, so no timeout reveals the failure.
-    watched.servers[0].signal(Signal::STOP).unwrap();
-    let new = watched.master_after(0).unwrap();
-    let heard = tokio::time::timeout(TOLD, idle.doubt())
+    deployment.servers[0].signal(Signal::STOP).unwrap();
+    let new = deployment.master_after(0).unwrap();
+    let loss = tokio::time::timeout(NOTIFY_DEADLINE, idle.doubt())
         .await
         .expect("the failover must be reported to an idle client");
-    assert_eq!(heard, SuspectedLoss::Replaced);
+    assert_eq!(loss, SuspectedLoss::Replaced);
     // Delay the old master's demotion.
-    for sentinel in &watched.sentinels {
+    for sentinel in &deployment.sentinels {
         ask(sentinel, &["SENTINEL", "DEBUG", "PUBLISH-PERIOD", "20000"]).unwrap();
     }
-    watched.servers[0].signal(Signal::CONT).unwrap();
+    deployment.servers[0].signal(Signal::CONT).unwrap();
     let idle = Leasehold::builder().store(Arc::new(idle));
     let lease = acquire(&idle, "x").await;
-    assert!(watched.say(0, &["ROLE"]).unwrap().contains("master"), "the old master must still report that role");
-    assert!(watched.has(new, "lock:x") && !watched.has(0, "lock:x"), "the old master was used again");
+    assert!(
+        deployment.say(0, &["ROLE"]).unwrap().contains("master"),
+        "the old master must still report that role"
+    );
+    assert!(deployment.has(new, "lock:x") && !deployment.has(0, "lock:x"), "the old master was used again");
     lease.release().await.unwrap();
 }
 
 #[tokio::test]
 async fn failover_ends_requests_to_the_old_master() {
-    let Some(watched) = watched() else { return };
+    let Some(deployment) = deployment() else { return };
     // A timeout so long that waiting for it would fail the test.
-    let store = RedisStore::open(&watched.url("?timeout=60s").parse().unwrap()).unwrap();
+    let store = RedisStore::open(&deployment.url("?timeout=60s").parse().unwrap()).unwrap();
     let name = LockName::parse("x").unwrap();
     store.inspect(&name).await.unwrap();
-    watched.servers[0].signal(Signal::STOP).unwrap();
+    deployment.servers[0].signal(Signal::STOP).unwrap();
     let asking = store.clone();
     let asked = tokio::spawn(async move { asking.inspect(&name).await });
-    watched.master_after(0).unwrap();
-    let answer = tokio::time::timeout(TOLD, asked)
+    deployment.master_after(0).unwrap();
+    let answer = tokio::time::timeout(NOTIFY_DEADLINE, asked)
         .await
         .expect("a request to the old master must end at the failover")
         .unwrap();
     let error = answer.unwrap_err();
     assert!(error.is_retryable() && error.outcome_unknown(), "{error}");
-    assert!(error.to_string().contains(&watched.servers[0].address().to_string()), "{error}");
+    assert!(error.to_string().contains(&deployment.servers[0].address().to_string()), "{error}");
     assert_eq!(store.doubt().await, SuspectedLoss::Replaced);
 }
 
 #[tokio::test]
 async fn master_that_became_a_replica_is_not_queried() {
-    let Some(watched) = watched() else { return };
-    let stranger = Redis::default().line("repl-diskless-sync-delay 0").start().unwrap();
-    let holder = connect(&watched, "").await;
+    let Some(deployment) = deployment() else { return };
+    let outsider = Redis::default().line("repl-diskless-sync-delay 0").start().unwrap();
+    let holder = connect(&deployment, "").await;
     let _lease = acquire(&holder, "x").await;
-    until("both replicas have the lock", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
+    until("both replicas have the lock", || deployment.has(1, "lock:x") && deployment.has(2, "lock:x")).await;
     // Make the master a replica of an unrelated server before the sentinels notice. Cut off its replicas
     // first, or they would copy that data too.
-    watched.cut_off(1).unwrap();
-    watched.cut_off(2).unwrap();
-    let port = stranger.address().port().to_string();
-    watched.say(0, &["REPLICAOF", "127.0.0.1", &port]).unwrap();
-    until("the master has copied the other server's data", || !watched.has(0, "lock:x")).await;
+    deployment.cut_off(1).unwrap();
+    deployment.cut_off(2).unwrap();
+    let port = outsider.address().port().to_string();
+    deployment.say(0, &["REPLICAOF", "127.0.0.1", &port]).unwrap();
+    until("the master has copied the other server's data", || !deployment.has(0, "lock:x")).await;
     let clock = Clock::system();
-    let end = clock.now().after(PATIENCE);
-    let looked = loop {
-        match connect(&watched, "").await.inspect("x").await {
-            Ok(looked) => break looked,
+    let end = clock.now().after(WAIT_TIMEOUT);
+    let snapshot = loop {
+        match connect(&deployment, "").await.inspect("x").await {
+            Ok(snapshot) => break snapshot,
             Err(error) => {
                 assert!(clock.now() < end, "timed out: {error}");
                 assert!(error.to_string().contains("replica"), "{error}");
             }
         }
     };
-    assert_eq!(looked.holders.len(), 1, "a replica was asked");
+    assert_eq!(snapshot.holders.len(), 1, "a replica was asked");
 }
 
 #[tokio::test]
 async fn live_sentinels_suffice_and_stale_ones_are_ignored() {
-    let Some(mut watched) = watched() else { return };
-    let client = connect(&watched, "").await;
+    let Some(mut deployment) = deployment() else { return };
+    let client = connect(&deployment, "").await;
     let mut last = token(&client, "x").await;
-    let mut rises = async |client: &Leasehold, what: &str| {
+    let mut check_token_rises = async |client: &Leasehold, what: &str| {
         let token = token(client, "x").await;
         assert!(token > last, "{what}: {token:?} after {last:?}");
         last = token;
     };
     // The first sentinel in the URL misses the failover.
-    watched.sentinels[0].signal(Signal::STOP).unwrap();
-    watched.servers[0].signal(Signal::STOP).unwrap();
-    watched.master_after(0).unwrap();
-    rises(&client, "one sentinel is paused").await;
-    watched.servers[0].signal(Signal::CONT).unwrap();
-    watched.sentinels[0].signal(Signal::CONT).unwrap();
-    rises(&connect(&watched, "").await, "one sentinel is stale").await;
-    watched.settled().unwrap();
-    watched.sentinels[1..].iter_mut().for_each(Server::kill);
-    rises(&connect(&watched, "").await, "two sentinels are down").await;
+    deployment.sentinels[0].signal(Signal::STOP).unwrap();
+    deployment.servers[0].signal(Signal::STOP).unwrap();
+    deployment.master_after(0).unwrap();
+    check_token_rises(&client, "one sentinel is paused").await;
+    deployment.servers[0].signal(Signal::CONT).unwrap();
+    deployment.sentinels[0].signal(Signal::CONT).unwrap();
+    check_token_rises(&connect(&deployment, "").await, "one sentinel is stale").await;
+    deployment.settled().unwrap();
+    deployment.sentinels[1..].iter_mut().for_each(Server::kill);
+    check_token_rises(&connect(&deployment, "").await, "two sentinels are down").await;
     // No failover is possible any more, so the connection that the client has now stays valid.
-    rises(&client, "two sentinels are down, existing client").await;
-    watched.sentinels[0].kill();
-    rises(&client, "all sentinels are down, the master is up").await;
-    let alone = connect(&watched, "").await;
+    check_token_rises(&client, "two sentinels are down, existing client").await;
+    deployment.sentinels[0].kill();
+    check_token_rises(&client, "all sentinels are down, the master is up").await;
+    let alone = connect(&deployment, "").await;
     let error = alone.lock("x").ttl(TTL).acquire_within(Duration::from_secs(1)).await.unwrap_err();
     assert!(error.is_retryable(), "{error}");
-    for sentinel in &watched.sentinels {
+    for sentinel in &deployment.sentinels {
         assert!(error.to_string().contains(&sentinel.address().to_string()), "{error}");
     }
     assert!(error.help().is_some_and(|help| help.contains("sentinels")), "{error}");
@@ -307,18 +313,18 @@ async fn live_sentinels_suffice_and_stale_ones_are_ignored() {
 
 #[tokio::test]
 async fn unknown_master_and_non_sentinel_are_reported() {
-    let Some(watched) = watched() else { return };
-    let wrong = watched.url("").replace("/main", "/mian");
+    let Some(deployment) = deployment() else { return };
+    let wrong = deployment.url("").replace("/main", "/mian");
     let client = Leasehold::connect(&wrong).await.unwrap();
-    let error = client.lock("x").acquire_within(PATIENCE).await.unwrap_err();
-    let told = error.to_string();
-    assert!(told.contains("no sentinel knows a master \"mian\"") && !error.is_retryable(), "{told}");
-    for sentinel in &watched.sentinels {
-        assert!(told.contains(&format!("{} monitors only main", sentinel.address())), "{told}");
+    let error = client.lock("x").acquire_within(WAIT_TIMEOUT).await.unwrap_err();
+    let message = error.to_string();
+    assert!(message.contains("no sentinel knows a master \"mian\"") && !error.is_retryable(), "{message}");
+    for sentinel in &deployment.sentinels {
+        assert!(message.contains(&format!("{} monitors only main", sentinel.address())), "{message}");
     }
-    let server = watched.servers[0].address();
+    let server = deployment.servers[0].address();
     let client = Leasehold::connect(&format!("redis+sentinel://{server}/main")).await.unwrap();
-    let error = client.lock("x").acquire_within(PATIENCE).await.unwrap_err();
+    let error = client.lock("x").acquire_within(WAIT_TIMEOUT).await.unwrap_err();
     assert!(error.to_string().contains("this server is not a sentinel"), "{error}");
 }
 
@@ -329,13 +335,13 @@ struct Run {
 }
 
 impl Run {
-    async fn start(watched: &Watched) -> Self {
+    async fn start(deployment: &Watched) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let beat = folder.path().join("beat");
         let script = format!("while :; do date >> {}; sleep 0.02; done", beat.display());
         let mut command = tokio::process::Command::new(programs::leasehold().unwrap());
         command.args(["run", "x", "--ttl", "20s", "--", "sh", "-c", &script]);
-        command.env("LEASEHOLD_STORE", watched.url(""));
+        command.env("LEASEHOLD_STORE", deployment.url(""));
         command.env("XDG_STATE_HOME", folder.path()).env("XDG_CONFIG_HOME", folder.path());
         command.stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
         let child = command.spawn().unwrap();
@@ -351,39 +357,39 @@ impl Run {
 
 #[tokio::test]
 async fn command_survives_a_failover_unless_its_lease_is_lost() {
-    let Some(watched) = watched() else { return };
-    let mut run = Run::start(&watched).await;
-    until("both replicas have the lock", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
-    let second = watched.fail_over(0).unwrap();
-    watched.settled().unwrap();
+    let Some(deployment) = deployment() else { return };
+    let mut run = Run::start(&deployment).await;
+    until("both replicas have the lock", || deployment.has(1, "lock:x") && deployment.has(2, "lock:x")).await;
+    let second = deployment.fail_over(0).unwrap();
+    deployment.settled().unwrap();
     until("the command writes a heartbeat", || run.silent() < Duration::from_millis(100)).await;
     assert!(run.child.try_wait().unwrap().is_none());
     // Now fail over to a replica that lacks the lease.
-    for replica in watched.replicas().unwrap() {
-        watched.cut_off(replica).unwrap();
-        watched.forget(replica, "lock:x").unwrap();
+    for replica in deployment.replicas().unwrap() {
+        deployment.cut_off(replica).unwrap();
+        deployment.forget(replica, "lock:x").unwrap();
     }
-    watched.servers[second].signal(Signal::STOP).unwrap();
-    watched.master_after(second).unwrap();
+    deployment.servers[second].signal(Signal::STOP).unwrap();
+    deployment.master_after(second).unwrap();
     let clock = Clock::system();
     let start = clock.now();
     let silent = |run: &Run, start| clock.now().since(start).saturating_sub(run.silent());
-    let code = tokio::time::timeout(PATIENCE, run.child.wait()).await.unwrap().unwrap();
+    let code = tokio::time::timeout(WAIT_TIMEOUT, run.child.wait()).await.unwrap().unwrap();
     let lived = silent(&run, start);
-    assert!(lived < TOLD, "the command lived for {lived:?}");
+    assert!(lived < NOTIFY_DEADLINE, "the command lived for {lived:?}");
     assert!(!code.success());
-    let mut told = String::new();
-    run.child.stderr.take().unwrap().read_to_string(&mut told).await.unwrap();
-    assert!(told.contains("LH003"), "{told}");
+    let mut message = String::new();
+    run.child.stderr.take().unwrap().read_to_string(&mut message).await.unwrap();
+    assert!(message.contains("LH003"), "{message}");
 }
 
 #[tokio::test]
 async fn doctor_checks_sentinels_and_the_old_master() {
-    let Some(mut watched) = watched() else { return };
-    let store = RedisStore::open(&watched.url("").parse().unwrap()).unwrap();
+    let Some(mut deployment) = deployment() else { return };
+    let store = RedisStore::open(&deployment.url("").parse().unwrap()).unwrap();
     let doctor = store.doctor().unwrap();
     let greeting = doctor.greet().await.unwrap();
-    assert!(greeting.contains(&format!("primary at {}", watched.servers[0].address())), "{greeting}");
+    assert!(greeting.contains(&format!("primary at {}", deployment.servers[0].address())), "{greeting}");
     let check = async |name: &str| {
         let checks = doctor.checkup().await;
         checks.into_iter().find(|check| check.name == name).unwrap()
@@ -396,34 +402,34 @@ async fn doctor_checks_sentinels_and_the_old_master() {
     );
     let old = check("old_master").await;
     assert_eq!((old.health, old.code), (Health::Warning, Some(Code::FAILOVER)), "{old:?}");
-    watched.say(0, &["CONFIG", "SET", "min-replicas-to-write", "1"]).unwrap();
+    deployment.say(0, &["CONFIG", "SET", "min-replicas-to-write", "1"]).unwrap();
     assert_eq!(check("old_master").await.health, Health::Ok);
-    watched.sentinels[2].kill();
+    deployment.sentinels[2].kill();
     let sentinels = check("sentinels").await;
     assert_eq!((sentinels.health, sentinels.code), (Health::Warning, Some(Code::FAILOVER)), "{sentinels:?}");
-    assert!(sentinels.says.contains(&watched.sentinels[2].address().to_string()), "{sentinels:?}");
+    assert!(sentinels.says.contains(&deployment.sentinels[2].address().to_string()), "{sentinels:?}");
 }
 
 #[tokio::test]
 async fn sentinel_login_works_with_minimal_permissions() {
-    let Some(watched) = watched() else { return };
+    let Some(deployment) = deployment() else { return };
     let page = include_str!("../../../../../docs/stores/redis-sentinel.md");
-    let (_, rights) = page.split_once("A user of the sentinels needs").unwrap();
-    let rights: Vec<&str> =
-        rights.split('`').skip(1).step_by(2).take(3).flat_map(str::split_whitespace).collect();
-    for sentinel in &watched.sentinels {
-        let mut words = vec!["ACL", "SETUSER", "listener", "on", ">hunter2", "resetchannels", "-@all"];
-        words.extend(&rights);
-        assert_eq!(ask(sentinel, &words).unwrap(), "+OK\r\n", "{words:?}");
+    let (_, permissions) = page.split_once("A user of the sentinels needs").unwrap();
+    let permissions: Vec<&str> =
+        permissions.split('`').skip(1).step_by(2).take(3).flat_map(str::split_whitespace).collect();
+    for sentinel in &deployment.sentinels {
+        let mut args = vec!["ACL", "SETUSER", "listener", "on", ">hunter2", "resetchannels", "-@all"];
+        args.extend(&permissions);
+        assert_eq!(ask(sentinel, &args).unwrap(), "+OK\r\n", "{args:?}");
         assert_eq!(ask(sentinel, &["ACL", "SETUSER", "default", "resetpass"]).unwrap(), "+OK\r\n");
     }
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "hunter2").unwrap();
     let login = format!("?sentinel_user=listener&sentinel_password_file={}", file.path().display());
-    let client = connect(&watched, &login).await;
+    let client = connect(&deployment, &login).await;
     token(&client, "x").await;
-    let stranger = connect(&watched, "").await;
-    let error = stranger.lock("x").acquire_within(PATIENCE).await.unwrap_err();
+    let outsider = connect(&deployment, "").await;
+    let error = outsider.lock("x").acquire_within(WAIT_TIMEOUT).await.unwrap_err();
     assert!(!error.is_retryable() && error.to_string().contains("no sentinel responds"), "{error}");
     assert!(error.help().is_some_and(|help| help.contains("sentinel_user=")), "{error}");
     assert!(!format!("{error:?}").contains("hunter2"));
@@ -432,17 +438,18 @@ async fn sentinel_login_works_with_minimal_permissions() {
 #[tokio::test]
 async fn tls_works_before_and_after_a_failover() {
     let redis = Redis { tls: true, ..Redis::default() };
-    let Some(watched) = start(&Shape { redis, ..Shape::default() }) else { return };
-    let ((other, _), (holder, seen)) = (Seen::client(&watched, "").await, Seen::client(&watched, "").await);
+    let Some(deployment) = start(&Shape { redis, ..Shape::default() }) else { return };
+    let ((other, _), (holder, seen)) =
+        (Seen::client(&deployment, "").await, Seen::client(&deployment, "").await);
     let lease = acquire(&holder, "x").await;
-    until("both replicas have the lock", || watched.has(1, "lock:x") && watched.has(2, "lock:x")).await;
+    until("both replicas have the lock", || deployment.has(1, "lock:x") && deployment.has(2, "lock:x")).await;
     // Fail over manually, since a frozen server stalls sentinels that use TLS.
-    watched.fail_over(0).unwrap();
+    deployment.fail_over(0).unwrap();
     seen.ends_with("renewed").await;
     assert!(other.lock("x").ttl(TTL).try_acquire().await.unwrap().is_none());
     lease.release().await.unwrap();
     // Connecting fails without the CA, and without TLS.
-    let url = watched.url("");
+    let url = deployment.url("");
     let (bare, _) = url.split_once('?').unwrap();
     for url in [bare.to_owned(), bare.replace("rediss+", "redis+")] {
         let client = Leasehold::builder().timeout(Duration::from_secs(1)).connect(&url).await.unwrap();

@@ -10,8 +10,8 @@ const SECONDS: u64 = 6;
 async fn each_effect_happens_once_despite_random_kills() {
     let folder = tempfile::tempdir().unwrap();
     let plan =
-        Plan { processes: 50, lasting: Duration::from_secs(SECONDS), ttl: Duration::from_secs(1), seed: 1 };
+        Plan { processes: 50, duration: Duration::from_secs(SECONDS), ttl: Duration::from_secs(1), seed: 1 };
     let outcome = once(&plan, folder.path()).await.unwrap();
     println!("{outcome}");
-    outcome.judge(SECONDS).unwrap();
+    outcome.verify(SECONDS).unwrap();
 }

@@ -3,19 +3,19 @@
 
 use std::time::Duration;
 
-use leasehold_harness::workloads::lock_process::Puppet;
+use leasehold_harness::workloads::lock_process::LockProcess;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// A TTL so long that no lease expires during a test.
 const LONG: &str = "60000";
 /// The maximum delay per dead or frozen waiter, regardless of the TTL.
-const COST: Duration = Duration::from_secs(2);
+const MAX_DELAY: Duration = Duration::from_secs(2);
 
-struct Stage {
+struct Fixture {
     folder: tempfile::TempDir,
 }
 
-impl Stage {
+impl Fixture {
     fn new() -> Self {
         Self { folder: tempfile::tempdir().unwrap() }
     }
@@ -24,12 +24,12 @@ impl Stage {
         format!("sqlite:{}", self.folder.path().join("locks.db").display())
     }
 
-    async fn puppet(&self) -> Puppet {
-        Puppet::start(&self.url()).await.unwrap()
+    async fn process(&self) -> LockProcess {
+        LockProcess::start(&self.url()).await.unwrap()
     }
 
     /// Waits until the queue has `wanted` waiters.
-    async fn in_line(&self, wanted: usize) {
+    async fn wait_for_waiters(&self, wanted: usize) {
         let client = leasehold::Leasehold::connect(&self.url()).await.unwrap();
         let deadline = client.clock().now().after(Duration::from_secs(30));
         while client.inspect("x").await.unwrap().waiters.len() != wanted {
@@ -46,11 +46,11 @@ fn acquire(extra: &str) -> String {
 
 #[tokio::test]
 async fn release_wakes_the_next_process_with_a_higher_token() {
-    let stage = Stage::new();
-    let (mut one, mut two) = (stage.puppet().await, stage.puppet().await);
+    let fixture = Fixture::new();
+    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
     let first = one.ask(&acquire(""), "granted").await.unwrap();
-    two.tell(&acquire("")).await.unwrap();
-    stage.in_line(1).await;
+    two.send(&acquire("")).await.unwrap();
+    fixture.wait_for_waiters(1).await;
     let released = one.ask("release", "released").await.unwrap();
     let second = two.expect("granted").await.unwrap();
     assert!(second.token().unwrap() > first.token().unwrap());
@@ -59,27 +59,27 @@ async fn release_wakes_the_next_process_with_a_higher_token() {
 
 #[tokio::test]
 async fn killed_holder_frees_its_lock_at_once() {
-    let stage = Stage::new();
-    let (mut one, mut two) = (stage.puppet().await, stage.puppet().await);
+    let fixture = Fixture::new();
+    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
     one.ask(&acquire(""), "granted").await.unwrap();
-    two.tell(&acquire("")).await.unwrap();
-    stage.in_line(1).await;
+    two.send(&acquire("")).await.unwrap();
+    fixture.wait_for_waiters(1).await;
     let killed = one.kill().await.unwrap();
     let granted = two.expect("granted").await.unwrap();
-    assert!(granted.at.since(killed) < COST, "{:?}", granted.at.since(killed));
+    assert!(granted.at.since(killed) < MAX_DELAY, "{:?}", granted.at.since(killed));
 }
 
 #[tokio::test]
 async fn killed_or_frozen_first_waiter_delays_the_queue_by_at_most_two_seconds() {
     for frozen in [false, true] {
-        let stage = Stage::new();
+        let fixture = Fixture::new();
         let (mut one, mut head, mut next) =
-            (stage.puppet().await, stage.puppet().await, stage.puppet().await);
+            (fixture.process().await, fixture.process().await, fixture.process().await);
         one.ask(&acquire(""), "granted").await.unwrap();
-        head.tell(&acquire(" fair")).await.unwrap();
-        stage.in_line(1).await;
-        next.tell(&acquire(" fair")).await.unwrap();
-        stage.in_line(2).await;
+        head.send(&acquire(" fair")).await.unwrap();
+        fixture.wait_for_waiters(1).await;
+        next.send(&acquire(" fair")).await.unwrap();
+        fixture.wait_for_waiters(2).await;
         let head = if frozen {
             head.signal(Signal::STOP).unwrap();
             Some(head)
@@ -91,7 +91,7 @@ async fn killed_or_frozen_first_waiter_delays_the_queue_by_at_most_two_seconds()
         let granted = next.expect("granted").await.unwrap();
         let cost = granted.at.since(released.at);
         // Allow for scheduling delays.
-        assert!(cost < COST + Duration::from_millis(500), "{cost:?} (frozen: {frozen})");
+        assert!(cost < MAX_DELAY + Duration::from_millis(500), "{cost:?} (frozen: {frozen})");
         if let Some(mut head) = head {
             // On resuming, it rejoins the end of the queue and is served in turn.
             head.signal(Signal::CONT).unwrap();
@@ -103,14 +103,14 @@ async fn killed_or_frozen_first_waiter_delays_the_queue_by_at_most_two_seconds()
 
 #[tokio::test]
 async fn twenty_waiters_are_served_in_arrival_order() {
-    let stage = Stage::new();
-    let mut holder = stage.puppet().await;
+    let fixture = Fixture::new();
+    let mut holder = fixture.process().await;
     holder.ask(&acquire(""), "granted").await.unwrap();
     let mut waiters = Vec::new();
     for place in 1..=20 {
-        let mut waiter = stage.puppet().await;
-        waiter.tell(&acquire(" fair")).await.unwrap();
-        stage.in_line(place).await;
+        let mut waiter = fixture.process().await;
+        waiter.send(&acquire(" fair")).await.unwrap();
+        fixture.wait_for_waiters(place).await;
         waiters.push(waiter);
     }
     holder.ask("release", "released").await.unwrap();
@@ -125,10 +125,10 @@ async fn twenty_waiters_are_served_in_arrival_order() {
 
 #[tokio::test]
 async fn lease_is_renewed_while_the_only_thread_blocks() {
-    let stage = Stage::new();
-    let (mut one, mut two) = (stage.puppet().await, stage.puppet().await);
+    let fixture = Fixture::new();
+    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
     let granted = one.ask("acquire x 1000", "granted").await.unwrap();
-    one.tell("block 5000").await.unwrap();
+    one.send("block 5000").await.unwrap();
     let clock = leasehold::Clock::system();
     let end = clock.now().after(Duration::from_millis(4500));
     while clock.now() < end {
@@ -141,15 +141,15 @@ async fn lease_is_renewed_while_the_only_thread_blocks() {
 
 #[tokio::test]
 async fn frozen_holder_loses_its_lease_and_has_the_lower_token() {
-    let stage = Stage::new();
-    let (mut one, mut two) = (stage.puppet().await, stage.puppet().await);
+    let fixture = Fixture::new();
+    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
     let first = one.ask("acquire x 1000", "granted").await.unwrap();
     one.signal(Signal::STOP).unwrap();
     let second = two.ask("acquire x 1000", "granted").await.unwrap();
     assert!(second.at.since(first.at) >= Duration::from_millis(900), "the lease expired early");
     one.signal(Signal::CONT).unwrap();
     let lost = one.ask("check", "lost").await.unwrap();
-    assert_eq!(lost.facts["reason"], "Expired");
+    assert_eq!(lost.fields["reason"], "Expired");
     assert!(second.token().unwrap() > first.token().unwrap());
     // The old holder's release does not affect the new one.
     one.ask("release", "failed").await.unwrap();
@@ -158,14 +158,14 @@ async fn frozen_holder_loses_its_lease_and_has_the_lower_token() {
 
 #[tokio::test]
 async fn a_fork_does_not_inherit_the_lease() {
-    let stage = Stage::new();
-    let (mut one, mut two) = (stage.puppet().await, stage.puppet().await);
+    let fixture = Fixture::new();
+    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
     one.ask(&acquire(""), "granted").await.unwrap();
-    one.tell("fork-check").await.unwrap();
+    one.send("fork-check").await.unwrap();
     let child = one.expect("lost").await.unwrap();
-    assert_eq!(child.facts["reason"], "Forked");
+    assert_eq!(child.fields["reason"], "Forked");
     let refused = one.expect("client").await.unwrap();
-    assert_eq!(refused.facts["code"], "LH0140");
+    assert_eq!(refused.fields["code"], "LH0140");
     one.expect("held").await.unwrap();
     two.ask("try x 1000", "busy").await.unwrap();
     one.ask("release", "released").await.unwrap();
@@ -174,33 +174,33 @@ async fn a_fork_does_not_inherit_the_lease() {
 
 #[tokio::test]
 async fn anchored_lease_lasts_while_a_child_of_the_killed_holder_lives() {
-    let stage = Stage::new();
-    let (mut one, mut two) = (stage.puppet().await, stage.puppet().await);
+    let fixture = Fixture::new();
+    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
     one.ask("anchor x 1000", "granted").await.unwrap();
     let child = one.ask("leave-child 60", "started").await.unwrap();
-    let child = Pid::from_raw(child.facts["pid"].parse().unwrap()).unwrap();
+    let child = Pid::from_raw(child.fields["pid"].parse().unwrap()).unwrap();
     let killed = one.kill().await.unwrap();
     let clock = leasehold::Clock::system();
     while clock.now().since(killed) < Duration::from_secs(3) {
         two.ask("try x 1000", "busy").await.unwrap();
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    two.tell("acquire x 1000").await.unwrap();
-    stage.in_line(1).await;
+    two.send("acquire x 1000").await.unwrap();
+    fixture.wait_for_waiters(1).await;
     let ended = clock.now();
     kill_process(child, Signal::KILL).unwrap();
     let granted = two.expect("granted").await.unwrap();
     assert!(granted.at > ended, "freed under a living child");
-    assert!(granted.at.since(ended) < COST, "{:?}", granted.at.since(ended));
+    assert!(granted.at.since(ended) < MAX_DELAY, "{:?}", granted.at.since(ended));
 }
 
 #[tokio::test]
 async fn cooldown_survives_a_killed_holder() {
-    let stage = Stage::new();
-    let (mut one, mut two) = (stage.puppet().await, stage.puppet().await);
+    let fixture = Fixture::new();
+    let (mut one, mut two) = (fixture.process().await, fixture.process().await);
     let granted = one.ask("acquire x 60000 at-least=3000", "granted").await.unwrap();
     one.kill().await.unwrap();
-    let client = leasehold::Leasehold::connect(&stage.url()).await.unwrap();
+    let client = leasehold::Leasehold::connect(&fixture.url()).await.unwrap();
     while !client.inspect("x").await.unwrap().holders.is_empty() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Blow, Fault, Plight, catalog, loses};
+use super::{Fault, Injection, SqlFault, failover_fault, fault};
 use crate::servers::database::Database;
 
 /// A longer TTL, since commits wait for the disk and new connections for a process.
@@ -12,52 +12,57 @@ const fn on(
     database: Database,
     name: &'static str,
     about: &'static str,
-    lasting: (u64, u64),
-    plight: Plight,
+    duration: (u64, u64),
+    failure: SqlFault,
 ) -> Fault {
-    Fault { ttl: LEASE, ..fault(name, about, lasting, Blow::Database(database, plight)) }
+    Fault { ttl: LEASE, ..fault(name, about, duration, Injection::Database(database, failure)) }
 }
 
-const fn postgres(name: &'static str, about: &'static str, lasting: (u64, u64), plight: Plight) -> Fault {
-    on(Database::Postgres, name, about, lasting, plight)
+const fn postgres(name: &'static str, about: &'static str, duration: (u64, u64), failure: SqlFault) -> Fault {
+    on(Database::Postgres, name, about, duration, failure)
 }
 
 /// Faults of PostgreSQL, its pooler and the connections to it.
 pub const POSTGRES: &[Fault] = &[
-    postgres("postgres_ended", "pg_terminate_backend of all sessions", (0, 0), Plight::Ended),
-    postgres("postgres_restarted", "A fast shutdown, and started again", (0, 100), Plight::Restarted),
-    postgres("postgres_stopped", "SIGSTOP of all its processes for three ttl", (300, 300), Plight::Stopped),
-    postgres("postgres_killed", "SIGKILL of all its processes, and started again", (0, 100), Plight::Killed),
+    postgres("postgres_ended", "pg_terminate_backend of all sessions", (0, 0), SqlFault::Ended),
+    postgres("postgres_restarted", "A fast shutdown, and started again", (0, 100), SqlFault::Restarted),
+    postgres("postgres_stopped", "SIGSTOP of all its processes for three ttl", (300, 300), SqlFault::Stopped),
+    postgres(
+        "postgres_killed",
+        "SIGKILL of all its processes, and started again",
+        (0, 100),
+        SqlFault::Killed,
+    ),
     postgres(
         "postgres_replies_eaten",
         "Replies of some clients are lost, with their connection, including replies to commits",
         (30, 150),
-        Plight::EatReplies,
+        SqlFault::EatReplies,
     ),
     postgres(
         "postgres_frozen",
         "The connections of some clients stall, also within transactions, then deliver everything",
         (110, 250),
-        Plight::Freeze,
+        SqlFault::Freeze,
     ),
-    postgres("postgres_pooler", "The PgBouncer that all clients use restarts", (0, 50), Plight::Pooler),
-    postgres("postgres_clock_back", "The server's clock steps an hour back", (0, 0), Plight::StepBack),
+    postgres("postgres_pooler", "The PgBouncer that all clients use restarts", (0, 50), SqlFault::Pooler),
+    postgres("postgres_clock_back", "The server's clock steps an hour back", (0, 0), SqlFault::StepBack),
     Fault {
         exclusion: false,
         ..postgres(
             "postgres_clock_forward",
             "The server's clock steps a minute forward",
             (0, 0),
-            Plight::StepForward,
+            SqlFault::StepForward,
         )
     },
     Fault {
         ttl: LEASE,
-        ..loses(
+        ..failover_fault(
             "postgres_taken_over",
             "The server dies, and a standby that lacks the last writes takes over",
             (10, 60),
-            Blow::Database(Database::Postgres, Plight::TakenOver),
+            Injection::Database(Database::Postgres, SqlFault::Failover),
         )
     },
 ];
@@ -66,43 +71,49 @@ pub const POSTGRES: &[Fault] = &[
 macro_rules! mysqld_faults {
     ($prefix:literal, $database:expr) => {
         &[
-            on($database, concat!($prefix, "_ended"), "KILL of all connections", (0, 0), Plight::Ended),
+            on($database, concat!($prefix, "_ended"), "KILL of all connections", (0, 0), SqlFault::Ended),
             on(
                 $database,
                 concat!($prefix, "_hasty"),
                 "wait_timeout = 2: connections that are idle for that long are closed",
                 (100, 100),
-                Plight::Hasty,
+                SqlFault::IdleTimeout,
             ),
             on(
                 $database,
                 concat!($prefix, "_restarted"),
                 "An orderly shutdown, then a restart",
                 (0, 100),
-                Plight::Restarted,
+                SqlFault::Restarted,
             ),
-            on($database, concat!($prefix, "_stopped"), "SIGSTOP for three ttl", (300, 300), Plight::Stopped),
-            on($database, concat!($prefix, "_killed"), "SIGKILL, then a restart", (0, 100), Plight::Killed),
+            on(
+                $database,
+                concat!($prefix, "_stopped"),
+                "SIGSTOP for three ttl",
+                (300, 300),
+                SqlFault::Stopped,
+            ),
+            on($database, concat!($prefix, "_killed"), "SIGKILL, then a restart", (0, 100), SqlFault::Killed),
             on(
                 $database,
                 concat!($prefix, "_replies_eaten"),
                 "Some clients lose replies, including those to commits, and their connection",
                 (30, 150),
-                Plight::EatReplies,
+                SqlFault::EatReplies,
             ),
             on(
                 $database,
                 concat!($prefix, "_frozen"),
                 "The connections of some clients stall, also within transactions, then deliver everything",
                 (110, 250),
-                Plight::Freeze,
+                SqlFault::Freeze,
             ),
             on(
                 $database,
                 concat!($prefix, "_clock_back"),
                 "The server's clock steps an hour back",
                 (0, 0),
-                Plight::StepBack,
+                SqlFault::StepBack,
             ),
             Fault {
                 exclusion: false,
@@ -111,7 +122,7 @@ macro_rules! mysqld_faults {
                     concat!($prefix, "_clock_forward"),
                     "The server's clock steps a minute forward",
                     (0, 0),
-                    Plight::StepForward,
+                    SqlFault::StepForward,
                 )
             },
             Fault {
@@ -121,7 +132,7 @@ macro_rules! mysqld_faults {
                     concat!($prefix, "_taken_over"),
                     "The server dies, and a replica that lacks the last writes takes over",
                     (10, 60),
-                    Plight::TakenOver,
+                    SqlFault::Failover,
                 )
             },
         ]

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use leasehold_witness::Books;
 
-use super::Fought;
+use super::RoundResult;
 
 /// Totals over several rounds.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Tally {
     /// Injected faults.
-    pub struck: u64,
+    pub injected: u64,
     /// Granted leases.
     pub grants: u64,
     /// Grants that were requested while the lock was held.
@@ -29,24 +29,24 @@ pub struct Tally {
     pub recovered: f64,
 }
 
-impl From<&Fought> for Tally {
-    fn from(fought: &Fought) -> Self {
+impl From<&RoundResult> for Tally {
+    fn from(result: &RoundResult) -> Self {
         Self {
-            struck: fought.strokes.len() as u64,
-            grants: fought.report.grants,
-            contended: fought.report.contended,
-            renewals: fought.report.renewals,
-            lost: fought.lost,
-            overlaps: fought.overlaps() as u64,
-            refused: fought.books.refused,
-            recovered: fought.recovered_after(),
+            injected: result.windows.len() as u64,
+            grants: result.report.grants,
+            contended: result.report.contended,
+            renewals: result.report.renewals,
+            lost: result.lost,
+            overlaps: result.overlaps() as u64,
+            refused: result.books.refused,
+            recovered: result.recovered_after(),
         }
     }
 }
 
 impl AddAssign for Tally {
     fn add_assign(&mut self, other: Self) {
-        self.struck += other.struck;
+        self.injected += other.injected;
         self.grants += other.grants;
         self.contended += other.contended;
         self.renewals += other.renewals;
@@ -57,7 +57,7 @@ impl AddAssign for Tally {
     }
 }
 
-impl Fought {
+impl RoundResult {
     /// Returns the recovery time in TTLs.
     fn recovered_after(&self) -> f64 {
         let ttl = self.fault.ttl;
@@ -66,9 +66,9 @@ impl Fought {
     }
 }
 
-impl fmt::Display for Fought {
+impl fmt::Display for RoundResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { fault, seed, strokes, report, lost, endangered, meanwhile, .. } = self;
+        let Self { fault, seed, windows, report, lost, endangered, during_fault, .. } = self;
         let Self { books, starved, .. } = self;
         let Books { accepted, refused, lost: gone, lost_open } = books;
         write!(
@@ -78,15 +78,15 @@ impl fmt::Display for Fought {
              fenced writes: {accepted} accepted, {refused} refused, {gone} lost; unfenced: {lost_open} lost; \
              recovered after {:.2} TTLs; worst wake-up delay {starved:.0?}; seed {seed}",
             fault.name,
-            strokes.len(),
+            windows.len(),
             report.grants,
             report.contended,
             report.renewals,
             endangered,
             lost,
-            meanwhile.grants,
-            meanwhile.renewals,
-            meanwhile.releases,
+            during_fault.grants,
+            during_fault.renewals,
+            during_fault.releases,
             self.overlaps(),
             if fault.exclusion {
                 "exclusion guaranteed"
