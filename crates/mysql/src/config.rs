@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_core::{Endpoint, Scheme, StoreUrl, UrlError};
-use leasehold_sql::shares_shedlock;
+use leasehold_sql::{Result, shares_shedlock};
 use sqlx::ConnectOptions;
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 

@@ -1,5 +1,7 @@
 //! A connection that sends each batch as one multi-statement query and splits the results.
 
+mod encode;
+
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -9,10 +11,10 @@ use leasehold_sql::{Cell, Connection, Fail, Result, Row, Statement};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use sqlx::{AssertSqlSafe, Column, ConnectOptions, Either, Error, Row as _, TypeInfo};
 
-use crate::config::Place;
+use self::encode::encode_batch;
+use crate::config::{Place, Settings};
 use crate::dialect::RING;
-use crate::fail::fail;
-use crate::wording::worded;
+use crate::error::fail;
 
 /// Sets `sql_mode` first, so that statements behave the same under any server default.
 const MODE: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'";
@@ -33,8 +35,26 @@ pub struct MySqlLink {
     database: String,
 }
 
+/// Connects to the first writable server.
+pub(crate) async fn connect(settings: &Settings) -> Result<MySqlLink> {
+    let places = &settings.places;
+    // Split the timeout, so that an unresponsive server leaves time for the others.
+    let each = settings.timeout / u32::try_from(places.len()).unwrap_or(1);
+    let mut last = Fail::new(StoreErrorKind::Unavailable, "the URL has no server");
+    for place in places {
+        let fail = match tokio::time::timeout(each, MySqlLink::open(place, settings.timeout)).await {
+            Ok(Ok(link)) => return Ok(link),
+            Ok(Err(fail)) => fail,
+            Err(_) => Fail::away(format!("no response from {} within {each:?}", place.name))
+                .help("check the server and the network"),
+        };
+        last = last.or_later(fail);
+    }
+    Err(last)
+}
+
 impl MySqlLink {
-    pub(crate) async fn open(place: &Place, timeout: Duration) -> Result<Self> {
+    async fn open(place: &Place, timeout: Duration) -> Result<Self> {
         let link = place.options.connect().await.map_err(fail)?;
         let mut open = Self { link, server: String::new(), database: String::new() };
         let batch =
@@ -78,8 +98,8 @@ impl MySqlLink {
     ) -> Result<(), Error> {
         let all = answers.len() + batch.len();
         let mut rows = Vec::new();
-        // Safe from SQL injection: `worded` hex-encodes all strings.
-        let text = sqlx::raw_sql(AssertSqlSafe(worded(batch)));
+        // Safe from SQL injection: `encode_batch` hex-encodes all strings.
+        let text = sqlx::raw_sql(AssertSqlSafe(encode_batch(batch)));
         let mut said = text.fetch_many(&mut self.link);
         while let Some(part) = said.try_next().await? {
             match part {

@@ -1,15 +1,15 @@
-//! The `Database` implementation for MySQL and MariaDB. It connects to the first writable server.
+//! The `Database` implementation for MySQL and MariaDB.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::{Check, StoreErrorKind, StoreUrl, UrlError};
-use leasehold_sql::{Database, Dialect, Fail, Heard, Result, Statement};
+use leasehold_core::{Check, StoreUrl, UrlError};
+use leasehold_sql::{Connection, Database, Dialect, Heard, Result, Statement};
 
 use crate::config::Settings;
-use crate::connection::{MySqlLink, lock_wait_timeout};
+use crate::conn::{self, MySqlLink, lock_wait_timeout};
 use crate::dialect::{DIALECT, TABLES};
-use crate::{doctor, ear};
+use crate::{doctor, watch};
 
 /// Well below the 60 s after which common load balancers drop idle connections. sqlx cannot enable TCP keepalive.
 const MAX_IDLE: Duration = Duration::from_secs(25);
@@ -17,7 +17,7 @@ const MAX_IDLE: Duration = Duration::from_secs(25);
 /// The MySQL and MariaDB back end, with its connection settings.
 #[derive(Debug, Clone)]
 pub struct MySql {
-    pub(crate) settings: Settings,
+    settings: Settings,
 }
 
 #[async_trait]
@@ -59,31 +59,18 @@ impl Database for MySql {
     }
 
     async fn connect(&self) -> Result<MySqlLink> {
-        let places = &self.settings.places;
-        // Split the timeout, so that an unresponsive server leaves time for the others.
-        let each = self.settings.timeout / u32::try_from(places.len()).unwrap_or(1);
-        let mut last = Fail::new(StoreErrorKind::Unavailable, "the URL has no server");
-        for place in places {
-            let fail = match tokio::time::timeout(each, MySqlLink::open(place, self.settings.timeout)).await {
-                Ok(Ok(link)) => return Ok(link),
-                Ok(Err(fail)) => fail,
-                Err(_) => Fail::away(format!("no response from {} within {each:?}", place.name))
-                    .help("check the server and the network"),
-            };
-            last = last.or_later(fail);
-        }
-        Err(last)
+        conn::connect(&self.settings).await
     }
 
     async fn hear(&self, ear: &str, heard: Heard<'_>) -> Result<()> {
-        ear::hear(self, ear, heard).await
+        watch::listen(&self.settings, ear, heard).await
     }
 
     async fn greet(&self, connection: &mut MySqlLink) -> Result<String> {
-        doctor::greet(self, connection).await
+        doctor::greet(&self.settings, connection).await
     }
 
     async fn checkup(&self, connection: &mut MySqlLink) -> Vec<Check> {
-        doctor::checkup(self, connection).await
+        doctor::checkup(&self.settings, connection).await
     }
 }

@@ -10,11 +10,6 @@ pub(crate) const RING: &str = "KILL ";
 /// Wakes a listener by killing the idle connection that holds its named lock.
 pub(crate) const RING_EAR: &str = "KILL CONNECTION IS_USED_LOCK(CONCAT('lh:', ?))";
 
-/// Expands the table prefix and the server's clock in a statement.
-pub(crate) fn worded(text: &str) -> String {
-    text.replace("{now}", DIALECT.now).replace("{t}", TABLES)
-}
-
 pub(crate) const DIALECT: Dialect = Dialect {
     // UTC_TIMESTAMP ignores time zones and daylight saving, and is evaluated anew for each statement in a
     // batch.

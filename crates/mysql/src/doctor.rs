@@ -1,16 +1,16 @@
 //! `doctor` checks for MySQL and MariaDB.
 
 use leasehold_core::{Check, Code};
-use leasehold_sql::{Connection, Fail, Result, Row, Statement};
+use leasehold_sql::{Fail, Result, Statement};
 
-use crate::connection::MySqlLink;
-use crate::database::MySql;
+use crate::config::Settings;
+use crate::conn::MySqlLink;
 use crate::dialect::TABLES;
 
-pub(crate) async fn greet(database: &MySql, link: &mut MySqlLink) -> Result<String> {
-    let mut said = one(link, "SELECT VERSION(), DATABASE()").await?;
+pub(crate) async fn greet(settings: &Settings, link: &mut MySqlLink) -> Result<String> {
+    let mut said = link.query_row("SELECT VERSION(), DATABASE()".into()).await?;
     let (version, named) = (said.text()?, said.text()?);
-    Ok(format!("{}, database {named:?}, login {:?}", kind_of(&version), database.settings.user))
+    Ok(format!("{}, database {named:?}, login {:?}", kind_of(&version), settings.user))
 }
 
 /// Shortens a version such as `10.11.14-MariaDB-0+deb12u2` or `8.0.36-0ubuntu0.22.04.1` to product and
@@ -22,19 +22,18 @@ fn kind_of(version: &str) -> String {
     format!("{kind} {number}")
 }
 
-async fn one(link: &mut MySqlLink, text: &str) -> Result<Row> {
-    let rows = link.run(&[Statement::from(text)]).await?;
-    rows.into_iter().flatten().next().ok_or_else(|| Fail::garbled("the query returned no rows"))
-}
-
-pub(crate) async fn checkup(database: &MySql, link: &mut MySqlLink) -> Vec<Check> {
-    let settings = match Settings::of(link).await {
-        Ok(settings) => settings,
+pub(crate) async fn checkup(settings: &Settings, link: &mut MySqlLink) -> Vec<Check> {
+    let variables = match Variables::of(link).await {
+        Ok(variables) => variables,
         Err(fail) => return vec![untold("settings", &fail)],
     };
-    let mut checks =
-        vec![durability(&settings), writers(&settings), silence(&settings), encryption(database, &settings)];
-    for (name, check) in [("tables", tables(link).await), ("failover", replicas(link, &settings).await)] {
+    let mut checks = vec![
+        durability(&variables),
+        writers(&variables),
+        silence(&variables),
+        encryption(settings, &variables),
+    ];
+    for (name, check) in [("tables", tables(link).await), ("failover", replicas(link, &variables).await)] {
         checks.push(check.unwrap_or_else(|fail| untold(name, &fail)));
     }
     checks
@@ -45,9 +44,9 @@ fn untold(name: &'static str, fail: &Fail) -> Check {
 }
 
 /// Server variables and status values. Which ones exist depends on the product and version.
-struct Settings(Vec<(String, String)>);
+struct Variables(Vec<(String, String)>);
 
-impl Settings {
+impl Variables {
     async fn of(link: &mut MySqlLink) -> Result<Self> {
         let names = "'innodb_flush_log_at_trx_commit', 'sync_binlog', 'log_bin', 'wsrep_on', 'wait_timeout', \
                      'group_replication_single_primary_mode', 'binlog_format'";
@@ -73,16 +72,16 @@ impl Settings {
 }
 
 /// Checks that commits are synced to disk.
-fn durability(settings: &Settings) -> Check {
+fn durability(variables: &Variables) -> Check {
     const NAME: &str = "durability";
-    let log = settings.get("innodb_flush_log_at_trx_commit");
+    let log = variables.get("innodb_flush_log_at_trx_commit");
     if log != "1" {
         let says =
             format!("innodb_flush_log_at_trx_commit is {log}: a crash may lose the last second of leases");
         return Check::warning(NAME, Code::VOLATILE, says, "SET GLOBAL innodb_flush_log_at_trx_commit = 1");
     }
-    let binlog = settings.get("sync_binlog");
-    if settings.is_on("log_bin") && binlog != "1" {
+    let binlog = variables.get("sync_binlog");
+    if variables.is_on("log_bin") && binlog != "1" {
         let says = format!("sync_binlog is {binlog}: after a crash, replicas may lack leases that are held");
         return Check::warning(NAME, Code::VOLATILE, says, "SET GLOBAL sync_binlog = 1");
     }
@@ -91,19 +90,19 @@ fn durability(settings: &Settings) -> Check {
 
 /// Checks for multiple writable nodes. They do not see each other's row locks, so two could grant the same
 /// lock.
-fn writers(settings: &Settings) -> Check {
+fn writers(variables: &Variables) -> Check {
     const NAME: &str = "writers";
-    if settings.is_on("wsrep_on") && !matches!(settings.get("wsrep_cluster_size"), "" | "0" | "1") {
+    if variables.is_on("wsrep_on") && !matches!(variables.get("wsrep_cluster_size"), "" | "0" | "1") {
         let says = format!(
             "a Galera cluster of {}: locks are safe only as long as all clients write to one node",
-            settings.get("wsrep_cluster_size")
+            variables.get("wsrep_cluster_size")
         );
         let fix = "have all clients write to one node: list the nodes in the same order in every URL, or use one \
                    address that routes to a single node";
         // Only a warning, because this client cannot tell which node the others write to.
         return Check::warning(NAME, Code::FAILOVER, says, fix);
     }
-    if settings.get("group_replication_single_primary_mode") == "OFF" {
+    if variables.get("group_replication_single_primary_mode") == "OFF" {
         let says = "group replication with several primaries: two clients can both be granted a lock";
         return Check::failed(NAME, Code::FAILOVER, says, "group_replication_single_primary_mode = ON");
     }
@@ -111,24 +110,24 @@ fn writers(settings: &Settings) -> Check {
 }
 
 /// Checks that `wait_timeout` keeps connections open between renewals.
-fn silence(settings: &Settings) -> Check {
+fn silence(variables: &Variables) -> Check {
     const NAME: &str = "idle";
-    match settings.get("wait_timeout").parse::<u32>() {
+    match variables.get("wait_timeout").parse::<u32>() {
         Ok(seconds) if seconds < 30 => Check::warning(
             NAME,
             Code::SHORT_TTL,
             format!("wait_timeout is {seconds} s: nearly every request needs a new connection"),
             "SET GLOBAL wait_timeout = 600",
         ),
-        _ => Check::ok(NAME, format!("connections may be idle for {} s", settings.get("wait_timeout"))),
+        _ => Check::ok(NAME, format!("connections may be idle for {} s", variables.get("wait_timeout"))),
     }
 }
 
 /// Checks that a remote connection is encrypted.
-fn encryption(database: &MySql, settings: &Settings) -> Check {
+fn encryption(settings: &Settings, variables: &Variables) -> Check {
     const NAME: &str = "encryption";
-    match settings.get("ssl_version") {
-        "" if database.settings.is_near() => Check::ok(NAME, "none, on this machine"),
+    match variables.get("ssl_version") {
+        "" if settings.is_near() => Check::ok(NAME, "none, on this machine"),
         "" => Check::warning(
             NAME,
             Code::CLEARTEXT,
@@ -158,13 +157,13 @@ async fn tables(link: &mut MySqlLink) -> Result<Check> {
 }
 
 /// Checks whether a failover could promote a replica that lacks commits.
-async fn replicas(link: &mut MySqlLink, settings: &Settings) -> Result<Check> {
+async fn replicas(link: &mut MySqlLink, variables: &Variables) -> Result<Check> {
     const NAME: &str = "failover";
-    if !settings.is_on("log_bin") {
+    if !variables.is_on("log_bin") {
         return Ok(Check::ok(NAME, "no replicas: the binary log is off"));
     }
     let text = "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'";
-    let count = one(link, text).await?.int()?;
+    let count = link.query_row(text.into()).await?.int()?;
     let waits = link.run(&[Statement::from("SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_%_clients'")]).await?;
     let mut waits = waits.into_iter().flatten();
     let waits = waits.try_fold(0, |sum, mut row| {
@@ -185,8 +184,8 @@ async fn replicas(link: &mut MySqlLink, settings: &Settings) -> Result<Check> {
 mod tests {
     use super::*;
 
-    fn settings(pairs: &[(&str, &str)]) -> Settings {
-        Settings(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
+    fn variables(pairs: &[(&str, &str)]) -> Variables {
+        Variables(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
     }
 
     #[test]
@@ -198,9 +197,9 @@ mod tests {
     #[test]
     fn several_writers_are_told_and_one_is_fine() {
         use leasehold_core::Health;
-        let galera = |size| writers(&settings(&[("wsrep_on", "ON"), ("wsrep_cluster_size", size)])).health;
+        let galera = |size| writers(&variables(&[("wsrep_on", "ON"), ("wsrep_cluster_size", size)])).health;
         assert_eq!((galera("3"), galera("1")), (Health::Warning, Health::Ok));
-        let group = |single| writers(&settings(&[("group_replication_single_primary_mode", single)])).health;
+        let group = |single| writers(&variables(&[("group_replication_single_primary_mode", single)])).health;
         assert_eq!((group("OFF"), group("ON")), (Health::Failed, Health::Ok));
     }
 }

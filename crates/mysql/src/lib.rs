@@ -31,13 +31,12 @@
 #![forbid(unsafe_code)]
 
 mod config;
-mod connection;
+mod conn;
 mod database;
 mod dialect;
 mod doctor;
-mod ear;
-mod fail;
-mod wording;
+mod error;
+mod watch;
 
 pub use database::MySql;
 

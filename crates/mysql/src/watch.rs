@@ -15,12 +15,12 @@
 use std::time::Duration;
 
 use leasehold_core::StoreErrorKind;
-use leasehold_sql::{Database, Fail, HELLO, Heard, Result, Row, Statement, Value};
+use leasehold_sql::{Fail, HELLO, Heard, Result, Row, Statement, Value};
 
-use crate::connection::MySqlLink;
-use crate::database::MySql;
-use crate::dialect::{RING_EAR, worded};
-use crate::fail::fail;
+use crate::config::Settings;
+use crate::conn::{MySqlLink, connect};
+use crate::dialect::{DIALECT, RING_EAR, TABLES};
+use crate::error::fail;
 
 /// The longest single wait. If wake-ups do not work, messages are found after this long.
 const NAP: Duration = Duration::from_secs(2);
@@ -32,8 +32,8 @@ const MOST_READ: usize = 32;
 const SELDOM: u32 = 64;
 
 /// Listens until a connection fails. A wake-up does not count as a failure.
-pub(crate) async fn hear(database: &MySql, ear: &str, heard: Heard<'_>) -> Result<()> {
-    let mut post = Post::open(database, ear).await?;
+pub(crate) async fn listen(settings: &Settings, ear: &str, heard: Heard<'_>) -> Result<()> {
+    let mut post = Post::open(settings, ear).await?;
     heard(None);
     // Report a probe only once some wake-up has arrived. A probe that was found by polling does not show that
     // later messages will arrive promptly.
@@ -52,7 +52,7 @@ pub(crate) async fn hear(database: &MySql, ear: &str, heard: Heard<'_>) -> Resul
             // Read immediately for low latency, and again once a new connection is waiting. Ignore errors,
             // because this connection now holds the lock and may be killed.
             greeted |= post.read(heard).await.unwrap_or(false);
-            post.wait_anew(database).await?;
+            post.wait_anew(settings).await?;
         } else {
             post.tidy().await?;
         }
@@ -72,20 +72,20 @@ struct Post {
 }
 
 impl Post {
-    async fn open(database: &MySql, ear: &str) -> Result<Self> {
-        let mut bell = Wire::open(database, ear.into()).await?;
+    async fn open(settings: &Settings, ear: &str) -> Result<Self> {
+        let mut bell = Wire::open(settings, ear.into()).await?;
         // Kill any stale connection of this client that still holds the lock. Usually there is none.
         let _ = bell.ask(RING_EAR, Duration::ZERO).await;
         if !bell.takes_the_lock(Duration::from_secs(1)).await? {
             return Err(Fail::new(StoreErrorKind::Unavailable, "the listener's named lock is in use"));
         }
-        let wire = Wire::open(database, ear.into()).await?;
+        let wire = Wire::open(settings, ear.into()).await?;
         Ok(Self { wire, _bell: bell, read: Vec::new(), naps: 0 })
     }
 
     /// Makes the connection that just got the lock the idle holder, and opens a new one to wait.
-    async fn wait_anew(&mut self, database: &MySql) -> Result<()> {
-        let wire = Wire::open(database, self.wire.ear.clone()).await?;
+    async fn wait_anew(&mut self, settings: &Settings) -> Result<()> {
+        let wire = Wire::open(settings, self.wire.ear.clone()).await?;
         self._bell = std::mem::replace(&mut self.wire, wire);
         Ok(())
     }
@@ -146,8 +146,8 @@ struct Wire {
 }
 
 impl Wire {
-    async fn open(database: &MySql, ear: Value) -> Result<Self> {
-        Ok(Self { link: database.connect().await?, ear, timeout: database.timeout() })
+    async fn open(settings: &Settings, ear: Value) -> Result<Self> {
+        Ok(Self { link: connect(settings).await?, ear, timeout: settings.timeout })
     }
 
     /// Waits up to `most` for the listener's named lock. Returns whether it was acquired.
@@ -159,7 +159,7 @@ impl Wire {
 
     /// Runs a statement for this listener and returns its rows. `longer` extends the timeout.
     async fn ask(&mut self, text: &str, longer: Duration) -> Result<Vec<Row>> {
-        let batch = [Statement { text: worded(text).as_str().into(), values: vec![self.ear.clone()] }];
+        let batch = [Statement { text: DIALECT.expand(text, TABLES).into(), values: vec![self.ear.clone()] }];
         let mut answers = Vec::new();
         let asked = tokio::time::timeout(self.timeout + longer, self.link.ask(&batch, &mut answers));
         let asked = asked.await.map_err(|_| Fail::away("the server does not respond to the listener"))?;

@@ -33,7 +33,9 @@
 //!
 //! [`SessionLock`] uses a dedicated connection. It returns an error behind a pooler in transaction mode.
 
-pub use crate::session::SessionLock;
+mod session;
+
+pub use session::SessionLock;
 
 /// Waits for the lock and holds it until the transaction ends. `$1` is the lock name.
 pub const LOCK: &str = "SELECT pg_advisory_xact_lock(hashtextextended($1, 0))";

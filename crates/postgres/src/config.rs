@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_core::{Scheme, Secret, StoreUrl, UrlError};
-use leasehold_sql::shares_shedlock;
+use leasehold_sql::{Result, shares_shedlock};
 
 /// The default schema for Leasehold's tables.
 const SCHEMA: &str = "public";

@@ -1,5 +1,9 @@
 //! Opens connections and runs pipelined batches of statements on them.
 
+mod direct;
+mod prepared;
+pub(crate) mod tls;
+
 use std::error::Error as StdError;
 use std::time::Duration;
 
@@ -9,13 +13,13 @@ use leasehold_sql::{Cell, Connection, Fail, Result, Row, Statement, Value, What}
 use tokio::task::JoinHandle;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{AsyncMessage, Client, Config, Socket};
+use tokio_postgres::{Client, Config, Socket};
 
+use self::direct::is_served_by;
+use self::prepared::Prepared;
+use self::tls::Encryption;
 use crate::config::{Settings, Tls};
-use crate::direct::is_served_by;
-use crate::fail::{failed, refused};
-use crate::prepared::Prepared;
-use crate::tls::Encryption;
+use crate::error::{failed, refused};
 
 /// The TCP keepalive idle time and user timeout. Probes repeat at a fifth of this.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
@@ -51,7 +55,7 @@ pub(crate) async fn connect(settings: &Settings, encryption: &Encryption) -> Res
     let (client, connection) = open(settings, encryption).await?;
     let task = tokio::spawn(async move {
         if let Err(error) = connection.await {
-            tracing::debug!(%error, "database connection closed");
+            tracing::debug!(target: "leasehold_postgres::link", %error, "database connection closed");
         }
     });
     let mut link = Link { client, task, server: String::new(), prepared: None };
@@ -82,7 +86,7 @@ pub(crate) async fn connect(settings: &Settings, encryption: &Encryption) -> Res
     Ok(link)
 }
 
-type Opened = (Client, tokio_postgres::Connection<Socket, crate::tls::Stream>);
+type Opened = (Client, tokio_postgres::Connection<Socket, tls::Stream>);
 
 /// Opens a connection, which the caller must drive.
 pub(crate) async fn open(settings: &Settings, encryption: &Encryption) -> Result<Opened> {
@@ -206,33 +210,6 @@ fn row_of(row: &tokio_postgres::Row) -> Result<Row> {
     };
     let cells = (0..row.len()).map(cell).collect::<Result<Vec<_>, _>>();
     cells.map(Row::new).map_err(|error| Fail::garbled(&error.to_string()))
-}
-
-/// Listens on a channel until the connection closes.
-pub(crate) async fn listen(
-    settings: &Settings,
-    encryption: &Encryption,
-    channel: &str,
-    heard: impl Fn(Option<&str>),
-) -> Result<()> {
-    let (client, mut connection) = open(settings, encryption).await?;
-    let begin = format!("LISTEN \"{channel}\"");
-    let mut begun = std::pin::pin!(client.batch_execute(&begin).fuse());
-    let mut next = std::pin::pin!(futures_util::stream::poll_fn(|cx| connection.poll_message(cx)));
-    loop {
-        tokio::select! {
-            begun = &mut begun => {
-                begun.map_err(|error| failed(&error, "the database"))?;
-                heard(None);
-            }
-            message = futures_util::StreamExt::next(&mut next) => match message {
-                Some(Ok(AsyncMessage::Notification(said))) => heard(Some(said.payload())),
-                Some(Ok(_)) => {}
-                Some(Err(error)) => return Err(failed(&error, "the database")),
-                None => return Err(Fail::away("the connection ended")),
-            }
-        }
-    }
 }
 
 #[cfg(test)]

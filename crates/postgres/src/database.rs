@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
-use leasehold_sql::{Database, Dialect, Heard, Result, Statement};
+use leasehold_sql::{Connection, Database, Dialect, Heard, Result, Statement};
 
 use crate::config::Settings;
+use crate::conn::tls::Encryption;
+use crate::conn::{self, Link};
 use crate::dialect::{CHANNEL, DIALECT};
-use crate::doctor;
-use crate::link::{self, Link};
-use crate::tls::Encryption;
+use crate::{doctor, watch};
 
 /// The PostgreSQL back end, with its connection settings.
 pub struct Postgres {
@@ -55,11 +55,11 @@ impl Database for Postgres {
     }
 
     async fn connect(&self) -> Result<Link> {
-        link::connect(&self.settings, &self.encryption).await
+        conn::connect(&self.settings, &self.encryption).await
     }
 
     async fn hear(&self, ear: &str, heard: Heard<'_>) -> Result<()> {
-        link::listen(&self.settings, &self.encryption, &format!("{CHANNEL}{ear}"), heard).await
+        watch::listen(&self.settings, &self.encryption, &format!("{CHANNEL}{ear}"), heard).await
     }
 
     async fn greet(&self, link: &mut Link) -> Result<String> {

@@ -1,21 +1,16 @@
 //! `doctor` checks for PostgreSQL.
 
 use leasehold_core::{Check, Code};
-use leasehold_sql::{Connection, Fail, Result, Row, Statement};
+use leasehold_sql::Result;
 
-use crate::link::Link;
+use crate::conn::Link;
 
 pub(crate) async fn greet(link: &mut Link) -> Result<String> {
     let asked = "SELECT current_setting('server_version'), current_user::text, current_database()::text";
-    let mut said = ask(link, asked).await?;
+    let mut said = link.query_row(asked.into()).await?;
     let (version, user, database) = (said.text()?, said.text()?, said.text()?);
     let version = version.split(' ').next().unwrap_or("").to_owned();
     Ok(format!("PostgreSQL {version}, primary, database {database:?}, login {user:?}"))
-}
-
-async fn ask(link: &mut Link, text: &str) -> Result<Row> {
-    let rows = link.run(&[Statement::from(text)]).await?;
-    rows.into_iter().flatten().next().ok_or_else(|| Fail::garbled("the query returned no rows"))
 }
 
 pub(crate) async fn checkup(link: &mut Link, tables: &str) -> Vec<Check> {
@@ -41,7 +36,7 @@ pub(crate) async fn checkup(link: &mut Link, tables: &str) -> Vec<Check> {
 async fn durability(link: &mut Link) -> Result<Check> {
     let asked = "SELECT current_setting('fsync'), current_setting('full_page_writes'),
                         current_setting('synchronous_commit')";
-    let mut said = ask(link, asked).await?;
+    let mut said = link.query_row(asked.into()).await?;
     let (fsync, pages, commit) = (said.text()?, said.text()?, said.text()?);
     if fsync != "on" || pages != "on" {
         let says = format!(
@@ -62,7 +57,7 @@ async fn logged(link: &mut Link, tables: &str) -> Result<Check> {
          WHERE oid IN ('{tables}name'::regclass, '{tables}claim'::regclass, '{tables}ended'::regclass,
                        '{tables}mark'::regclass, '{tables}layout'::regclass)"
     );
-    let mut said = ask(link, &asked).await?;
+    let mut said = link.query_row(asked.as_str().into()).await?;
     let (unlogged, all) = (said.int()?, said.int()?);
     if unlogged > 0 {
         let says =
@@ -76,7 +71,7 @@ async fn logged(link: &mut Link, tables: &str) -> Result<Check> {
 async fn stand_bys(link: &mut Link) -> Result<Check> {
     let asked =
         "SELECT count(*), count(*) FILTER (WHERE sync_state IN ('sync', 'quorum')) FROM pg_stat_replication";
-    let mut said = ask(link, asked).await?;
+    let mut said = link.query_row(asked.into()).await?;
     let (all, synchronous) = (said.int()?, said.int()?);
     if all > 0 && synchronous == 0 {
         let says = format!("{all} standby, asynchronous: a lock can be lost in a failover");
@@ -94,7 +89,7 @@ async fn stand_bys(link: &mut Link) -> Result<Check> {
 async fn encryption(link: &mut Link) -> Result<Check> {
     let asked = "SELECT coalesce((SELECT version FROM pg_stat_ssl WHERE pid = pg_backend_pid() AND ssl), ''),
                         coalesce(host(inet_client_addr()), '')";
-    let mut said = ask(link, asked).await?;
+    let mut said = link.query_row(asked.into()).await?;
     let (version, from) = (said.text()?, said.text()?);
     let near = from.is_empty() || from.starts_with("127.") || from == "::1";
     if version.is_empty() && !near {

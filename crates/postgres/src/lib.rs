@@ -32,15 +32,12 @@
 
 pub mod advisory;
 mod config;
+mod conn;
 mod database;
 mod dialect;
-mod direct;
 mod doctor;
-mod fail;
-mod link;
-mod prepared;
-mod session;
-mod tls;
+mod error;
+mod watch;
 
 pub use database::Postgres;
 

@@ -3,8 +3,8 @@
 
 use leasehold_core::{BootTime, LockName, QueueEntry};
 
-use crate::rows::{columns, load, member};
-use crate::statement::{Cell, Row, Value};
+use crate::schema::rows::{columns, load, member};
+use crate::schema::statement::{Cell, Row, Value};
 
 /// Checks that rows either decode to a queue or are rejected, and that each decoded claim round-trips.
 pub fn rows(input: &[u8]) {

@@ -23,33 +23,25 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 
-mod database;
+mod config;
+mod conn;
 mod doctor;
-mod fail;
+mod error;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzz;
-mod hearing;
-mod lane;
 mod ledger;
-mod many;
-mod names;
-mod news;
-mod places;
-mod pool;
-mod rows;
+mod ops;
 mod schema;
-mod shedlock;
-mod statement;
-mod step;
+mod state;
 mod store;
-mod texts;
-mod writes;
+mod watch;
 
-pub use database::{Connection, Database, Dialect, Heard, ShedlockWords, Step, TIMEOUT};
-pub use fail::{Fail, Result, What};
-pub use hearing::HELLO;
+pub use config::{TIMEOUT, shares_shedlock};
+pub use conn::database::{Connection, Database, Heard};
+pub use error::{Fail, Result, What};
 pub use schema::Setup;
-pub use shedlock::shares_shedlock;
-pub use statement::{Cell, Row, Statement, Value};
+pub use schema::dialect::{Dialect, ShedlockWords, Step};
+pub use schema::statement::{Cell, Row, Statement, Value};
 pub use store::SqlStore;
+pub use watch::listener::HELLO;

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use leasehold_core::{Scheme, StoreUrl, UrlError};
 use rustix::fs::Gid;
 
+use crate::error::Result;
+
 /// The location of the database file and who may use it.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {

@@ -1,36 +1,24 @@
 //! `doctor` checks for SQLite: the file's location and the free disk space.
 
-use async_trait::async_trait;
-use leasehold_core::{Check, Code, Doctor, LockName, Op, Result, ServerTime};
+use leasehold_core::{Check, Code, Op, Result};
 
-use crate::store::SqliteStore;
+use crate::state::Client;
 
 /// Warn below this much free space. The database needs little, but the disk is nearly full.
 const LITTLE: u64 = 64 << 20;
 
-#[async_trait]
-impl Doctor for SqliteStore {
-    async fn greet(&self) -> Result<String> {
-        self.ask(Op::Check, None, |db, gone| db.read(gone, |_, _| Ok(()))).await?;
-        Ok(format!("SQLite {}, file {}", rusqlite::version(), self.path().display()))
-    }
-
-    /// Returns no server time, because all processes on a host share one clock.
-    async fn ping(&self) -> Result<Option<ServerTime>> {
-        self.ask(Op::Check, None, |db, gone| db.read(gone, |_, _| Ok(()))).await?;
-        Ok(None)
-    }
-
-    async fn checkup(&self) -> Vec<Check> {
-        vec![check_room(self.path())]
-    }
-
-    async fn bare(&self, _name: &LockName) -> Result<Option<&'static str>> {
-        Ok(None)
-    }
+/// Checks that the database can be read.
+pub(crate) async fn ping(client: &Client) -> Result<()> {
+    client.ask(Op::Check, None, |db, gone| db.read(gone, |_, _| Ok(()))).await
 }
 
-fn check_room(path: &std::path::Path) -> Check {
+/// Returns the SQLite version and the file's location.
+pub(crate) async fn describe(client: &Client) -> Result<String> {
+    ping(client).await?;
+    Ok(format!("SQLite {}, file {}", rusqlite::version(), client.path.display()))
+}
+
+pub(crate) fn check_room(path: &std::path::Path) -> Check {
     const NAME: &str = "room";
     let folder = path.parent().unwrap_or(path);
     match rustix::fs::statvfs(folder) {

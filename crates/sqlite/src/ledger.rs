@@ -1,22 +1,18 @@
 //! The ledger: markers and records, stored alongside claims.
 
-use async_trait::async_trait;
-use leasehold_core::{
-    Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId, RecordKind, Result,
-};
+use leasehold_core::{LockName, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId, RecordKind, Result};
 use rusqlite::{Connection, OptionalExtension, Row, params};
 
-use crate::db::{How, parse_name};
-use crate::fail;
-use crate::rows::wall_after;
-use crate::store::SqliteStore;
-use crate::time::{duration, nanos, to_sql};
+use crate::error;
+use crate::schema::rows::{parse_name, wall_after};
+use crate::schema::time::{duration, nanos, to_sql};
+use crate::state::Client;
+use crate::state::db::How;
 
-#[async_trait]
-impl Ledger for SqliteStore {
-    async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
-        let asked = mark.clone();
-        self.ask(Op::Ledger, Some(&mark.name), move |db, gone| {
+pub(crate) async fn put_marker(client: &Client, marker: &Marker) -> Result<MarkerOutcome> {
+    let asked = marker.clone();
+    client
+        .ask(Op::Ledger, Some(&marker.name), move |db, gone| {
             let Marker { kind, name, key, by, text, lasting, age: _ } = &asked;
             db.write(How::DURABLE, gone, |round| {
                 let now = to_sql(round.at.boot.as_nanos());
@@ -44,11 +40,12 @@ impl Ledger for SqliteStore {
             })
         })
         .await
-    }
+}
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        let asked = name.clone();
-        self.ask(Op::Ledger, Some(name), move |db, gone| {
+pub(crate) async fn markers(client: &Client, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+    let asked = name.clone();
+    client
+        .ask(Op::Ledger, Some(name), move |db, gone| {
             db.read(gone, |db, at| {
                 let now = to_sql(at.boot.as_nanos());
                 let mut query = db.connection.prepare_cached(
@@ -62,11 +59,17 @@ impl Ledger for SqliteStore {
             })
         })
         .await
-    }
+}
 
-    async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
-        let (asked, key) = (name.clone(), key.to_owned());
-        self.ask(Op::Ledger, Some(name), move |db, gone| {
+pub(crate) async fn remove_marker(
+    client: &Client,
+    kind: MarkerKind,
+    name: &LockName,
+    key: &str,
+) -> Result<bool> {
+    let (asked, key) = (name.clone(), key.to_owned());
+    client
+        .ask(Op::Ledger, Some(name), move |db, gone| {
             db.write(How::DURABLE, gone, |round| {
                 let stood =
                     find_mark(round.connection, kind, &asked, &key, to_sql(round.at.boot.as_nanos()))?;
@@ -78,11 +81,11 @@ impl Ledger for SqliteStore {
             })
         })
         .await
-    }
+}
 
-    async fn record(&self, record: &Record) -> Result<RecordId> {
-        let asked = record.clone();
-        self.ask(Op::Ledger, Some(&record.name), move |db, gone| {
+pub(crate) async fn append_record(client: &Client, record: &Record) -> Result<RecordId> {
+    let asked = record.clone();
+    client.ask(Op::Ledger, Some(&record.name), move |db, gone| {
             let Record { kind, name, by, text, age: _ } = &asked;
             db.write(How::LEASE, gone, |round| {
                 let mut insert = round.connection.prepare_cached(
@@ -100,23 +103,24 @@ impl Ledger for SqliteStore {
             })
         })
         .await
-    }
+}
 
-    async fn records(
-        &self,
-        name: Option<&LockName>,
-        after: RecordId,
-        most: usize,
-    ) -> Result<Vec<(RecordId, Record)>> {
-        let asked = name.cloned();
-        self.ask(Op::Ledger, name, move |db, gone| {
+pub(crate) async fn records(
+    client: &Client,
+    name: Option<&LockName>,
+    after: RecordId,
+    limit: usize,
+) -> Result<Vec<(RecordId, Record)>> {
+    let asked = name.cloned();
+    client
+        .ask(Op::Ledger, name, move |db, gone| {
             db.read(gone, |db, at| {
                 let after = to_sql(after.0);
-                let most = i64::try_from(most).unwrap_or(i64::MAX);
+                let limit = i64::try_from(limit).unwrap_or(i64::MAX);
                 let now = to_sql(at.boot.as_nanos());
                 let columns = "SELECT id, kind, name, made_by, text, made FROM record WHERE id > ?";
                 let mut found = Vec::new();
-                let mut collect = |mut rows: rusqlite::Rows<'_>| -> fail::Result<()> {
+                let mut collect = |mut rows: rusqlite::Rows<'_>| -> error::Result<()> {
                     while let Some(row) = rows.next()? {
                         found.extend(record_of(row, now)?);
                     }
@@ -128,12 +132,12 @@ impl Ledger for SqliteStore {
                         collect(db.connection.prepare_cached(&sql)?.query(params![
                             after,
                             name.as_str(),
-                            most
+                            limit
                         ])?)?;
                     }
                     None => {
                         let sql = format!("{columns} ORDER BY id DESC LIMIT ?");
-                        collect(db.connection.prepare_cached(&sql)?.query(params![after, most])?)?;
+                        collect(db.connection.prepare_cached(&sql)?.query(params![after, limit])?)?;
                     }
                 }
                 found.reverse();
@@ -141,7 +145,6 @@ impl Ledger for SqliteStore {
             })
         })
         .await
-    }
 }
 
 fn find_mark(
@@ -150,7 +153,7 @@ fn find_mark(
     name: &LockName,
     key: &str,
     now: i64,
-) -> fail::Result<Option<Marker>> {
+) -> error::Result<Option<Marker>> {
     let mut query = connection.prepare_cached(
         "SELECT key, made_by, text, made, until FROM mark WHERE kind = ? AND name = ? AND key = ? AND until > ?",
     )?;
@@ -174,7 +177,7 @@ fn mark_of(row: &Row<'_>, kind: MarkerKind, name: &LockName, now: i64) -> rusqli
 }
 
 /// Converts a row to a record. Returns `None` for a record kind from a later version.
-fn record_of(row: &Row<'_>, now: i64) -> fail::Result<Option<(RecordId, Record)>> {
+fn record_of(row: &Row<'_>, now: i64) -> error::Result<Option<(RecordId, Record)>> {
     let id: i64 = row.get(0)?;
     let word: String = row.get(1)?;
     let Some(kind) = RecordKind::of_word(&word) else { return Ok(None) };

@@ -53,26 +53,14 @@
 #![forbid(unsafe_code)]
 
 mod config;
-mod db;
+mod conn;
 mod doctor;
-mod ends;
-mod fail;
-mod file;
+mod error;
 mod ledger;
-mod life;
-mod names;
-mod notice;
-mod post;
-mod replaced;
-mod retry;
-mod round;
-mod rows;
+mod ops;
 mod schema;
-mod shared;
+mod state;
 mod store;
-mod thread;
-mod tidy;
-mod time;
-mod wake;
+mod watch;
 
 pub use store::SqliteStore;

@@ -1,5 +1,5 @@
 //! Measures handoff latency with notifications and with polling. Run it manually on an idle machine:
-//! `-- waiting --ignored --nocapture`.
+//! `-- latency --ignored --nocapture`.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -23,7 +23,7 @@ struct Meeting {
 }
 
 #[tokio::test]
-#[ignore = "a measurement: cargo test -p leasehold-mysql --test integration waiting:: -- --ignored --nocapture"]
+#[ignore = "a measurement: cargo test -p leasehold-mysql --test integration latency:: -- --ignored --nocapture"]
 async fn told_and_polling() {
     let lines = ["max_connections = 4000", "innodb_file_per_table = OFF"];
     let Some(server) = there(lines.into_iter().fold(Mysqld::mariadb(), Mysqld::line).start()) else {

@@ -17,8 +17,8 @@ macro_rules! on_both_servers {
     };
 }
 
-mod secure;
+mod faults;
+mod latency;
 mod shedlock;
+mod tls;
 mod transaction;
-mod trouble;
-mod waiting;

@@ -7,8 +7,8 @@ use leasehold_sql::{Connection as _, Database as _, Fail, Statement};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::Postgres;
-use crate::link::Link;
+use crate::conn::Link;
+use crate::database::Postgres;
 
 /// The interval between session health checks.
 const LOOK: Duration = Duration::from_secs(2);
@@ -92,7 +92,7 @@ impl SessionLock {
     pub async fn try_lock(url: &StoreUrl, name: &LockName) -> Result<Option<Self>> {
         let mut session = Session::open(url, name).await?;
         let asked = Statement::new(&TRY_LOCK.into(), vec![name.as_str().into()]);
-        let taken = number(&mut session.link, asked).await;
+        let taken = query_int(&mut session.link, asked).await;
         let taken = taken.map_err(|fail| told(fail, Op::Claim, name, &session.label))?;
         Ok((taken == 1).then(|| Self::begin(session, name)))
     }
@@ -212,7 +212,7 @@ async fn keep(session: Session, mut ending: oneshot::Receiver<()>, unlock: State
     loop {
         tokio::select! {
             _ = &mut ending => {
-                return match number(&mut link, unlock).await? {
+                return match query_int(&mut link, unlock).await? {
                     1 => Ok(()),
                     _ => Err(Fail::away("the session no longer held the lock")),
                 };
@@ -230,10 +230,9 @@ async fn keep(session: Session, mut ending: oneshot::Receiver<()>, unlock: State
 }
 
 async fn backend(link: &mut Link) -> Result<i64, Fail> {
-    number(link, Statement::from("SELECT pg_backend_pid()::bigint")).await
+    query_int(link, Statement::from("SELECT pg_backend_pid()::bigint")).await
 }
 
-async fn number(link: &mut Link, asked: Statement) -> Result<i64, Fail> {
-    let said = link.run(&[asked]).await?.into_iter().flatten().next();
-    said.ok_or_else(|| Fail::garbled("the query returned no rows"))?.int()
+async fn query_int(link: &mut Link, query: Statement) -> Result<i64, Fail> {
+    link.query_row(query).await?.int()
 }

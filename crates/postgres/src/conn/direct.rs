@@ -11,8 +11,10 @@ use std::task::{Context, Poll};
 
 use futures_util::FutureExt as _;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio_postgres::Client;
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
+use tokio_postgres::{Client, Error};
+
+use crate::conn::tls::Stream;
 
 /// Returns whether `process` is the backend process id that the connection received at startup.
 pub(crate) fn is_served_by(client: &Client, process: i64) -> bool {

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Clock};
-use leasehold_sql::Statement;
+use leasehold_sql::{Result, Statement};
 use tokio_postgres::Client;
 
-use crate::link::{bound, numbered};
+use crate::conn::{bound, numbered};
 
 /// Disables sequential scans. A plan made for a ten-row table would use one, and stay cached after a burst of
 /// locks leaves thousands of rows. Also disables JIT, which the inflated cost of an unavoidable sequential

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use leasehold_core::UrlError;
+use leasehold_sql::Result;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;

@@ -1,8 +1,8 @@
 //! Integration tests of the PostgreSQL store against real servers.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod counts;
-mod session;
+mod advisory;
+mod faults;
+mod round_trips;
 mod shedlock;
 mod transaction;
-mod trouble;

@@ -10,9 +10,9 @@ use std::time::Duration;
 use leasehold_core::{BootTime, Clock, RoundTrip, StoreErrorKind, SuspectedLoss};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
-use crate::database::{Connection, Database};
-use crate::fail::{Fail, Result, What};
-use crate::statement::{Row, Statement};
+use crate::conn::database::{Connection as _, Database};
+use crate::error::{Fail, Result, What};
+use crate::schema::statement::{Row, Statement};
 
 /// The approximate number of round trips to open a connection.
 const TO_CONNECT: u32 = 4;
@@ -169,7 +169,7 @@ impl<D: Database> Lent<'_, D> {
         // Take the connection out, so that cancellation closes it.
         let mut connection = self.connection.take().ok_or_else(closed)?;
         for statement in batch {
-            tracing::trace!(text = &*statement.text, "sending statement");
+            tracing::trace!(target: "leasehold_sql::pool", text = &*statement.text, "sending statement");
         }
         let silent = format!("no response from {}", database.label());
         let sent = Clock::system().now();

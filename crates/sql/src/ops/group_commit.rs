@@ -15,11 +15,13 @@ use leasehold_core::{Claim, ClaimId, Counter, LockName, Moment, Queue, Rejection
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use crate::database::Database;
-use crate::fail::{Fail, Result, What};
-use crate::pool::{Haste, lock};
-use crate::step::{Asked, Others, Ruled};
-use crate::store::{Core, Stands, reach};
+use crate::conn::database::Database;
+use crate::conn::pool::{Haste, lock};
+use crate::error::{Fail, Result, What};
+use crate::ops::Context;
+use crate::ops::acquire::reach;
+use crate::ops::transaction::{Asked, Others, Ruled};
+use crate::state::status::Stands;
 
 /// Maximum requests per transaction. More would hold row locks for too long.
 const MOST_AT_ONCE: usize = 64;
@@ -153,7 +155,7 @@ impl Drop for Serves<'_> {
     }
 }
 
-impl<D: Database> Core<D> {
+impl<D: Database> Context<D> {
     /// Submits an operation and waits for its result. It may still run if the caller goes away.
     pub(crate) async fn ask(self: Arc<Self>, order: Order) -> Result<Answer> {
         let (answer, answered) = oneshot::channel();
@@ -184,7 +186,7 @@ impl<D: Database> Core<D> {
     }
 
     async fn work(self: Arc<Self>, haste: Haste, batch: Vec<Job>) {
-        let alone = if batch.len() == 1 || self.shedlock.is_some() {
+        let alone = if batch.len() == 1 || self.client.shedlock.is_some() {
             batch
         } else {
             self.together(haste, batch).await
@@ -203,7 +205,7 @@ impl<D: Database> Core<D> {
             if job.is_abandoned_claim() {
                 return Err(Fail::away("the caller cancelled the request"));
             }
-            Ok(job.order.rule(line, at, counter, &self.ear))
+            Ok(job.order.rule(line, at, counter, &self.watcher.ear))
         });
         let done = done.await.flatten();
         job.tell(done);
@@ -213,8 +215,8 @@ impl<D: Database> Core<D> {
     async fn together(&self, haste: Haste, batch: Vec<Job>) -> Vec<Job> {
         let asked: Vec<Asked> = batch.iter().map(|job| job.asks.clone()).collect();
         let taken = async {
-            self.ready().await?;
-            let mut lent = self.pool.lend(haste).await?;
+            self.client.ready().await?;
+            let mut lent = self.client.pool.lend(haste).await?;
             let lines = self.take(&mut lent, &asked, Others::LeftOut).await?;
             Ok::<_, Fail>((lent, lines))
         };
@@ -237,7 +239,7 @@ impl<D: Database> Core<D> {
                 continue;
             };
             let (mut line, mut counter) = (before.swept(), Counter { last: before.last });
-            let answer = job.order.rule(&mut line, before.at, &mut counter, &self.ear);
+            let answer = job.order.rule(&mut line, before.at, &mut counter, &self.watcher.ear);
             ruled.push(Ruled { name, before, line, last: counter.last });
             done.push((job, answer));
         }

@@ -6,39 +6,20 @@
 //! server disconnects it after a second (three on a slow link) and rolls back.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use leasehold_core::{BootTime, ClaimId, Clock, Counter, LockName, Moment, Notification, Queue, WaiterTag};
+use leasehold_core::{ClaimId, Counter, LockName, Moment, Notification, Queue, WaiterTag};
 
-use crate::database::Database;
-use crate::fail::{Fail, Result, What};
-use crate::hearing::word_of;
-use crate::news::is_news;
-use crate::pool::{Haste, Lent};
-use crate::rows::{self, Loaded};
-use crate::shedlock::Beside;
-use crate::statement::{Row, Statement};
-use crate::store::Core;
-use crate::writes::Writes;
-
-/// The delay before retrying after a conflict.
-const PAUSE: Duration = Duration::from_millis(5);
-
-/// The deadline for retrying after conflicts.
-pub(crate) struct Patience {
-    until: BootTime,
-}
-
-impl Patience {
-    /// Sleeps before the next attempt. Returns `fail` if it is not retryable or the deadline has passed.
-    pub(crate) async fn after(&mut self, fail: Fail) -> Result<()> {
-        if fail.what() != What::Again || Clock::system().now() >= self.until {
-            return Err(fail);
-        }
-        tokio::time::sleep(PAUSE.mul_f64(0.5 + fastrand::f64())).await;
-        Ok(())
-    }
-}
+use crate::conn::database::Database;
+use crate::conn::pool::{Haste, Lent};
+use crate::conn::run_commit;
+use crate::error::{Fail, Result, What};
+use crate::ops::Context;
+use crate::schema::rows::{self, Loaded};
+use crate::schema::shedlock::Beside;
+use crate::schema::statement::Statement;
+use crate::state::writes::Writes;
+use crate::watch::filter::is_news;
+use crate::watch::listener::word_of;
 
 /// A lock to load, and the claim id whose tombstone to load with it.
 pub(crate) type Asked = (LockName, Option<ClaimId>);
@@ -68,7 +49,7 @@ struct Letter {
     word: Notification,
 }
 
-impl<D: Database> Core<D> {
+impl<D: Database> Context<D> {
     /// Applies `rule` to the queues of the given locks, which must be distinct. After a conflict, `rule` runs
     /// again on freshly loaded queues.
     pub(crate) async fn step<T>(
@@ -80,19 +61,7 @@ impl<D: Database> Core<D> {
     where
         T: Send,
     {
-        let mut patience = self.patience().await?;
-        loop {
-            match self.try_step(haste, asked, &rule).await {
-                Ok(answer) => return Ok(answer),
-                Err(fail) => patience.after(fail).await?,
-            }
-        }
-    }
-
-    /// Ensures that the tables exist, and starts the retry deadline.
-    pub(crate) async fn patience(&self) -> Result<Patience> {
-        self.ready().await?;
-        Ok(Patience { until: Clock::system().now().after(self.pool.database.timeout()) })
+        self.client.retry(|| self.try_step(haste, asked, &rule)).await
     }
 
     async fn try_step<T>(
@@ -101,7 +70,7 @@ impl<D: Database> Core<D> {
         asked: &[Asked],
         rule: &(impl Fn(&mut [Queue], Moment, &mut Counter) -> T + Send + Sync),
     ) -> Result<T> {
-        let mut lent = self.pool.lend(haste).await?;
+        let mut lent = self.client.pool.lend(haste).await?;
         let befores = self.take(&mut lent, asked, Others::WaitedFor).await?;
         let Some(befores) = befores.into_iter().collect::<Option<Vec<_>>>() else {
             // A cleanup deleted the row while this transaction waited for it.
@@ -131,32 +100,33 @@ impl<D: Database> Core<D> {
             // Do not filter with ShedLock: its holder is not in the stored queue, so that does not show what
             // a waiter knows.
             let told = told.filter(|told| {
-                self.shedlock.is_some() || is_news(&before.line, &line, before.at.boot, *told)
+                self.client.shedlock.is_some() || is_news(&before.line, &line, before.at.boot, *told)
             });
             letters.extend(told.filter_map(|(member, word)| {
                 Some(Letter { ear: member.life.clone()?, called: WaiterTag::of(member.id), word })
             }));
-            if let (Some(table), Some(row)) = (&self.shedlock, &before.beside) {
+            if let (Some(table), Some(row)) = (&self.client.shedlock, &before.beside) {
                 beside.extend(table.part(name, row, &mut line, before.at));
             }
             writes.note(name, &before, &line, last);
         }
         let (mine, others): (Vec<_>, Vec<_>) =
-            letters.into_iter().partition(|letter| *letter.ear == *self.ear);
-        beside.extend(writes.statements(&self.texts));
+            letters.into_iter().partition(|letter| *letter.ear == *self.watcher.ear);
+        beside.extend(writes.statements(&self.client.texts));
         for Letter { ear, called, word } in &others {
             beside.push(Statement::new(
-                &self.texts.say,
+                &self.client.texts.say,
                 vec![(&**ear).into(), word_of(*called, *word).as_str().into()],
             ));
         }
-        let mut batch = self.with_commit(beside, others);
+        let mut batch =
+            self.client.with_commit(beside, others.into_iter().map(|letter| letter.ear).collect());
         if grants {
-            batch = self.pool.database.with_short_lock_waits(batch);
+            batch = self.client.pool.database.with_short_lock_waits(batch);
         }
         run_commit(&mut lent, &batch).await?;
         for Letter { ear: _, called, word } in mine {
-            self.waits.tell(called, word);
+            self.watcher.waits.tell(called, word);
         }
         lent.give_back();
         Ok(())
@@ -173,7 +143,7 @@ impl<D: Database> Core<D> {
         // Lock rows in sorted order to avoid deadlocks.
         let mut names: Vec<&LockName> = asked.iter().map(|(name, _)| name).collect();
         names.sort_unstable();
-        let texts = &self.texts;
+        let texts = &self.client.texts;
         let each = || names.iter().map(|name| name.as_str().into());
         let ids = asked.iter().filter_map(|(_, id)| Some(id.as_ref()?.to_bytes().into()));
         // Lock all rows before reading any queue, because data read before waiting for a lock would be stale.
@@ -181,11 +151,11 @@ impl<D: Database> Core<D> {
             Others::WaitedFor => (&texts.make_names, &texts.heads),
             Others::LeftOut => (&texts.make_free_names, &texts.free_heads),
         };
-        let mut batch = self.begin();
+        let mut batch = self.client.begin();
         let begun = batch.len();
         let new = names.iter().filter(|name| !self.known.has(name)).map(|name| name.as_str().into());
         batch.extend(make.of_each(new));
-        let shedlock = self.shedlock.iter();
+        let shedlock = self.client.shedlock.iter();
         batch.extend(shedlock.flat_map(|table| names.iter().flat_map(|name| table.take(name))));
         let taken = batch.len();
         batch.extend(heads.of_each(each()));
@@ -201,8 +171,10 @@ impl<D: Database> Core<D> {
             Others::WaitedFor => {}
             Others::LeftOut => batch.extend(texts.free_claims.of_each(each())),
         }
-        batch.extend(self.shedlock.iter().flat_map(|table| asked.iter().map(|(name, _)| table.look(name))));
-        let mut answers = lent.run(&batch).await.map_err(|fail| self.explain(fail))?;
+        batch.extend(
+            self.client.shedlock.iter().flat_map(|table| asked.iter().map(|(name, _)| table.look(name))),
+        );
+        let mut answers = lent.run(&batch).await.map_err(|fail| self.client.explain(fail))?;
         if leasehold_core::fault!("sql_reads_too_early") {
             let early = answers.remove(begun);
             answers.insert(taken + 1, early);
@@ -219,7 +191,7 @@ impl<D: Database> Core<D> {
         if others == Others::LeftOut {
             rows::leave_out(&names, &mut lines, next())?;
         }
-        if self.shedlock.is_some() {
+        if self.client.shedlock.is_some() {
             for (loaded, name) in lines.iter_mut().zip(names) {
                 let beside = Beside::read(Some(next()), name)?;
                 loaded.iter_mut().for_each(|loaded| loaded.beside.clone_from(&beside));
@@ -227,46 +199,4 @@ impl<D: Database> Core<D> {
         }
         Ok(lines)
     }
-
-    /// Returns the statements that begin a transaction.
-    pub(crate) fn begin(&self) -> Vec<Statement> {
-        let texts = if self.pool.is_slow() { &self.texts.begin_slow } else { &self.texts.begin };
-        texts.iter().map(|text| Statement::new(text, Vec::new())).collect()
-    }
-
-    /// Returns the statements that lock one queue against other writers.
-    pub(crate) fn take_name(&self, name: &LockName) -> impl Iterator<Item = Statement> {
-        let take = [&self.texts.make_names, &self.texts.heads];
-        take.into_iter().filter_map(|text| text.of_each([name.as_str().into()]))
-    }
-
-    /// Runs `writes` and commits.
-    pub(crate) async fn commit(
-        &self,
-        lent: &mut Lent<'_, D>,
-        writes: Vec<Statement>,
-    ) -> Result<Vec<Vec<Row>>> {
-        run_commit(lent, &self.with_commit(writes, Vec::new())).await
-    }
-
-    /// Appends the commit, and the wake-ups for databases that do not deliver notifications by themselves.
-    fn with_commit(&self, mut writes: Vec<Statement>, letters: Vec<Letter>) -> Vec<Statement> {
-        writes.extend(self.texts.commit.iter().map(|text| Statement::new(text, Vec::new())));
-        if let Some(ring) = &self.texts.ring {
-            let mut ears: Vec<_> = letters.into_iter().map(|letter| letter.ear).collect();
-            ears.sort_unstable();
-            ears.dedup();
-            writes.extend(ears.into_iter().map(|ear| Statement::new(ring, vec![(&*ear).into()])));
-        }
-        writes
-    }
-}
-
-/// Runs a batch that contains a commit.
-async fn run_commit<D: Database>(lent: &mut Lent<'_, D>, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
-    lent.run(batch).await.map_err(|fail| match fail.what() {
-        // The commit may have reached the server.
-        What::Away => fail.unknown(),
-        _ => fail,
-    })
 }

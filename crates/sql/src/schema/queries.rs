@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::database::Dialect;
-use crate::many::Many;
+use crate::schema::dialect::Dialect;
+use crate::schema::template::Many;
 
 /// The columns of a claim other than its name, position and id, in parameter order.
 const COLUMNS: &str = "ear, host, login, pid, program, tag, take, whole, wants, reshape, turn, ttl, delay, at_least, \
@@ -55,9 +55,7 @@ pub(crate) struct Texts {
 
 impl Texts {
     pub(crate) fn new(dialect: &Dialect, slow_link: &[&str], tables: &str) -> Self {
-        let worded = |text: &str| -> Arc<str> {
-            text.replace("{now}", dialect.now).replace("{t}", tables).as_str().into()
-        };
+        let worded = |text: &str| -> Arc<str> { dialect.expand(text, tables).into() };
         let many = |text: &str| Many::new(&worded(text));
         let all = |texts: &[&str]| texts.iter().map(|text| worded(text)).collect();
         let columns = |from: &str| {

@@ -8,10 +8,10 @@ use leasehold_core::{
     QueuePolicy, ServerTime, StoredCooldown, Token,
 };
 
-use crate::fail::{Fail, Result};
-use crate::shedlock::Beside;
-use crate::statement::{Row, Statement, Value};
-use crate::texts::Texts;
+use crate::error::{Fail, Result};
+use crate::schema::queries::Texts;
+use crate::schema::shedlock::Beside;
+use crate::schema::statement::{Row, Statement, Value};
 
 /// The stored state of one lock.
 #[derive(Debug, Clone)]

@@ -8,36 +8,19 @@ use std::sync::Arc;
 
 use leasehold_core::{
     BootTime, ClaimId, Held, LockDelay, LockMode, LockName, Moment, Note, Owner, Queue, QueueEntry,
-    QueuePolicy, StoreUrl, Token, UrlError,
+    QueuePolicy, Token,
 };
 
-use crate::database::{Database, ShedlockWords};
-use crate::fail::{Fail, Result, What};
-use crate::rows::{Loaded, early, from_micros};
-use crate::statement::{Row, Statement};
-use crate::store::Core;
+use crate::error::Result;
+use crate::schema::dialect::ShedlockWords;
+use crate::schema::rows::{Loaded, early, from_micros};
+use crate::schema::statement::{Row, Statement};
 
 /// The suffix of `locked_by` in rows that Leasehold holds. ShedLock identifies its rows by host name alone,
 /// so without the suffix it could release a Leasehold lock on the same host.
 const OURS: &str = " (leasehold)";
 /// The maximum length of the host name before that suffix.
 const HOST: usize = 200;
-
-/// Returns whether a store URL has `layout=shedlock`, which shares ShedLock's table.
-///
-/// # Errors
-///
-/// Returns an error if the URL names any other layout.
-pub fn shares_shedlock(url: &StoreUrl) -> Result<bool, UrlError> {
-    match url.options.get("layout").map(String::as_str) {
-        None => Ok(false),
-        Some("shedlock") => Ok(true),
-        Some(other) => {
-            let help = "write layout=shedlock to share locks with ShedLock, or leave it out";
-            Err(UrlError::new(format!("invalid layout={other:?}"), help))
-        }
-    }
-}
 
 /// The statements, with the table name filled in.
 #[derive(Debug)]
@@ -178,21 +161,10 @@ impl Loaded {
     }
 }
 
-impl<D: Database> Core<D> {
-    /// Attributes a missing-table error to ShedLock's table, because Leasehold's own tables exist by now.
-    pub(crate) fn explain(&self, fail: Fail) -> Fail {
-        if self.shedlock.is_none() || fail.what() != What::Missing {
-            return fail;
-        }
-        fail.to_do(What::Final)
-            .help("create the table described in ShedLock's documentation, or remove layout=shedlock")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::statement::Cell;
+    use crate::schema::statement::Cell;
 
     const NOW: BootTime = BootTime::from_nanos(1_000_000_000);
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::fail::{Fail, Result};
+use crate::error::{Fail, Result};
 
 /// A statement parameter.
 #[derive(Debug, Clone, PartialEq, Eq)]

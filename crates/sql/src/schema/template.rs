@@ -1,6 +1,6 @@
 //! Statement templates for a variable number of rows.
 
-use crate::statement::{Statement, Value};
+use crate::schema::statement::{Statement, Value};
 
 /// A template that contains `[[each|between]]`. `each` is repeated once per row, separated by `between`.
 #[derive(Debug)]

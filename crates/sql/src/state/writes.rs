@@ -2,9 +2,9 @@
 
 use leasehold_core::{LockName, Queue, QueueEntry};
 
-use crate::rows::{Loaded, columns, early, late, number, shut_columns};
-use crate::statement::{Statement, Value};
-use crate::texts::Texts;
+use crate::schema::queries::Texts;
+use crate::schema::rows::{Loaded, columns, early, late, number, shut_columns};
+use crate::schema::statement::{Statement, Value};
 
 /// The pending row changes of several queues, grouped by statement.
 #[derive(Debug, Default)]

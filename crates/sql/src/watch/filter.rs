@@ -4,13 +4,9 @@
 //! and reopened, and the receiver then reads the queue. Filtering reduces a handoff from five notifications
 //! to one.
 
-use std::time::Duration;
+use leasehold_core::{BootTime, Notification, Queue, QueueEntry};
 
-use leasehold_core::{BootTime, Notification, Queue, QueueEntry, SHORT_GRANT};
-
-/// A waiter polls after this long regardless, so it needs no notification about a later expiry. The poll is
-/// free in practice, because the waiter refreshes its queue entry sooner.
-pub(crate) const LOOKS_ANYWAY: Duration = SHORT_GRANT;
+use crate::state::status::LOOKS_ANYWAY;
 
 /// Returns whether `word` tells `member` anything new, given that the queue changed from `before` to `after`.
 pub(crate) fn is_news(

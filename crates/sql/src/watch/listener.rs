@@ -4,23 +4,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{Notification, WaiterRegistry, WaiterTag};
-use tokio::sync::{Notify, watch};
+use leasehold_core::{Backoff, Notification, WaiterRegistry, WaiterTag};
+use tokio::sync::Notify;
 
-use crate::database::Database;
-use crate::pool::Haste;
-use crate::statement::Statement;
-use crate::store::Core;
+use crate::conn::database::Database;
+use crate::conn::pool::Haste;
+use crate::error::Result;
+use crate::schema::statement::Statement;
+use crate::watch::Watcher;
 
 /// The probe payload that a client sends to its own listener to test delivery.
 pub const HELLO: &str = "hello";
 /// How long to wait for the probe to arrive.
 const ECHO: Duration = Duration::from_millis(500);
-/// The first delay before reconnecting a listener or repeating a probe. It is short because a freshly started
-/// server may be slow, and waiters without a listener add load by polling. It doubles up to [`MOST_PAUSE`].
-const PAUSE: Duration = Duration::from_millis(100);
-/// The maximum delay. Behind some poolers, notifications never arrive.
-const MOST_PAUSE: Duration = Duration::from_secs(30);
+/// The delays before reconnecting a listener or repeating a probe. The first is short because a freshly
+/// started server may be slow, and waiters without a listener add load by polling. The last is long because
+/// behind some poolers notifications never arrive.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
 /// Encodes a notification payload.
 pub(crate) fn word_of(called: WaiterTag, word: Notification) -> String {
@@ -41,52 +41,35 @@ fn parse(text: &str) -> Option<(WaiterTag, Notification)> {
     Some((WaiterTag(u64::from_str_radix(called, 16).ok()?), word))
 }
 
-/// Whether the listener is known to receive notifications.
-#[derive(Debug)]
-pub(crate) struct Hearing(watch::Sender<bool>);
-
-impl Default for Hearing {
-    fn default() -> Self {
-        Self(watch::Sender::new(false))
-    }
-}
-
-impl Hearing {
-    pub(crate) fn hears(&self) -> bool {
-        *self.0.borrow()
-    }
-}
-
 /// Runs the listener, reconnecting with backoff, until the task is aborted.
-pub(crate) async fn listen<D: Database>(core: Arc<Core<D>>) {
-    let mut pause = PAUSE;
+pub(crate) async fn listen<D: Database>(watcher: Arc<Watcher<D>>) {
+    let mut backoff = BACKOFF.with_jitter(0.5);
     loop {
         let began = Notify::new();
         let heard = |word: Option<&str>| match word {
             None => began.notify_one(),
             Some(HELLO) => {
-                if !core.hearing.0.send_replace(true) {
+                if !watcher.delivering.send_replace(true) {
                     // Earlier notifications were missed, so make all waiters poll.
-                    core.waits.tell_all();
+                    watcher.waits.tell_all();
                 }
             }
-            Some(word) => say(&core.waits, word),
+            Some(word) => say(&watcher.waits, word),
         };
         tokio::select! {
-            ended = core.pool.database.hear(&core.ear, &heard) => {
+            ended = watcher.client.pool.database.hear(&watcher.ear, &heard) => {
                 if let Err(fail) = ended {
-                    tracing::debug!(why = fail.message(), "cannot listen for database notifications");
+                    tracing::debug!(target: "leasehold_sql::hearing", why = fail.message(), "cannot listen for database notifications");
                 }
             }
-            () = greet(&core, &began) => {}
+            () = greet(&watcher, &began) => {}
         }
-        if core.hearing.0.send_replace(false) {
-            core.pool.doubt(leasehold_core::SuspectedLoss::Cut);
-            pause = PAUSE;
+        if watcher.delivering.send_replace(false) {
+            watcher.client.pool.doubt(leasehold_core::SuspectedLoss::Cut);
+            backoff.reset();
         }
-        core.waits.tell_all();
-        tokio::time::sleep(pause.mul_f64(0.5 + fastrand::f64())).await;
-        pause = (pause * 2).min(MOST_PAUSE);
+        watcher.waits.tell_all();
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 
@@ -98,28 +81,27 @@ fn say(waits: &WaiterRegistry, word: &str) {
 
 /// Probes this client's listener from another connection. Behind a pooler, listening can succeed although
 /// nothing is ever delivered.
-async fn greet<D: Database>(core: &Core<D>, began: &Notify) {
+async fn greet<D: Database>(watcher: &Watcher<D>, began: &Notify) {
     began.notified().await;
-    let mut hears = core.hearing.0.subscribe();
-    let mut pause = PAUSE;
+    let mut hears = watcher.delivering.subscribe();
+    let mut backoff = BACKOFF;
     loop {
-        let _ = core.say_hello().await;
+        let _ = watcher.say_hello().await;
         let heard = tokio::time::timeout(ECHO, async { hears.wait_for(|hears| *hears).await.is_ok() }).await;
         if heard.is_ok() {
             return std::future::pending().await;
         }
-        tracing::debug!("database notifications do not arrive: waiters poll instead");
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(MOST_PAUSE);
+        tracing::debug!(target: "leasehold_sql::hearing", "database notifications do not arrive: waiters poll instead");
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 
-impl<D: Database> Core<D> {
-    async fn say_hello(&self) -> crate::fail::Result<()> {
-        let mut lent = self.pool.lend(Haste::Usual).await?;
+impl<D: Database> Watcher<D> {
+    async fn say_hello(&self) -> Result<()> {
+        let mut lent = self.client.pool.lend(Haste::Usual).await?;
         let values = vec![(&*self.ear).into(), HELLO.into()];
-        lent.run(&[Statement::new(&self.texts.say, values)]).await?;
-        if let Some(ring) = &self.texts.ring {
+        lent.run(&[Statement::new(&self.client.texts.say, values)]).await?;
+        if let Some(ring) = &self.client.texts.ring {
             lent.run(&[Statement::new(ring, vec![(&*self.ear).into()])]).await?;
         }
         lent.give_back();

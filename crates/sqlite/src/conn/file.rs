@@ -12,11 +12,12 @@ use rustix::fs::{AtFlags, CWD, FileType, Gid, Mode, OFlags, Stat};
 use rustix::io::Errno;
 
 use crate::config::{Settings, beside};
-use crate::fail::{Fail, Result};
-use crate::life::{RunDir, Sharing};
-use crate::retry;
-use crate::schema::{APPLICATION_ID, Schema, State, random_id};
-use crate::time::{HostTime, boot_id};
+use crate::conn::liveness::{RunDir, Sharing};
+use crate::conn::metadata::{Metadata, initialize};
+use crate::conn::retry;
+use crate::error::{Fail, Result};
+use crate::schema::time::{HostTime, boot_id};
+use crate::schema::{APPLICATION_ID, Schema, random_id};
 
 /// Files below this size get an integrity check on every open, which takes 1 to 2 ms. Larger files are
 /// checked only after a reboot, a copy or a schema upgrade.
@@ -274,7 +275,7 @@ fn prepare(
     lives: &RunDir,
     size: i64,
 ) -> Result<String> {
-    let state = State::read(connection)?;
+    let metadata = Metadata::read(connection)?;
     if connection.is_readonly("main")? {
         return Err(Fail::new(StoreErrorKind::Denied, "the file or its file system is read-only")
             .help("the file, its -wal and -shm and their directory must be writable by this user"));
@@ -288,19 +289,19 @@ fn prepare(
         ));
     }
     connection.pragma_update(None, "synchronous", "NORMAL")?;
-    let current = state.is_current(schema, boot, identity)?;
+    let current = metadata.is_current(schema, boot, identity)?;
     if !current || size < SMALL {
         check_damage(connection)?;
     }
     if current {
-        return Ok(state.id);
+        return Ok(metadata.id);
     }
     connection.pragma_update(None, "synchronous", "FULL")?;
     let transaction =
         rusqlite::Transaction::new_unchecked(connection, rusqlite::TransactionBehavior::Immediate)?;
-    let state = State::read(connection)?;
-    let id = state.id.clone();
-    state.bring_up(connection, schema, time, identity, lives)?;
+    let metadata = Metadata::read(connection)?;
+    let id = metadata.id.clone();
+    metadata.bring_up(connection, schema, time, identity, lives)?;
     transaction.commit()?;
     connection.pragma_update(None, "synchronous", "NORMAL")?;
     Ok(id)
@@ -357,7 +358,7 @@ fn fill(hidden: &Path, sharing: Sharing, time: &HostTime, schema: Schema) -> Res
     connection.pragma_update(None, "synchronous", "FULL")?;
     let transaction =
         rusqlite::Transaction::new_unchecked(&connection, rusqlite::TransactionBehavior::Exclusive)?;
-    schema.fill(&connection, time, identity)?;
+    initialize(&connection, schema, time, identity)?;
     transaction.commit()?;
     // Switch to WAL last, so the main file is complete when it is renamed into place.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, false)?;

@@ -19,7 +19,7 @@ use rustix::fs::{AtFlags, FlockOperation, Gid, Mode, OFlags};
 use rustix::io::Errno;
 
 use crate::config::beside;
-use crate::fail::{Fail, Result};
+use crate::error::{Fail, Result};
 use crate::schema::random_id;
 
 /// How far each sweep extends an expired anchored lease whose client is still alive.

@@ -6,12 +6,10 @@ use std::time::Duration;
 use leasehold_core::{BootTime, LockName, Note, Queue, QueueEntry, StoredCooldown};
 use rusqlite::Connection;
 
-use crate::db::parse_name;
-use crate::fail::Result;
-use crate::life::{HOLDS_ON, RunDir};
-use crate::round::is_absent;
-use crate::rows::{self, unsigned};
-use crate::time::{HostTime, to_sql};
+use crate::conn::liveness::{HOLDS_ON, RunDir};
+use crate::error::Result;
+use crate::schema::rows::{self, is_absent, parse_name, unsigned};
+use crate::schema::time::{HostTime, to_sql};
 
 /// Removes all leases and waiters after a reboot. Markers and cooldowns continue by the wall clock, capped at
 /// their original duration because a machine without a battery-backed clock may boot in 1970.

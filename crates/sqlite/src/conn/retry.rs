@@ -5,29 +5,28 @@
 
 use std::time::Duration;
 
-use crate::fail::Result;
+use leasehold_core::Backoff;
+
+use crate::error::Result;
 
 /// The total time to spend in backoff.
 const LONGEST: Duration = Duration::from_secs(5);
-/// The first delay, about the duration of one transaction.
-const FIRST: Duration = Duration::from_micros(100);
-/// The maximum delay, before jitter.
-const PAUSE: Duration = Duration::from_millis(10);
+/// The first delay is about the duration of one transaction.
+const BACKOFF: Backoff = Backoff::new(Duration::from_micros(100), Duration::from_millis(10)).with_jitter(0.5);
 
 /// Returns whether the caller has stopped waiting for the result.
 pub(crate) type Gone<'a> = &'a dyn Fn() -> bool;
 
 /// Retries `step` while the database is busy. Gives up after 5 s, or when the caller stops waiting.
 pub(crate) fn patiently<T>(gone: Gone<'_>, mut step: impl FnMut() -> Result<T>) -> Result<T> {
-    let (mut slept, mut next) = (Duration::ZERO, FIRST);
+    let (mut slept, mut backoff) = (Duration::ZERO, BACKOFF);
     loop {
         match step() {
             Err(fail) if fail.busy && slept < LONGEST && !gone() => {
                 // Sum the delays instead of reading a clock, because a test may have paused the clock.
-                let pause = next.mul_f64(0.5 + fastrand::f64());
+                let pause = backoff.next_delay();
                 std::thread::sleep(pause);
                 slept += pause;
-                next = (next * 2).min(PAUSE);
             }
             done => return done,
         }

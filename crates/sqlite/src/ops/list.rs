@@ -1,20 +1,44 @@
-//! Lists the locks that are held, waited for or in cooldown.
+//! Lists and inspects locks.
 
-use leasehold_core::{LockName, Moment};
+use leasehold_core::{LockName, Moment, Op, Result, Snapshot};
 
-use crate::db::{Db, parse_name};
-use crate::fail::Result;
-use crate::time::to_sql;
+use crate::error;
+use crate::schema::rows::parse_name;
+use crate::schema::time::to_sql;
+use crate::state::Client;
+use crate::state::db::Db;
+
+/// The page size of `list`.
+const PAGE: usize = 1000;
+
+/// Lists the locks that are held, waited for or in cooldown.
+pub(crate) async fn list(client: &Client, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
+    let (prefix, after) = (prefix.to_owned(), after.cloned());
+    client
+        .ask(Op::List, None, move |db, gone| {
+            db.read(gone, |db, at| db.names(&prefix, after.as_ref(), at, PAGE))
+        })
+        .await
+}
+
+pub(crate) async fn inspect(client: &Client, name: &LockName) -> Result<Snapshot> {
+    let asked = name.clone();
+    client
+        .ask(Op::Inspect, Some(name), move |db, gone| {
+            db.read(gone, |db, at| Ok(db.line(&asked, at)?.snapshot(at, &asked)))
+        })
+        .await
+}
 
 impl Db {
     /// Returns up to `most` names in use that start with `prefix` and sort after `after`, in byte order.
-    pub(crate) fn names(
+    fn names(
         &self,
         prefix: &str,
         after: Option<&LockName>,
         at: Moment,
         most: usize,
-    ) -> Result<Vec<LockName>> {
+    ) -> error::Result<Vec<LockName>> {
         // An expired lease may imply a cooldown that has not been stored yet.
         let mut query = self.connection.prepare_cached(
             "SELECT name, life, until > ?1 OR (anchored AND token IS NOT NULL), delay > 0 OR at_least > 0

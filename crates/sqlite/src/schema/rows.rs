@@ -6,8 +6,8 @@ use leasehold_core::{
 };
 use rusqlite::{Connection, Row, params};
 
-use crate::fail::{Fail, Result};
-use crate::time::{HostTime, duration, from_sql, nanos, to_sql};
+use crate::error::{Fail, Result};
+use crate::schema::time::{HostTime, duration, from_sql, nanos, to_sql};
 
 /// Loads a lock's queue. Of its tombstones, which may number 100,000, loads only the one for `id`.
 pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>) -> Result<Queue> {
@@ -400,4 +400,14 @@ fn wall_at(time: &HostTime, at: BootTime) -> i64 {
 
 fn moment(at: BootTime) -> i64 {
     to_sql(at.as_nanos())
+}
+
+/// Parses a stored lock name.
+pub(crate) fn parse_name(text: &str) -> Result<LockName> {
+    LockName::parse(text).map_err(|error| Fail::damaged(error.to_string()))
+}
+
+/// Returns whether the queue has no rows, and so no stored version.
+pub(crate) fn is_absent(line: &Queue) -> bool {
+    line.members.is_empty() && line.shut.is_none()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_core::{BootTime, Clock, Code, Moment, ServerTime};
 use rustix::io::Errno;
 
-use crate::fail::{Fail, Result};
+use crate::error::{Fail, Result};
 
 /// The boot clock with the time namespace offset removed, so that all processes on this kernel agree.
 #[derive(Debug, Clone)]

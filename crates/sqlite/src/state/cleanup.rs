@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use rusqlite::params;
 
-use crate::db::{Db, How, parse_name};
-use crate::fail::Result;
-use crate::time::to_sql;
+use crate::error::{Result, is_busy};
+use crate::schema::rows::parse_name;
+use crate::schema::time::to_sql;
+use crate::state::db::{Db, How};
 
 /// A busy client cleans up after this many writes.
 const EVERY: u32 = 1024;
@@ -80,7 +81,7 @@ impl Db {
         let sql = format!("PRAGMA wal_checkpoint({how})");
         // If the database is busy, a later checkpoint copies the rest.
         match self.connection.query_row(&sql, [], |_| Ok(())) {
-            Err(error) if crate::fail::is_busy(&error) => Ok(()),
+            Err(error) if is_busy(&error) => Ok(()),
             done => Ok(done?),
         }
     }

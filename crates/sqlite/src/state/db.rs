@@ -4,24 +4,20 @@ use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
 
 use leasehold_core::{
-    BootTime, Claim, Code, Counter, LockDelay, LockName, Moment, Queue, Readiness, StoreErrorKind,
-    WaiterRegistry, Watch,
+    BootTime, Claim, Code, Counter, LockDelay, LockName, Moment, Queue, StoreErrorKind, WaiterRegistry,
 };
 use rusqlite::Connection;
 
 use crate::config::Settings;
-use crate::fail::{Fail, Result};
-use crate::file::{self, Files, Opened};
-use crate::life::Lives;
-use crate::retry::{Gone, patiently};
-use crate::round::{Round, is_absent};
-use crate::rows;
+use crate::conn::file::{self, Files, Opened};
+use crate::conn::liveness::Lives;
+use crate::conn::retry::{Gone, patiently};
+use crate::conn::socket::{Letter, sender};
+use crate::error::{Fail, Result};
+use crate::schema::rows::{self, is_absent};
+use crate::schema::time::{HostTime, from_sql, to_sql};
 use crate::schema::{HIGH_WATER_AHEAD, Schema};
-use crate::time::{HostTime, to_sql};
-use crate::wake::{Letter, sender};
-
-/// Maximum number of liveness FIFOs that one waiter watches. A timer covers the rest.
-const MOST_WATCHED: usize = 8;
+use crate::state::transaction::Round;
 
 /// The open database and all state of the worker thread.
 #[derive(Debug)]
@@ -80,16 +76,6 @@ enum Attempt<T> {
     Done(T, Vec<Letter>),
     /// A token exceeded the durable high-water mark, so the transaction was rolled back.
     Above(u64),
-}
-
-/// The result of one poll by a waiter.
-#[derive(Debug)]
-pub(crate) struct View {
-    pub(crate) ruling: Readiness,
-    /// The liveness ids of clients whose death could end the wait.
-    pub(crate) lives: Vec<Arc<str>>,
-    /// Whether the claim is detached from any process, so that no notification can reach it.
-    pub(crate) alone: bool,
 }
 
 impl Db {
@@ -329,7 +315,7 @@ impl Db {
     }
 
     /// Like `line`, but also returns whether a holder's death started a cooldown that is not yet stored.
-    fn line_and_news(&self, name: &LockName, at: Moment) -> Result<(Queue, bool)> {
+    pub(crate) fn line_and_news(&self, name: &LockName, at: Moment) -> Result<(Queue, bool)> {
         let mut line = rows::load(&self.connection, name, None)?;
         if is_absent(&line) {
             // Every grant advances `last`, so a queue that filled and emptied again still looks changed.
@@ -337,39 +323,6 @@ impl Db {
         }
         let begins = self.lives.sweep(&mut line, at.boot);
         Ok((line, begins))
-    }
-
-    /// Polls the state that a waiter is waiting on.
-    pub(crate) fn look(&mut self, name: &LockName, watch: Watch, gone: Gone<'_>) -> Result<View> {
-        self.read(gone, |db, at| {
-            let (line, begins) = db.line_and_news(name, at)?;
-            let mut lives: Vec<Arc<str>> = Vec::new();
-            let mine = match watch {
-                Watch::Turn(id) | Watch::Hold(id) => line.members.iter().position(|member| member.id == id),
-                Watch::Any(_) => Some(line.members.len()),
-            };
-            // Watch the holders and the entry directly ahead. Each waiter is watched by the one behind it, so
-            // some waiter notices every death that matters.
-            let before = mine.and_then(|index| index.checked_sub(1));
-            for (index, member) in line.members.iter().enumerate() {
-                let matters = Some(index) != mine && (member.held.is_some() || Some(index) == before);
-                if let Some(life) = member.life.as_ref().filter(|_| matters && lives.len() < MOST_WATCHED)
-                    && !db.lives.is_mine(life)
-                    && !lives.contains(life)
-                {
-                    lives.push(life.clone());
-                }
-            }
-            let alone =
-                mine.and_then(|index| line.members.get(index)).is_some_and(|member| member.life.is_none());
-            let ruling = match watch {
-                // Make the waiter claim again, which stores the cooldown. Otherwise every poll would restart
-                // it.
-                Watch::Turn(_) if begins => Readiness::Ready,
-                watch => line.rule(at.boot, watch),
-            };
-            Ok(View { ruling, lives, alone })
-        })
     }
 
     /// Closes the database. The liveness FIFO stays locked if this client still holds a lease.
@@ -385,16 +338,11 @@ impl Db {
                 )
                 // If the query fails, assume that a lease is still held.
                 .unwrap_or(Some(i64::MAX));
-            self.lives.end(until.map(crate::time::from_sql).filter(|until| *until > now), now);
+            self.lives.end(until.map(from_sql).filter(|until| *until > now), now);
         }
         self.shorten_log();
         self.connection.close().map_err(|(_, error)| error.into())
     }
-}
-
-/// Parses a stored lock name.
-pub(crate) fn parse_name(text: &str) -> Result<LockName> {
-    LockName::parse(text).map_err(|error| Fail::damaged(error.to_string()))
 }
 
 fn failed_commit(error: rusqlite::Error) -> Fail {

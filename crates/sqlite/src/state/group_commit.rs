@@ -4,9 +4,9 @@
 use leasehold_core::LockName;
 use tokio::sync::oneshot;
 
-use crate::db::{Db, How};
-use crate::fail::{Fail, Result};
-use crate::round::Round;
+use crate::error::{Fail, Result};
+use crate::state::db::{Db, How};
+use crate::state::transaction::Round;
 
 /// The body of an operation. It may run again after a rollback.
 type Work<T> = Box<dyn FnMut(&mut Round<'_>) -> Result<T> + Send>;

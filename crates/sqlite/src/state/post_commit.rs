@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use leasehold_core::LockName;
 
-use crate::db::{Db, How, parse_name};
-use crate::fail::Result;
-use crate::wake::Letter;
+use crate::conn::socket::Letter;
+use crate::error::Result;
+use crate::schema::rows::parse_name;
+use crate::state::db::{Db, How};
 
 /// Maximum number of retries for a notification to a full socket.
 const MOST_TRIES: u32 = 250;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use leasehold_core::{Claim, ClaimId, Counter, LockName, Moment, Notification, Queue, QueueEntry, WaiterTag};
 use rusqlite::Connection;
 
-use crate::fail::{Fail, Result};
-use crate::life::Lives;
-use crate::rows;
-use crate::time::HostTime;
-use crate::wake::Letter;
+use crate::conn::liveness::Lives;
+use crate::conn::socket::Letter;
+use crate::error::{Fail, Result};
+use crate::schema::rows::{self, is_absent};
+use crate::schema::time::HostTime;
 
 /// The state of one write transaction.
 pub(crate) struct Round<'a> {
@@ -86,9 +86,4 @@ impl Round<'_> {
         };
         self.letters.extend(after.concerns(before).filter_map(letter));
     }
-}
-
-/// Returns whether the queue has no rows, and so no stored version.
-pub(crate) fn is_absent(line: &Queue) -> bool {
-    line.members.is_empty() && line.shut.is_none()
 }

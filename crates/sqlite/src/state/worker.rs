@@ -9,11 +9,11 @@ use std::time::Duration;
 use leasehold_core::Clock;
 use tokio::sync::oneshot;
 
-use crate::db::Db;
-use crate::fail::{Fail, Result};
-use crate::file::Files;
-use crate::retry::Gone;
-use crate::shared::{Part, Step};
+use crate::conn::file::Files;
+use crate::conn::retry::Gone;
+use crate::error::{Fail, Result};
+use crate::state::db::Db;
+use crate::state::group_commit::{Part, Step};
 
 /// The idle time after which the thread runs a cleanup.
 const IDLE: Duration = Duration::from_secs(1);

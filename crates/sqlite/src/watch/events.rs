@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, Interest, ReadBuf};
 use tokio::net::unix::pipe::Receiver;
 
 use crate::config::beside;
-use crate::life::{RunDir, is_over};
+use crate::conn::liveness::{RunDir, is_over};
 
 /// The delays between an observer's polls after a WAL write. A commit becomes visible slightly later through
 /// shared memory, with no second event, so the first poll may miss it. The writer may even be stopped at that

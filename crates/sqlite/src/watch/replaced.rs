@@ -3,9 +3,9 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::file::Files;
-use crate::thread::Worker;
-use crate::time::HostTime;
+use crate::conn::file::Files;
+use crate::schema::time::HostTime;
+use crate::state::worker::Worker;
 
 /// Polling costs three `lstat` calls. An inotify instance would take one of the user's 128 for every client.
 const INTERVAL: Duration = Duration::from_millis(400);

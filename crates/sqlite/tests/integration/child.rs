@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use leasehold_core::{Claim, Clock, LockDelay, LockMode, QueuePolicy, Release, ReleaseMode, Store};
 
-use crate::processes::stage::{acquire, claim, connection, listen, open, part, say};
+use crate::support::{acquire, claim, connection, listen, open, part, say};
 
 #[tokio::test]
 #[ignore = "the child process of the other tests"]
-async fn player() {
+async fn run_role() {
     let Some((part, words)) = part() else { return };
     let path = words[0].as_ref();
     match part.as_str() {

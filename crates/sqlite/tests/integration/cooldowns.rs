@@ -6,8 +6,8 @@ use std::time::Duration;
 use leasehold_core::{Claim, Clock, LockDelay, LockMode, QueuePolicy, Release, ReleaseMode, State, Store};
 use leasehold_sqlite::SqliteStore;
 
-use crate::processes::stage::{LONG, Player, acquire, claim, granted, name, open, sql, url};
-use crate::processes::trouble::{REBOOT, copy};
+use crate::faults::{REBOOT, copy};
+use crate::support::{LONG, Player, acquire, claim, granted, name, open, sql, url};
 
 fn delayed(delay: Duration) -> LockDelay {
     LockDelay { delay, at_least: Duration::ZERO }

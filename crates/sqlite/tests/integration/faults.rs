@@ -9,8 +9,8 @@ use leasehold_core::{
 };
 use leasehold_sqlite::SqliteStore;
 
-use crate::processes::opening::Mount;
-use crate::processes::stage::{Player, claim, granted, name, open, sql, url};
+use crate::opening::Mount;
+use crate::support::{Player, claim, granted, name, open, sql, url};
 
 pub(crate) async fn renewed(
     store: &SqliteStore,
@@ -286,12 +286,11 @@ async fn a_dead_process_between_its_claim_and_its_commit_leaves_a_sound_file() {
         std::thread::sleep(Duration::from_micros(fastrand::u64(..3000)));
         worker.kill();
         let mine = claim("a", QueuePolicy::Any);
-        crate::processes::stage::acquire(&store, &mine).await;
+        crate::support::acquire(&store, &mine).await;
         store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
         let _ = round;
     }
-    let found: String = crate::processes::stage::connection(&path)
-        .query_row("PRAGMA integrity_check", [], |row| row.get(0))
-        .unwrap();
+    let found: String =
+        crate::support::connection(&path).query_row("PRAGMA integrity_check", [], |row| row.get(0)).unwrap();
     assert_eq!(found, "ok");
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_core::{ClaimId, Clock, QueuePolicy, Release, ReleaseMode, State, Store};
 
-use crate::processes::stage::{Player, claim, granted, name, open};
+use crate::support::{Player, claim, granted, name, open};
 
 #[tokio::test]
 async fn a_killed_holder_frees_its_lease_at_once() {

@@ -1,4 +1,10 @@
-//! Integration tests of the SQLite store.
+//! Integration tests of the SQLite store. Many re-execute this binary to act as another process.
 #![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
-mod processes;
+mod child;
+mod cooldowns;
+mod faults;
+mod liveness;
+mod opening;
+mod support;
+mod upgrades;

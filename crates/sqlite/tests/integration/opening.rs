@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use leasehold_core::{Clock, Code, Error, QueuePolicy, ReleaseMode, Store, StoreErrorKind};
 use leasehold_sqlite::SqliteStore;
 
-use crate::processes::stage::{Player, acquire, claim, granted, open, sql, url};
+use crate::support::{Player, acquire, claim, granted, open, sql, url};
 
 /// A test case: what is at the path, and the expected error.
 struct Refused {

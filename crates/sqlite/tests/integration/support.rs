@@ -94,7 +94,7 @@ impl Player {
         let program = std::env::current_exe().unwrap();
         let program = program.to_str().unwrap();
         let mut line = under.to_vec();
-        line.extend([program, "processes::parts::player", "--exact", "--ignored"]);
+        line.extend([program, "child::run_role", "--exact", "--ignored"]);
         line.extend(["--nocapture", "--test-threads=1", "--quiet"]);
         let mut child = Command::new(line[0])
             .args(&line[1..])

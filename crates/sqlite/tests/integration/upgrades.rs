@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use leasehold_core::{BatchResult, Claim, LockMode, QueuePolicy, ReleaseMode, Renewal, State, Store};
 
-use crate::processes::stage::{LONG, Player, acquire, claim, granted, name, open};
-use crate::processes::trouble::renewed;
+use crate::faults::renewed;
+use crate::support::{LONG, Player, acquire, claim, granted, name, open};
 
 /// Long enough for a wait to finish its initial check, so that a later wake-up is not caused by that check.
 const LOOKS: Duration = Duration::from_millis(300);

@@ -1,0 +1,47 @@
+//! The lock operations. Each applies the queue state machine to a lock's rows in a short transaction.
+
+mod acquire;
+mod cleanup;
+mod group_commit;
+pub(crate) mod list;
+mod refresh;
+mod release;
+mod renew;
+mod transaction;
+
+use std::sync::atomic::AtomicU32;
+use std::sync::{Arc, Mutex};
+
+use leasehold_core::BootTime;
+
+use self::group_commit::Lanes;
+use crate::conn::Client;
+use crate::conn::database::Database;
+use crate::state::known_locks::Known;
+use crate::watch::Watcher;
+
+/// The state that operations share.
+#[derive(Debug)]
+pub(crate) struct Context<D: Database> {
+    pub(crate) client: Arc<Client<D>>,
+    pub(crate) watcher: Arc<Watcher<D>>,
+    lanes: Lanes,
+    known: Known,
+    /// Operations since the last cleanup.
+    ops_since_cleanup: AtomicU32,
+    last_cleanup: Mutex<BootTime>,
+}
+
+impl<D: Database> Context<D> {
+    pub(crate) fn new(client: Client<D>, ear: Arc<str>) -> Self {
+        let client = Arc::new(client);
+        Self {
+            watcher: Arc::new(Watcher::new(client.clone(), ear)),
+            client,
+            lanes: Lanes::default(),
+            known: Known::default(),
+            ops_since_cleanup: AtomicU32::new(0),
+            last_cleanup: Mutex::default(),
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! The file's metadata row, which shows whether it needs a migration or a recovery.
+
+use leasehold_core::Code;
+use rusqlite::{Connection, OptionalExtension, params};
+
+use crate::conn::file::Identity;
+use crate::conn::liveness::RunDir;
+use crate::conn::recovery::{after_copy, after_reboot};
+use crate::error::{Fail, Result};
+use crate::schema::time::{HostTime, boot_id, machine_id, to_sql};
+use crate::schema::{APPLICATION_ID, HIGH_WATER_AHEAD, Schema, random_id};
+
+/// Initializes an empty database that no other process can see yet.
+pub(crate) fn initialize(
+    connection: &Connection,
+    schema: Schema,
+    time: &HostTime,
+    identity: Identity,
+) -> Result<()> {
+    connection.pragma_update(None, "application_id", APPLICATION_ID)?;
+    schema.climb(connection)?;
+    let compatible = schema.0.last().map_or(0, |step| step.compatible);
+    let Identity { device, inode } = identity;
+    let high_water = to_sql(time.wall_micros().saturating_add(HIGH_WATER_AHEAD));
+    connection.execute(
+        "INSERT INTO state (one, id, compatible, machine, boot, device, inode, last, high_water)
+             VALUES (1, ?, ?, ?, ?, ?, ?, 0, ?)",
+        params![random_id()?, compatible, machine_id(), boot_id()?, device, inode, high_water],
+    )?;
+    Ok(())
+}
+
+/// The metadata stored in the database.
+#[derive(Debug)]
+pub(crate) struct Metadata {
+    pub(crate) id: String,
+    schema: i64,
+    compatible: i64,
+    machine: String,
+    pub(crate) boot: String,
+    identity: Identity,
+}
+
+impl Metadata {
+    pub(crate) fn read(connection: &Connection) -> Result<Self> {
+        let schema = connection.query_row("PRAGMA user_version", [], |row| row.get(0))?;
+        let read = connection.query_row(
+            "SELECT id, compatible, machine, boot, device, inode FROM state",
+            [],
+            |row| {
+                let identity = Identity { device: row.get(4)?, inode: row.get(5)? };
+                let (id, compatible) = (row.get(0)?, row.get(1)?);
+                Ok(Self { id, schema, compatible, machine: row.get(2)?, boot: row.get(3)?, identity })
+            },
+        );
+        match read.optional() {
+            Ok(Some(metadata)) => Ok(metadata),
+            Ok(None) => Err(Fail::damaged("the file's metadata row is missing")),
+            Err(error) if is_missing_table(&error) => {
+                Err(Fail::foreign("the tables in the file are not Leasehold's").because(error))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns whether the file is usable without migration or recovery.
+    pub(crate) fn is_current(&self, schema: Schema, boot: &str, identity: Identity) -> Result<bool> {
+        schema.check(self.compatible)?;
+        Ok(self.schema >= schema.number() && self.boot == boot && self.identity == identity)
+    }
+
+    /// Migrates an older schema, and recovers from a reboot or a file copy. The caller must hold the write
+    /// lock and commit durably.
+    pub(crate) fn bring_up(
+        self,
+        connection: &Connection,
+        schema: Schema,
+        time: &HostTime,
+        identity: Identity,
+        lives: &RunDir,
+    ) -> Result<()> {
+        schema.check(self.compatible)?;
+        let (boot, machine) = (boot_id()?, machine_id());
+        let told_apart = !machine.is_empty() && !self.machine.is_empty() && self.machine != machine;
+        if self.boot != boot && told_apart {
+            return Err(Fail::protocol(Code::OTHER_MACHINE, "the file belongs to another machine").help(
+                "a SQLite store works on one machine only: use a separate file for this machine; if the file was \
+                 moved here permanently, remove it (this deletes its markers and history)",
+            ));
+        }
+        if self.schema < schema.number() {
+            schema.climb(connection)?;
+        }
+        if self.boot != boot {
+            after_reboot(connection, time)?;
+            raise_tokens(connection, time)?;
+        } else if self.identity != identity {
+            after_copy(connection, lives, time)?;
+        }
+        connection.execute(
+            "UPDATE state SET machine = ?, boot = ?, device = ?, inode = ?",
+            params![machine, boot, identity.device, identity.inode],
+        )?;
+        Ok(())
+    }
+}
+
+fn is_missing_table(error: &rusqlite::Error) -> bool {
+    // "no such table" and "no such column" have no dedicated error code.
+    error.sqlite_error().is_some_and(|error| error.extended_code == rusqlite::ffi::SQLITE_ERROR)
+}
+
+/// Advances the token counter to the high-water mark after a reboot. With `synchronous = NORMAL` a power cut
+/// can lose the last commits, and the clock may be behind. Only the mark is sure to be at least the last
+/// token.
+fn raise_tokens(connection: &Connection, time: &HostTime) -> Result<()> {
+    if !leasehold_core::fault!("sqlite_forgets_high_water") {
+        connection.execute("UPDATE state SET last = max(last, high_water)", [])?;
+    }
+    let (wall, ahead) = (to_sql(time.wall_micros()), to_sql(HIGH_WATER_AHEAD));
+    connection.execute("UPDATE state SET high_water = max(last, high_water, ?) + ?", [wall, ahead])?;
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! The worker thread, which owns the connection and runs all transactions, and the handle to it.
+
+mod cleanup;
+pub(crate) mod db;
+pub(crate) mod group_commit;
+mod post_commit;
+pub(crate) mod transaction;
+pub(crate) mod worker;
+
+use std::path::PathBuf;
+
+use leasehold_core::{Code, LockName, Op, Result, StoreErrorKind};
+
+use self::db::Db;
+use self::group_commit::Step;
+use self::worker::Worker;
+use crate::conn::retry::Gone;
+use crate::error::{self, Fail};
+
+/// Sends jobs to the worker thread, and adds context to their errors.
+pub(crate) struct Client {
+    pub(crate) worker: Worker,
+    /// The absolute path of the database file.
+    pub(crate) path: PathBuf,
+    /// The store's name in error messages.
+    pub(crate) label: String,
+    /// The process that opened the store. A forked child must not use the connection.
+    pid: u32,
+}
+
+impl Client {
+    pub(crate) fn new(worker: Worker, path: PathBuf, label: String) -> Self {
+        Self { worker, path, label, pid: std::process::id() }
+    }
+
+    /// Runs a job on the worker thread.
+    pub(crate) async fn ask<T: Send + 'static>(
+        &self,
+        op: Op,
+        name: Option<&LockName>,
+        job: impl FnOnce(&mut Db, Gone<'_>) -> error::Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let done = match self.owned() {
+            Ok(()) => self.worker.ask(job).await,
+            Err(fork) => Err(fork),
+        };
+        done.map_err(|fail| fail.into_error(op, name, &self.label))
+    }
+
+    /// Runs an operation in a transaction shared with concurrent operations.
+    pub(crate) async fn share<T: Send + 'static>(&self, op: Op, step: Step<T>) -> Result<T> {
+        let name = step.name.clone();
+        let done = match self.owned() {
+            Ok(()) => self.worker.share(step).await,
+            Err(fork) => Err(fork),
+        };
+        done.map_err(|fail| fail.into_error(op, Some(&name), &self.label))
+    }
+
+    /// Fails in a forked child, which has no worker thread.
+    fn owned(&self) -> error::Result<()> {
+        if std::process::id() == self.pid {
+            return Ok(());
+        }
+        let message = "this process is a fork of the one that opened the store";
+        Err(Fail::new(StoreErrorKind::Unexpected, message)
+            .code(Code::FORKED)
+            .help("open the store after the fork"))
+    }
+
+    /// Closes the database. Does nothing in a forked child.
+    pub(crate) async fn close(&self) -> Result<()> {
+        if std::process::id() != self.pid {
+            return Ok(());
+        }
+        self.worker.close().await.map_err(|fail| fail.into_error(Op::Close, None, &self.label))
+    }
+}

@@ -1,0 +1,148 @@
+//! Waits for a queue to change: for a notification, the death of a client, a commit or an expiry.
+
+mod events;
+mod poll;
+mod replaced;
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use leasehold_core::{
+    LockName, Op, Readiness, Result, StoreErrorKind, Subscription, WaiterRegistry, WaiterTag, Watch,
+};
+use tokio::task::JoinHandle;
+
+use self::events::{Commits, Ends};
+use self::poll::View;
+use self::replaced::FileWatch;
+use crate::conn::file::Files;
+use crate::conn::socket::receive;
+use crate::error::Fail;
+use crate::schema::time::HostTime;
+use crate::state::Client;
+
+/// A client's waiters, and the listener that wakes them.
+pub(crate) struct Watcher {
+    time: HostTime,
+    waits: Arc<WaiterRegistry>,
+    /// The task that reads the notification socket. It runs on the runtime of the first wait.
+    receiver: Mutex<Option<JoinHandle<()>>>,
+    files: FileWatch,
+}
+
+impl Watcher {
+    /// Creates a watcher for a database that has `files` open.
+    pub(crate) fn new(time: HostTime, waits: Arc<WaiterRegistry>, files: Option<Files>) -> Self {
+        Self { time, waits, receiver: Mutex::default(), files: FileWatch::new(files) }
+    }
+
+    /// Waits until the caller should send its claim again, or until an observed queue has changed.
+    pub(crate) async fn wait(&self, client: &Client, name: &LockName, watch: Watch) -> Result<()> {
+        let mut mailbox = None;
+        let mut commits = None;
+        match watch {
+            Watch::Turn(id) | Watch::Hold(id) => {
+                mailbox = Some(self.waits.begin(WaiterTag::of(id)));
+                self.listen(client, Op::Wait, name).await?;
+            }
+            Watch::Any(_) => commits = Some(Commits::watch(&client.path)),
+        }
+        let mut ends = Ends::default();
+        loop {
+            let mark = mailbox.as_ref().map(Subscription::mark);
+            let asked = name.clone();
+            let (view, dir) = client
+                .ask(Op::Wait, Some(name), move |db, gone| {
+                    Ok((db.look(&asked, watch, gone)?, db.lives.dir().clone()))
+                })
+                .await?;
+            let View { ruling, lives, alone } = view;
+            if alone && commits.is_none() {
+                commits = Some(Commits::watch(&client.path));
+                // Poll again to catch commits made before the watch started.
+                continue;
+            }
+            let until = match ruling {
+                Readiness::Ready => return Ok(()),
+                Readiness::NotBefore(until) => Some(until),
+                Readiness::NotYet => None,
+            };
+            if ends.watch(&dir, &lives) {
+                continue;
+            }
+            tokio::select! {
+                go = async {
+                    match (&mut mailbox, mark) {
+                        (Some(mailbox), Some(mark)) => mailbox.heard(mark).await,
+                        _ => std::future::pending().await,
+                    }
+                } => if go { return Ok(()) },
+                () = async {
+                    match &commits {
+                        Some(commits) => commits.next().await,
+                        None => std::future::pending().await,
+                    }
+                } => {}
+                () = ends.any() => {}
+                () = async {
+                    match until {
+                        Some(until) => self.time.sleep_until(until).await,
+                        None => std::future::pending().await,
+                    }
+                } => {}
+            }
+        }
+    }
+
+    /// Waits until the database's files are deleted or replaced.
+    pub(crate) async fn files_replaced(&self, client: &Client) {
+        self.files.changed(&client.worker, &self.time).await;
+    }
+
+    /// Starts the notification listener on the current runtime, unless it is already running.
+    async fn listen(&self, client: &Client, op: Op, name: &LockName) -> Result<()> {
+        if self.hears() {
+            return Ok(());
+        }
+        let socket = client
+            .ask(op, Some(name), |db, _| {
+                db.lives.mine()?;
+                let socket = db.lives.socket().map(|socket| socket.try_clone()).transpose();
+                socket.map_err(|error| {
+                    Fail::new(
+                        StoreErrorKind::Full,
+                        format!("cannot duplicate the notification socket: {error}"),
+                    )
+                })
+            })
+            .await?;
+        let socket = socket.map(tokio::net::UnixDatagram::from_std).transpose().map_err(|error| {
+            let fail =
+                Fail::new(StoreErrorKind::Unexpected, format!("cannot listen for notifications: {error}"));
+            fail.into_error(op, Some(name), &client.label)
+        })?;
+        let Some(socket) = socket else { return Ok(()) };
+        let mut receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner);
+        if receiver.as_ref().is_none_or(JoinHandle::is_finished) {
+            *receiver = Some(tokio::spawn(receive(self.waits.clone(), socket)));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the notification listener is running.
+    fn hears(&self) -> bool {
+        let receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner);
+        receiver.as_ref().is_some_and(|task| !task.is_finished())
+    }
+
+    pub(crate) fn stop_listener(&self) {
+        if let Some(receiver) = self.receiver.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            receiver.abort();
+        }
+    }
+}
+
+impl Drop for Watcher {
+    fn drop(&mut self) {
+        self.stop_listener();
+    }
+}
