@@ -1,15 +1,14 @@
--- Locks of Leasehold. Times are microseconds since 1970 in UTC, by the clock of this server; leasehold_locks shows them to
--- people. Names are bytes: no collation makes two of them one.
--- Every statement of the program names its columns, so that a later layout can add some with defaults while programs of
--- this one go on using the tables.
+-- The Leasehold tables, schema version 1. Times are microseconds since 1970 in UTC, by the server clock. The view
+-- leasehold_locks shows them as timestamps. Names are bytes, so no collation can make two of them equal.
+-- Every statement names its columns, so a later schema can add columns with defaults while older clients keep running.
 
--- A row for each name in use: whoever has it locked has the whole line of the name to itself.
+-- One row per lock in use. Locking this row gives exclusive access to the queue.
 CREATE TABLE IF NOT EXISTS {t}name (
     name         VARBINARY(512) NOT NULL,
-    version      BIGINT NOT NULL, -- rises with each change that somebody may wait for
-    last_token   BIGINT NOT NULL, -- the last fencing token given
-    used         BIGINT NOT NULL, -- when it changed last
-    shut_made    BIGINT, -- set while it is kept shut, as are those after it
+    version      BIGINT NOT NULL, -- incremented by each change that can affect a waiter
+    last_token   BIGINT NOT NULL, -- the last fencing token issued
+    used         BIGINT NOT NULL, -- when the queue last changed
+    shut_made    BIGINT, -- the shut_ columns are set during a cooldown
     shut_until   BIGINT,
     shut_host    TEXT,
     shut_login   TEXT,
@@ -22,30 +21,30 @@ CREATE TABLE IF NOT EXISTS {t}name (
     KEY shut (shut_until)
 ) ENGINE=InnoDB ROW_FORMAT=DYNAMIC DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin;
 
--- Who holds and who waits.
+-- Holders and waiters.
 CREATE TABLE IF NOT EXISTS {t}claim (
     name        VARBINARY(512) NOT NULL,
-    place       BIGINT NOT NULL, -- in the line of the name
-    id          BINARY(16) NOT NULL, -- whoever knows it can release it
-    ear         VARBINARY(32), -- by what its client is told of changes
+    place       BIGINT NOT NULL, -- position in the queue
+    id          BINARY(16) NOT NULL, -- secret: it is enough to release the claim
+    ear         VARBINARY(32), -- id of the listener to notify
     host        TEXT NOT NULL,
     login       TEXT NOT NULL,
     pid         BIGINT NOT NULL,
     program     TEXT NOT NULL,
     tag         TEXT NOT NULL,
-    take        BIGINT NOT NULL, -- so much of
-    whole       BIGINT NOT NULL, -- the whole
-    wants       BIGINT, -- how much it wants instead, while it holds and waits for more
+    take        BIGINT NOT NULL, -- permits taken
+    whole       BIGINT NOT NULL, -- total permits
+    wants       BIGINT, -- permits requested by a pending upgrade
     reshape     BIGINT NOT NULL,
     turn        VARBINARY(16) NOT NULL,
     ttl         BIGINT NOT NULL,
-    delay       BIGINT NOT NULL, -- for how long the name stays shut should it end uncleanly
-    at_least    BIGINT NOT NULL, -- the same, from the grant
+    delay       BIGINT NOT NULL, -- lock delay: the cooldown if the lease ends without a release
+    at_least    BIGINT NOT NULL, -- like delay, but counted from the grant
     note        TEXT NOT NULL,
     since       BIGINT NOT NULL,
     until_at    BIGINT NOT NULL,
     renewed     BIGINT NOT NULL,
-    token       BIGINT, -- set for a holder, as are those after it
+    token       BIGINT, -- this column and the next five are set only for a holder
     first_token BIGINT,
     run         BIGINT,
     held_since  BIGINT,
@@ -54,7 +53,7 @@ CREATE TABLE IF NOT EXISTS {t}claim (
     PRIMARY KEY (name, place)
 ) ENGINE=InnoDB ROW_FORMAT=DYNAMIC DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin;
 
--- Claims that have ended: what of theirs comes late is not done.
+-- Tombstones: ended claim ids, so that a late request is not granted.
 CREATE TABLE IF NOT EXISTS {t}ended (
     id       BINARY(16) NOT NULL,
     name     VARBINARY(512) NOT NULL,
@@ -63,7 +62,7 @@ CREATE TABLE IF NOT EXISTS {t}ended (
     KEY until_at (until_at)
 ) ENGINE=InnoDB ROW_FORMAT=DYNAMIC DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin;
 
--- What was done once, who was told, what is paused.
+-- Markers: completed once-only jobs, overdue warnings and pauses.
 CREATE TABLE IF NOT EXISTS {t}mark (
     kind     VARBINARY(16) NOT NULL,
     name     VARBINARY(512) NOT NULL,
@@ -76,7 +75,7 @@ CREATE TABLE IF NOT EXISTS {t}mark (
     KEY until_at (until_at)
 ) ENGINE=InnoDB ROW_FORMAT=DYNAMIC DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin;
 
--- What happened to a name.
+-- The history of each lock.
 CREATE TABLE IF NOT EXISTS {t}record (
     id      BIGINT NOT NULL AUTO_INCREMENT,
     kind    VARBINARY(16) NOT NULL,
@@ -88,7 +87,7 @@ CREATE TABLE IF NOT EXISTS {t}record (
     KEY name (name, id)
 ) ENGINE=InnoDB ROW_FORMAT=DYNAMIC DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin;
 
--- What clients say to each other: a word lies here until the client whose ear it is for has read it.
+-- Notifications. Each stays until its listener (ear) has read its payload (word).
 CREATE TABLE IF NOT EXISTS {t}mail (
     ear  VARBINARY(32) NOT NULL,
     id   BIGINT NOT NULL AUTO_INCREMENT,
@@ -98,7 +97,7 @@ CREATE TABLE IF NOT EXISTS {t}mail (
     KEY id (id)
 ) ENGINE=InnoDB ROW_FORMAT=DYNAMIC DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin;
 
--- For people: who holds what, and who waits for it.
+-- A readable view of holders, waiters and cooldowns.
 CREATE OR REPLACE SQL SECURITY INVOKER VIEW {t}locks AS
 SELECT CONVERT(c.name USING utf8mb4) AS name,
        CONVERT(CASE WHEN c.token IS NULL THEN 'waits' ELSE 'holds' END USING utf8mb4) AS state,
@@ -114,9 +113,9 @@ SELECT CONVERT(n.name USING utf8mb4), 'shut', n.shut_host, n.shut_login, n.shut_
 FROM {t}name n
 WHERE n.shut_until > TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6));
 
--- Which version these tables have. Its row comes last.
+-- The schema version. Its row is inserted last.
 CREATE TABLE IF NOT EXISTS {t}layout (
     version    BIGINT NOT NULL,
-    compatible BIGINT NOT NULL, -- the lowest version whose programs may use the tables
+    compatible BIGINT NOT NULL, -- the oldest schema version whose clients may use the tables
     PRIMARY KEY (version)
 ) ENGINE=InnoDB ROW_FORMAT=DYNAMIC DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin;

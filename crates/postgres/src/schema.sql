@@ -1,20 +1,20 @@
--- Version 1. Times are microseconds since 1970 by the server's clock; {t}locks shows them as people read them.
--- Every statement of the program names its columns, so that a later version can add some with defaults while programs of
--- this one go on using the tables. All of them are logged: after a crash they say what was committed.
+-- The Leasehold tables, schema version 1. Times are microseconds since 1970, by the server clock. The view
+-- {t}locks shows them as timestamps. All tables are logged, so commits survive a crash.
+-- Every statement names its columns, so a later schema can add columns with defaults while older clients keep running.
 
--- What this is, and who may use it: the lowest version whose programs understand it.
+-- The schema version, and the oldest version whose clients may use the tables.
 CREATE TABLE IF NOT EXISTS {t}layout (
     version    bigint NOT NULL,
     compatible bigint NOT NULL
 );
 
--- A row for each name that is used. Whoever has it locked has the line of that name to itself.
+-- One row per lock in use. Locking this row gives exclusive access to the queue.
 CREATE TABLE IF NOT EXISTS {t}name (
     name         text COLLATE "C" PRIMARY KEY,
-    version      bigint NOT NULL, -- rises with each change that somebody may wait for
-    last_token   bigint NOT NULL, -- the last fencing token given
-    used         bigint NOT NULL, -- when the line changed last
-    shut_made    bigint, -- set while the name is kept shut, as are those after it
+    version      bigint NOT NULL, -- incremented by each change that can affect a waiter
+    last_token   bigint NOT NULL, -- the last fencing token issued
+    used         bigint NOT NULL, -- when the queue last changed
+    shut_made    bigint, -- the shut_ columns are set during a cooldown
     shut_until   bigint,
     shut_host    text,
     shut_login   text,
@@ -24,30 +24,30 @@ CREATE TABLE IF NOT EXISTS {t}name (
     shut_note    text
 ) WITH (fillfactor = 50);
 
--- Who holds and who waits, by place.
+-- Holders and waiters.
 CREATE TABLE IF NOT EXISTS {t}claim (
     name        text COLLATE "C" NOT NULL,
     place       bigint NOT NULL,
-    id          bytea  NOT NULL, -- a secret: with it the claim can be released
-    ear         text, -- by what its client is told that its turn has come
+    id          bytea  NOT NULL, -- secret: it is enough to release the claim
+    ear         text, -- id of the listener to notify
     host        text   NOT NULL,
     login       text   NOT NULL,
     pid         bigint NOT NULL,
     program     text   NOT NULL,
     tag         text   NOT NULL,
-    take        bigint NOT NULL, -- how much of the name it takes ..
-    whole       bigint NOT NULL, -- .. of how much
-    wants       bigint, -- how much it wants instead, while it holds and waits for more
-    reshape     bigint NOT NULL, -- which change of its share was stated last
+    take        bigint NOT NULL, -- permits taken
+    whole       bigint NOT NULL, -- total permits
+    wants       bigint, -- permits requested by a pending upgrade
+    reshape     bigint NOT NULL, -- sequence number of the last lock mode conversion
     turn        text   NOT NULL,
     ttl         bigint NOT NULL,
-    delay       bigint NOT NULL, -- for how long the name stays shut should it end uncleanly
-    at_least    bigint NOT NULL, -- the same, from the grant
+    delay       bigint NOT NULL, -- lock delay: the cooldown if the lease ends without a release
+    at_least    bigint NOT NULL, -- like delay, but counted from the grant
     note        text   NOT NULL,
     since       bigint NOT NULL,
     until_at    bigint NOT NULL,
     renewed     bigint NOT NULL,
-    token       bigint, -- set for a holder, as are those after it
+    token       bigint, -- this column and the next five are set only for a holder
     first_token bigint,
     run         bigint,
     held_since  bigint,
@@ -56,7 +56,7 @@ CREATE TABLE IF NOT EXISTS {t}claim (
     PRIMARY KEY (name, place)
 ) WITH (fillfactor = 50);
 
--- Ids that ended and must not be granted any more.
+-- Tombstones: ended claim ids, so that a late request is not granted.
 CREATE TABLE IF NOT EXISTS {t}ended (
     id       bytea  NOT NULL,
     name     text COLLATE "C" NOT NULL,
@@ -85,7 +85,7 @@ CREATE TABLE IF NOT EXISTS {t}record (
 );
 CREATE INDEX IF NOT EXISTS leasehold_record_by_name ON {t}record (name, id);
 
--- For people: SELECT * FROM leasehold_locks.
+-- A readable view of holders, waiters and cooldowns.
 CREATE OR REPLACE VIEW {t}locks AS
 SELECT name,
        CASE WHEN token IS NULL THEN 'waiting' ELSE 'held' END AS state,

@@ -1,21 +1,20 @@
--- Schema 1. Deadlines are nanoseconds on this kernel's boot clock; what must survive a reboot has a wall clock
--- deadline in microseconds as well.
--- Every statement of the program names its columns, so that a later schema can add some with defaults while
--- programs of this one go on using the file.
+-- Schema version 1. Deadlines are nanoseconds on the boot clock of this kernel. Rows that must survive a reboot
+-- also have a wall-clock deadline in microseconds.
+-- Every statement names its columns, so a later schema can add columns with defaults while older clients keep running.
 
 CREATE TABLE state (
     one        INTEGER PRIMARY KEY CHECK (one = 1),
-    id         TEXT    NOT NULL, -- random: tells this database from any other at the same path
-    compatible INTEGER NOT NULL, -- the lowest schema whose programs may use the file
+    id         TEXT    NOT NULL, -- random: distinguishes this database from others at the same path
+    compatible INTEGER NOT NULL, -- the oldest schema version whose clients may use the file
     machine    TEXT    NOT NULL,
     boot       TEXT    NOT NULL,
     device     INTEGER NOT NULL,
     inode      INTEGER NOT NULL,
-    last       INTEGER NOT NULL, -- the last fencing token given
-    high_water INTEGER NOT NULL  -- durable: no token above it was ever given
+    last       INTEGER NOT NULL, -- the last fencing token issued
+    high_water INTEGER NOT NULL  -- synced to disk: no higher token was ever issued
 ) STRICT;
 
--- Who holds and who waits. `version` is the line's, and is right in the row where it is highest.
+-- Holders and waiters. The version of a queue is the highest `version` among its rows.
 CREATE TABLE member (
     name       TEXT    NOT NULL,
     place      INTEGER NOT NULL,
@@ -35,18 +34,18 @@ CREATE TABLE member (
     since      INTEGER NOT NULL,
     until      INTEGER NOT NULL,
     renewed    INTEGER NOT NULL,
-    token      INTEGER, -- set for a holder, as are those after it
+    token      INTEGER, -- this column and the next five are set only for a holder
     first      INTEGER,
     run        INTEGER,
     held_since INTEGER,
     renewals   INTEGER,
     tenure     INTEGER,
-    anchored   INTEGER NOT NULL, -- 1: held beyond its end while its life surely lasts
-    wants      INTEGER, -- how much it wants instead of `take`, while it holds and waits for more
-    reshape    INTEGER NOT NULL, -- which change of its share was stated last
-    delay      INTEGER NOT NULL, -- for how long the name stays shut should it end uncleanly
-    at_least   INTEGER NOT NULL, -- the same, from the grant
-    wall       INTEGER NOT NULL, -- the wall clock at `renewed`: the end of what a reboot ends is reckoned from it
+    anchored   INTEGER NOT NULL, -- 1: held past its expiry while its client is known to be alive
+    wants      INTEGER, -- permits requested by a pending upgrade
+    reshape    INTEGER NOT NULL, -- sequence number of the last lock mode conversion
+    delay      INTEGER NOT NULL, -- lock delay: the cooldown if the lease ends without a release
+    at_least   INTEGER NOT NULL, -- like delay, but counted from the grant
+    wall       INTEGER NOT NULL, -- the wall clock at `renewed`, used to compute the cooldown after a reboot
     PRIMARY KEY (name, place)
 ) STRICT, WITHOUT ROWID;
 
