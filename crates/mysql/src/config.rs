@@ -7,14 +7,14 @@ use leasehold_sql::{Result, shares_shedlock};
 use sqlx::ConnectOptions;
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 
-const PORT: u16 = 3306;
+const DEFAULT_PORT: u16 = 3306;
 const EXAMPLE: &str = "mysql://user@host/database";
 
 /// The connection settings.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     /// The servers, in the order of the URL.
-    pub(crate) places: Vec<Place>,
+    pub(crate) servers: Vec<Server>,
     /// Whether ShedLock's table is shared.
     pub(crate) shedlock: bool,
     /// The request timeout.
@@ -27,12 +27,12 @@ pub(crate) struct Settings {
 
 /// One server and its connection options.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct Server {
     pub(crate) name: String,
     pub(crate) options: MySqlConnectOptions,
 }
 
-impl std::fmt::Debug for Place {
+impl std::fmt::Debug for Server {
     /// Omits the options, which would print the password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Place").field("name", &self.name).finish_non_exhaustive()
@@ -84,42 +84,44 @@ impl Settings {
                 ));
             }
         };
-        let hosts = url.each_once(PORT, "server", "list each server once")?;
-        let places: Vec<Place> = match options.get("socket") {
+        let hosts = url.each_once(DEFAULT_PORT, "server", "list each server once")?;
+        let servers: Vec<Server> = match options.get("socket") {
             Some(_) if hosts.len() > 1 => {
                 return Err(UrlError::new("cannot use socket= with several hosts in the URL", EXAMPLE));
             }
-            Some(socket) => vec![Place { name: socket.clone(), options: common.socket(socket) }],
-            None => hosts.iter().map(|host| place(&common, host)).collect(),
+            Some(socket) => vec![Server { name: socket.clone(), options: common.socket(socket) }],
+            None => hosts.iter().map(|host| server_at(&common, host)).collect(),
         };
-        let names: Vec<_> = places.iter().map(|place| place.name.as_str()).collect();
+        let names: Vec<_> = servers.iter().map(|server_at| server_at.name.as_str()).collect();
         let label = format!("{}://{}/{path}", scheme.as_str(), names.join(","));
         let (shedlock, timeout) = (shares_shedlock(url)?, url.timeout_or(leasehold_sql::TIMEOUT)?);
-        Ok(Self { places, shedlock, timeout, label, user })
+        Ok(Self { servers, shedlock, timeout, label, user })
     }
 }
 
 impl Settings {
     /// Returns whether all servers are on this machine.
-    pub(crate) fn is_near(&self) -> bool {
-        let near =
+    pub(crate) fn is_local(&self) -> bool {
+        let is_local =
             |name: &str| name.starts_with('/') || name.starts_with("127.") || name.starts_with("[::1]");
-        self.places.iter().all(|place| near(&place.name) || place.name.starts_with("localhost:"))
+        self.servers
+            .iter()
+            .all(|server_at| is_local(&server_at.name) || server_at.name.starts_with("localhost:"))
     }
 }
 
-fn place(common: &MySqlConnectOptions, host: &Endpoint) -> Place {
-    let options = common.clone().host(&host.host).port(host.port.unwrap_or(PORT));
-    Place { name: host.to_string(), options }
+fn server_at(common: &MySqlConnectOptions, host: &Endpoint) -> Server {
+    let options = common.clone().host(&host.host).port(host.port.unwrap_or(DEFAULT_PORT));
+    Server { name: host.to_string(), options }
 }
 
 /// Parses `ssl-mode`, with the values of the `mysql` client. If `ca=` is given, the certificate must be
 /// verified.
-fn ssl_mode(word: Option<&str>, trusts: bool) -> Result<MySqlSslMode, UrlError> {
-    let Some(word) = word else {
-        return Ok(if trusts { MySqlSslMode::VerifyIdentity } else { MySqlSslMode::Preferred });
+fn ssl_mode(value: Option<&str>, has_ca: bool) -> Result<MySqlSslMode, UrlError> {
+    let Some(value) = value else {
+        return Ok(if has_ca { MySqlSslMode::VerifyIdentity } else { MySqlSslMode::Preferred });
     };
-    let mode = match &*word.to_ascii_lowercase() {
+    let mode = match &*value.to_ascii_lowercase() {
         "disabled" => MySqlSslMode::Disabled,
         "preferred" => MySqlSslMode::Preferred,
         "required" => MySqlSslMode::Required,
@@ -127,13 +129,13 @@ fn ssl_mode(word: Option<&str>, trusts: bool) -> Result<MySqlSslMode, UrlError> 
         "verify_identity" => MySqlSslMode::VerifyIdentity,
         _ => {
             return Err(UrlError::new(
-                format!("invalid ssl-mode={word:?}"),
+                format!("invalid ssl-mode={value:?}"),
                 "write disabled, preferred, required, verify_ca or verify_identity",
             ));
         }
     };
-    if trusts && !matches!(mode, MySqlSslMode::VerifyCa | MySqlSslMode::VerifyIdentity) {
-        let message = format!("ca= has no effect with ssl-mode={word}");
+    if has_ca && !matches!(mode, MySqlSslMode::VerifyCa | MySqlSslMode::VerifyIdentity) {
+        let message = format!("ca= has no effect with ssl-mode={value}");
         return Err(UrlError::new(message, "leave ssl-mode= out, or write verify_ca"));
     }
     Ok(mode)
@@ -148,17 +150,17 @@ mod tests {
     }
 
     #[test]
-    fn servers_database_and_label() {
+    fn parses_servers_database_and_label() {
         let settings = parse("mysql://me:hunter2@db1,db2:3307/app?timeout=2s").unwrap();
         assert_eq!(settings.label, "mysql://db1:3306,db2:3307/app");
-        assert_eq!((settings.places.len(), settings.timeout), (2, Duration::from_secs(2)));
+        assert_eq!((settings.servers.len(), settings.timeout), (2, Duration::from_secs(2)));
         assert!(!format!("{settings:?}").contains("hunter2"));
         let settings = parse("mariadb://me@localhost/app?socket=/run/mysqld/mysqld.sock").unwrap();
         assert_eq!(settings.label, "mariadb:///run/mysqld/mysqld.sock/app");
     }
 
     #[test]
-    fn what_cannot_be_used_says_what_to_write() {
+    fn invalid_urls_are_rejected_with_help() {
         for bad in [
             "mysql://db1/app",
             "mysql://me@db1",
@@ -177,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_names_an_authority_has_it_asked() {
+    fn ca_option_turns_on_verification() {
         assert!(matches!(ssl_mode(None, true), Ok(MySqlSslMode::VerifyIdentity)));
         assert!(matches!(ssl_mode(None, false), Ok(MySqlSslMode::Preferred)));
         assert!(matches!(ssl_mode(Some("VERIFY_CA"), true), Ok(MySqlSslMode::VerifyCa)));

@@ -7,29 +7,29 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::TryStreamExt;
 use leasehold_core::StoreErrorKind;
-use leasehold_sql::{Cell, Connection, Fail, Result, Row, Statement};
+use leasehold_sql::{Cell, Connection, Failure, Result, Row, Statement};
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use sqlx::{AssertSqlSafe, Column, ConnectOptions, Either, Error, Row as _, TypeInfo};
 
 use self::encode::encode_batch;
-use crate::config::{Place, Settings};
-use crate::dialect::RING;
-use crate::error::fail;
+use crate::config::{Server, Settings};
+use crate::dialect::WAKE_PREFIX;
+use crate::error::classify;
 
 /// Sets `sql_mode` first, so that statements behave the same under any server default.
-const MODE: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'";
+const SET_SQL_MODE: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'";
 /// Sets the server's lock wait timeouts, so that it stops waiting for a row soon after the client has timed
 /// out. A much shorter timeout would cost the request its place in the row's lock queue.
-const PATIENCE: &str = "SET SESSION innodb_lock_wait_timeout = ?, lock_wait_timeout = ?";
+const SET_LOCK_TIMEOUTS: &str = "SET SESSION innodb_lock_wait_timeout = ?, lock_wait_timeout = ?";
 /// The isolation level for statements outside an explicit transaction.
-const ISOLATION: &str = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
+const SET_ISOLATION: &str = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
 /// Identifies the server. After a failover, the host name, port or replication id differs.
-const WHO: &str = "SELECT CONCAT_WS('/', @@hostname, @@port, @@server_id /*!50700 , @@server_uuid */), DATABASE(), @@read_only";
+const IDENTIFY: &str = "SELECT CONCAT_WS('/', @@hostname, @@port, @@server_id /*!50700 , @@server_uuid */), DATABASE(), @@read_only";
 
 /// A connection to a writable server.
 #[derive(Debug)]
 pub struct MySqlLink {
-    link: MySqlConnection,
+    conn: MySqlConnection,
     server: String,
     /// The database name as the server spells it, which may differ from the URL in case.
     database: String,
@@ -37,33 +37,41 @@ pub struct MySqlLink {
 
 /// Connects to the first writable server.
 pub(crate) async fn connect(settings: &Settings) -> Result<MySqlLink> {
-    let places = &settings.places;
+    let servers = &settings.servers;
     // Split the timeout, so that an unresponsive server leaves time for the others.
-    let each = settings.timeout / u32::try_from(places.len()).unwrap_or(1);
-    let mut last = Fail::new(StoreErrorKind::Unavailable, "the URL has no server");
-    for place in places {
-        let fail = match tokio::time::timeout(each, MySqlLink::open(place, settings.timeout)).await {
-            Ok(Ok(link)) => return Ok(link),
-            Ok(Err(fail)) => fail,
-            Err(_) => Fail::away(format!("no response from {} within {each:?}", place.name))
-                .help("check the server and the network"),
+    let per_server = settings.timeout / u32::try_from(servers.len()).unwrap_or(1);
+    let mut last = Failure::new(StoreErrorKind::Unavailable, "the URL has no server");
+    for server in servers {
+        let failure = match tokio::time::timeout(per_server, MySqlLink::open(server, settings.timeout)).await
+        {
+            Ok(Ok(conn)) => return Ok(conn),
+            Ok(Err(failure)) => failure,
+            Err(_) => {
+                Failure::disconnected(format!("no response from {} within {per_server:?}", server.name))
+                    .help("check the server and the network")
+            }
         };
-        last = last.or_later(fail);
+        last = last.or_later(failure);
     }
     Err(last)
 }
 
 impl MySqlLink {
-    async fn open(place: &Place, timeout: Duration) -> Result<Self> {
-        let link = place.options.connect().await.map_err(fail)?;
-        let mut open = Self { link, server: String::new(), database: String::new() };
-        let batch =
-            [MODE.into(), lock_wait_timeout(timeout + Duration::from_secs(1)), ISOLATION.into(), WHO.into()];
-        let mut row = open.run(&batch).await?.pop().and_then(|mut rows| rows.pop()).ok_or_else(unclear)?;
+    async fn open(server: &Server, timeout: Duration) -> Result<Self> {
+        let conn = server.options.connect().await.map_err(classify)?;
+        let mut open = Self { conn, server: String::new(), database: String::new() };
+        let batch = [
+            SET_SQL_MODE.into(),
+            lock_wait_timeout(timeout + Duration::from_secs(1)),
+            SET_ISOLATION.into(),
+            IDENTIFY.into(),
+        ];
+        let mut row =
+            open.run(&batch).await?.pop().and_then(|mut rows| rows.pop()).ok_or_else(unexpected_response)?;
         open.server = row.text()?;
         open.database = row.text()?;
         if !is_off(&mut row)? {
-            return Err(Fail::new(StoreErrorKind::Unavailable, format!("{} is read-only", place.name))
+            return Err(Failure::new(StoreErrorKind::Unavailable, format!("{} is read-only", server.name))
                 .help("put the primary in the URL, or list several servers: mysql://host1,host2/database"));
         }
         Ok(open)
@@ -73,7 +81,7 @@ impl MySqlLink {
 /// Returns a statement that limits how long later statements wait for a row or table lock, in whole seconds.
 pub(crate) fn lock_wait_timeout(limit: Duration) -> Statement {
     let seconds = i64::try_from(limit.as_secs()).unwrap_or(1);
-    Statement { text: PATIENCE.into(), values: vec![seconds.into(); 2] }
+    Statement { text: SET_LOCK_TIMEOUTS.into(), values: vec![seconds.into(); 2] }
 }
 
 /// Returns whether a setting is off. Depending on the server, it is a number or a word.
@@ -85,53 +93,53 @@ fn is_off(row: &mut Row) -> Result<bool> {
     }
 }
 
-fn unclear() -> Fail {
-    Fail::new(StoreErrorKind::Protocol, "unexpected response from the server")
+fn unexpected_response() -> Failure {
+    Failure::new(StoreErrorKind::Protocol, "unexpected response from the server")
 }
 
 impl MySqlLink {
-    /// Executes a batch and appends each statement's rows to `answers`, up to the first that fails.
-    pub(crate) async fn ask(
+    /// Executes a batch and appends each statement's rows to `results`, up to the first that fails.
+    pub(crate) async fn execute(
         &mut self,
         batch: &[Statement],
-        answers: &mut Vec<Vec<Row>>,
+        results: &mut Vec<Vec<Row>>,
     ) -> Result<(), Error> {
-        let all = answers.len() + batch.len();
+        let expected = results.len() + batch.len();
         let mut rows = Vec::new();
         // Safe from SQL injection: `encode_batch` hex-encodes all strings.
         let text = sqlx::raw_sql(AssertSqlSafe(encode_batch(batch)));
-        let mut said = text.fetch_many(&mut self.link);
-        while let Some(part) = said.try_next().await? {
+        let mut stream = text.fetch_many(&mut self.conn);
+        while let Some(part) = stream.try_next().await? {
             match part {
-                Either::Right(row) => rows.push(read(&row)?),
-                Either::Left(_) => answers.push(std::mem::take(&mut rows)),
+                Either::Right(row) => rows.push(decode_row(&row)?),
+                Either::Left(_) => results.push(std::mem::take(&mut rows)),
             }
         }
-        if answers.len() == all {
+        if results.len() == expected {
             return Ok(());
         }
-        Err(Error::Protocol(format!("expected {all} results, got {}", answers.len())))
+        Err(Error::Protocol(format!("expected {expected} results, got {}", results.len())))
     }
 }
 
 #[async_trait]
 impl Connection for MySqlLink {
     async fn run(&mut self, batch: &[Statement]) -> Result<Vec<Vec<Row>>> {
-        let mut answers = Vec::with_capacity(batch.len());
-        while let Some(rest) = batch.get(answers.len()..).filter(|rest| !rest.is_empty()) {
-            match self.ask(rest, &mut answers).await {
+        let mut results = Vec::with_capacity(batch.len());
+        while let Some(rest) = batch.get(results.len()..).filter(|rest| !rest.is_empty()) {
+            match self.execute(rest, &mut results).await {
                 Ok(()) => {}
                 // The connection to kill is gone or belongs to another user. The error only aborts the rest
                 // of the batch: the earlier statements are committed, and the later ones are sent again.
                 Err(Error::Database(_))
-                    if batch.get(answers.len()).is_some_and(|it| it.text.starts_with(RING)) =>
+                    if batch.get(results.len()).is_some_and(|it| it.text.starts_with(WAKE_PREFIX)) =>
                 {
-                    answers.push(Vec::new());
+                    results.push(Vec::new());
                 }
-                Err(error) => return Err(fail(error)),
+                Err(error) => return Err(classify(error)),
             }
         }
-        Ok(answers)
+        Ok(results)
     }
 
     fn server(&self) -> &str {
@@ -154,7 +162,7 @@ impl Connection for MySqlLink {
     }
 }
 
-fn read(row: &MySqlRow) -> Result<Row, Error> {
+fn decode_row(row: &MySqlRow) -> Result<Row, Error> {
     let cells = row.columns().iter().enumerate().map(|(index, column)| {
         let bytes: Option<&[u8]> = row.try_get_unchecked(index)?;
         let Some(bytes) = bytes else { return Ok(Cell::Null) };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
-use leasehold_sql::{Connection, Database, Dialect, Heard, Result, Statement};
+use leasehold_sql::{Database, Dialect, ListenCallback, Result, Statement};
 
 use crate::config::Settings;
 use crate::conn::{self, MySqlLink, lock_wait_timeout};
@@ -62,12 +62,12 @@ impl Database for MySql {
         conn::connect(&self.settings).await
     }
 
-    async fn hear(&self, ear: &str, heard: Heard<'_>) -> Result<()> {
-        watch::listen(&self.settings, ear, heard).await
+    async fn hear(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()> {
+        watch::listen(&self.settings, listener_id, callback).await
     }
 
     async fn greet(&self, connection: &mut MySqlLink) -> Result<String> {
-        doctor::greet(&self.settings, connection).await
+        doctor::describe(&self.settings, connection).await
     }
 
     async fn checkup(&self, connection: &mut MySqlLink) -> Vec<Check> {

@@ -1,14 +1,14 @@
 //! The SQL dialect of MySQL and MariaDB.
 
-use leasehold_sql::{Dialect, ShedlockWords, Step};
+use leasehold_sql::{Dialect, Migration, ShedlockSql};
 
 /// The prefix of Leasehold's table names.
 pub(crate) const TABLES: &str = "leasehold_";
 
 /// The prefix that identifies a wake-up statement.
-pub(crate) const RING: &str = "KILL ";
+pub(crate) const WAKE_PREFIX: &str = "KILL ";
 /// Wakes a listener by killing the idle connection that holds its named lock.
-pub(crate) const RING_EAR: &str = "KILL CONNECTION IS_USED_LOCK(CONCAT('lh:', ?))";
+pub(crate) const WAKE_LISTENER: &str = "KILL CONNECTION IS_USED_LOCK(CONCAT('lh:', ?))";
 
 pub(crate) const DIALECT: Dialect = Dialect {
     // UTC_TIMESTAMP ignores time zones and daylight saving, and is evaluated anew for each statement in a
@@ -37,11 +37,11 @@ pub(crate) const DIALECT: Dialect = Dialect {
            until_at = VALUES(until_at)",
     number: "SELECT LAST_INSERT_ID()",
     say: "INSERT INTO {t}mail (ear, word, made) VALUES (?, ?, {now})",
-    ring: Some(RING_EAR),
+    ring: Some(WAKE_LISTENER),
     bare: (&["DO GET_LOCK(?, 0)", "DO RELEASE_LOCK(?)"], "GET_LOCK and RELEASE_LOCK"),
     build: &["DO GET_LOCK(?, 10)"],
     built: &["DO RELEASE_LOCK(?)"],
-    shedlock: ShedlockWords {
+    shedlock: ShedlockSql {
         take: &["INSERT INTO {shedlock} (name, lock_until, locked_at, locked_by)
                  VALUES (?, '2000-01-01', '2000-01-01', '') ON DUPLICATE KEY UPDATE locked_by = locked_by"],
         look: "SELECT CAST(name AS BINARY), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', lock_until),
@@ -52,6 +52,6 @@ pub(crate) const DIALECT: Dialect = Dialect {
                        locked_at = TIMESTAMP('1970-01-01') + INTERVAL ? MICROSECOND, locked_by = ?
                 WHERE name = ?",
     },
-    schema: &[Step { sql: include_str!("schema.sql"), compatible: 1 }],
+    schema: &[Migration { sql: include_str!("schema.sql"), compatible: 1 }],
     grants: include_str!("grants.sql"),
 };

@@ -1,53 +1,53 @@
 //! `doctor` checks for MySQL and MariaDB.
 
 use leasehold_core::{Check, Code};
-use leasehold_sql::{Fail, Result, Statement};
+use leasehold_sql::{Connection as _, Failure, Result, Statement};
 
 use crate::config::Settings;
 use crate::conn::MySqlLink;
 use crate::dialect::TABLES;
 
-pub(crate) async fn greet(settings: &Settings, link: &mut MySqlLink) -> Result<String> {
-    let mut said = link.query_row("SELECT VERSION(), DATABASE()".into()).await?;
-    let (version, named) = (said.text()?, said.text()?);
-    Ok(format!("{}, database {named:?}, login {:?}", kind_of(&version), settings.user))
+pub(crate) async fn describe(settings: &Settings, conn: &mut MySqlLink) -> Result<String> {
+    let mut row = conn.query_row("SELECT VERSION(), DATABASE()".into()).await?;
+    let (version, database) = (row.text()?, row.text()?);
+    Ok(format!("{}, database {database:?}, login {:?}", product_and_version(&version), settings.user))
 }
 
 /// Shortens a version such as `10.11.14-MariaDB-0+deb12u2` or `8.0.36-0ubuntu0.22.04.1` to product and
 /// number.
-fn kind_of(version: &str) -> String {
+fn product_and_version(version: &str) -> String {
     let kind = if version.contains("MariaDB") { "MariaDB" } else { "MySQL" };
     // Some MariaDB versions add a `5.5.5-` prefix for compatibility with old replicas.
     let number = version.trim_start_matches("5.5.5-").split('-').next().unwrap_or(version);
     format!("{kind} {number}")
 }
 
-pub(crate) async fn checkup(settings: &Settings, link: &mut MySqlLink) -> Vec<Check> {
-    let variables = match Variables::of(link).await {
+pub(crate) async fn checkup(settings: &Settings, conn: &mut MySqlLink) -> Vec<Check> {
+    let variables = match Variables::of(conn).await {
         Ok(variables) => variables,
-        Err(fail) => return vec![untold("settings", &fail)],
+        Err(failure) => return vec![unchecked("settings", &failure)],
     };
     let mut checks = vec![
         durability(&variables),
         writers(&variables),
-        silence(&variables),
+        idle_timeout(&variables),
         encryption(settings, &variables),
     ];
-    for (name, check) in [("tables", tables(link).await), ("failover", replicas(link, &variables).await)] {
-        checks.push(check.unwrap_or_else(|fail| untold(name, &fail)));
+    for (name, check) in [("tables", tables(conn).await), ("failover", replicas(conn, &variables).await)] {
+        checks.push(check.unwrap_or_else(|failure| unchecked(name, &failure)));
     }
     checks
 }
 
-fn untold(name: &'static str, fail: &Fail) -> Check {
-    Check::unknown(name, format!("cannot check: {}", fail.message()), "ask an administrator of the server")
+fn unchecked(name: &'static str, failure: &Failure) -> Check {
+    Check::unknown(name, format!("cannot check: {}", failure.message()), "ask an administrator of the server")
 }
 
 /// Server variables and status values. Which ones exist depends on the product and version.
 struct Variables(Vec<(String, String)>);
 
 impl Variables {
-    async fn of(link: &mut MySqlLink) -> Result<Self> {
+    async fn of(conn: &mut MySqlLink) -> Result<Self> {
         let names = "'innodb_flush_log_at_trx_commit', 'sync_binlog', 'log_bin', 'wsrep_on', 'wait_timeout', \
                      'group_replication_single_primary_mode', 'binlog_format'";
         let batch = [
@@ -56,7 +56,7 @@ impl Variables {
                 "SHOW SESSION STATUS WHERE Variable_name IN ('Ssl_version', 'wsrep_cluster_size')",
             ),
         ];
-        let rows = link.run(&batch).await?.into_iter().flatten();
+        let rows = conn.run(&batch).await?.into_iter().flatten();
         let pairs = rows.map(|mut row| Ok((row.text()?.to_ascii_lowercase(), row.text()?)));
         Ok(Self(pairs.collect::<Result<_>>()?))
     }
@@ -76,14 +76,20 @@ fn durability(variables: &Variables) -> Check {
     const NAME: &str = "durability";
     let log = variables.get("innodb_flush_log_at_trx_commit");
     if log != "1" {
-        let says =
+        let message =
             format!("innodb_flush_log_at_trx_commit is {log}: a crash may lose the last second of leases");
-        return Check::warning(NAME, Code::VOLATILE, says, "SET GLOBAL innodb_flush_log_at_trx_commit = 1");
+        return Check::warning(
+            NAME,
+            Code::VOLATILE,
+            message,
+            "SET GLOBAL innodb_flush_log_at_trx_commit = 1",
+        );
     }
     let binlog = variables.get("sync_binlog");
     if variables.is_on("log_bin") && binlog != "1" {
-        let says = format!("sync_binlog is {binlog}: after a crash, replicas may lack leases that are held");
-        return Check::warning(NAME, Code::VOLATILE, says, "SET GLOBAL sync_binlog = 1");
+        let message =
+            format!("sync_binlog is {binlog}: after a crash, replicas may lack leases that are held");
+        return Check::warning(NAME, Code::VOLATILE, message, "SET GLOBAL sync_binlog = 1");
     }
     Check::ok(NAME, "leases are on disk when they are granted")
 }
@@ -93,24 +99,24 @@ fn durability(variables: &Variables) -> Check {
 fn writers(variables: &Variables) -> Check {
     const NAME: &str = "writers";
     if variables.is_on("wsrep_on") && !matches!(variables.get("wsrep_cluster_size"), "" | "0" | "1") {
-        let says = format!(
+        let message = format!(
             "a Galera cluster of {}: locks are safe only as long as all clients write to one node",
             variables.get("wsrep_cluster_size")
         );
         let fix = "have all clients write to one node: list the nodes in the same order in every URL, or use one \
                    address that routes to a single node";
         // Only a warning, because this client cannot tell which node the others write to.
-        return Check::warning(NAME, Code::FAILOVER, says, fix);
+        return Check::warning(NAME, Code::FAILOVER, message, fix);
     }
     if variables.get("group_replication_single_primary_mode") == "OFF" {
-        let says = "group replication with several primaries: two clients can both be granted a lock";
-        return Check::failed(NAME, Code::FAILOVER, says, "group_replication_single_primary_mode = ON");
+        let message = "group replication with several primaries: two clients can both be granted a lock";
+        return Check::failed(NAME, Code::FAILOVER, message, "group_replication_single_primary_mode = ON");
     }
     Check::ok(NAME, "one")
 }
 
 /// Checks that `wait_timeout` keeps connections open between renewals.
-fn silence(variables: &Variables) -> Check {
+fn idle_timeout(variables: &Variables) -> Check {
     const NAME: &str = "idle";
     match variables.get("wait_timeout").parse::<u32>() {
         Ok(seconds) if seconds < 30 => Check::warning(
@@ -127,7 +133,7 @@ fn silence(variables: &Variables) -> Check {
 fn encryption(settings: &Settings, variables: &Variables) -> Check {
     const NAME: &str = "encryption";
     match variables.get("ssl_version") {
-        "" if settings.is_near() => Check::ok(NAME, "none, on this machine"),
+        "" if settings.is_local() => Check::ok(NAME, "none, on this machine"),
         "" => Check::warning(
             NAME,
             Code::CLEARTEXT,
@@ -139,43 +145,49 @@ fn encryption(settings: &Settings, variables: &Variables) -> Check {
 }
 
 /// Checks that the tables use InnoDB, which provides transactions and row locks.
-async fn tables(link: &mut MySqlLink) -> Result<Check> {
+async fn tables(conn: &mut MySqlLink) -> Result<Check> {
     const NAME: &str = "tables";
     let text = format!(
         "SELECT TABLE_NAME, ENGINE FROM information_schema.TABLES
          WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME LIKE '{}%' AND ENGINE <> 'InnoDB'",
         TABLES.replace('_', "\\_")
     );
-    let others = link.run(&[Statement::from(&*text)]).await?.into_iter().flatten();
+    let others = conn.run(&[Statement::from(&*text)]).await?.into_iter().flatten();
     let others = others.map(|mut row| row.text()).collect::<Result<Vec<_>>>()?;
     if let Some(first) = others.first() {
-        let says =
+        let message =
             format!("{} is not InnoDB: without row locks, two clients can hold one lock", others.join(", "));
-        return Ok(Check::failed(NAME, Code::VOLATILE, says, format!("ALTER TABLE {first} ENGINE = InnoDB")));
+        return Ok(Check::failed(
+            NAME,
+            Code::VOLATILE,
+            message,
+            format!("ALTER TABLE {first} ENGINE = InnoDB"),
+        ));
     }
     Ok(Check::ok(NAME, "InnoDB"))
 }
 
 /// Checks whether a failover could promote a replica that lacks commits.
-async fn replicas(link: &mut MySqlLink, variables: &Variables) -> Result<Check> {
+async fn replicas(conn: &mut MySqlLink, variables: &Variables) -> Result<Check> {
     const NAME: &str = "failover";
     if !variables.is_on("log_bin") {
         return Ok(Check::ok(NAME, "no replicas: the binary log is off"));
     }
     let text = "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'";
-    let count = link.query_row(text.into()).await?.int()?;
-    let waits = link.run(&[Statement::from("SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_%_clients'")]).await?;
-    let mut waits = waits.into_iter().flatten();
-    let waits = waits.try_fold(0, |sum, mut row| {
+    let count = conn.query_row(text.into()).await?.int()?;
+    let semi_sync = conn.run(&[Statement::from("SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_%_clients'")]).await?;
+    let mut semi_sync = semi_sync.into_iter().flatten();
+    let semi_sync = semi_sync.try_fold(0, |sum, mut row| {
         row.text()?;
-        Ok::<_, Fail>(sum + row.text()?.parse::<i64>().unwrap_or(0))
+        Ok::<_, Failure>(sum + row.text()?.parse::<i64>().unwrap_or(0))
     })?;
-    if count > waits {
-        let says =
-            format!("{count} replicas, {waits} of them semi-synchronous: a lock can be lost in a failover");
+    if count > semi_sync {
+        let message = format!(
+            "{count} replicas, {semi_sync} of them semi-synchronous: a lock can be lost in a failover"
+        );
         let fix = "if a rare duplicate run is unacceptable, use tokens (leasehold explain fencing) or \
                    semi-synchronous replication";
-        return Ok(Check::warning(NAME, Code::FAILOVER, says, fix));
+        return Ok(Check::warning(NAME, Code::FAILOVER, message, fix));
     }
     Ok(Check::ok(NAME, if count == 0 { "no replica found" } else { "replicas have every commit" }))
 }
@@ -189,13 +201,13 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_told_as_people_say_them() {
-        assert_eq!(kind_of("5.5.5-10.11.14-MariaDB-0+deb12u2"), "MariaDB 10.11.14");
-        assert_eq!(kind_of("8.0.36-0ubuntu0.22.04.1"), "MySQL 8.0.36");
+    fn version_is_shortened_to_product_and_number() {
+        assert_eq!(product_and_version("5.5.5-10.11.14-MariaDB-0+deb12u2"), "MariaDB 10.11.14");
+        assert_eq!(product_and_version("8.0.36-0ubuntu0.22.04.1"), "MySQL 8.0.36");
     }
 
     #[test]
-    fn several_writers_are_told_and_one_is_fine() {
+    fn multiple_writers_are_reported() {
         use leasehold_core::Health;
         let galera = |size| writers(&variables(&[("wsrep_on", "ON"), ("wsrep_cluster_size", size)])).health;
         assert_eq!((galera("3"), galera("1")), (Health::Warning, Health::Ok));

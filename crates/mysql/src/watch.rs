@@ -15,155 +15,165 @@
 use std::time::Duration;
 
 use leasehold_core::StoreErrorKind;
-use leasehold_sql::{Fail, HELLO, Heard, Result, Row, Statement, Value};
+use leasehold_sql::{Failure, ListenCallback, PROBE, Result, Row, Statement, Value};
 
 use crate::config::Settings;
 use crate::conn::{MySqlLink, connect};
-use crate::dialect::{DIALECT, RING_EAR, TABLES};
-use crate::error::fail;
+use crate::dialect::{DIALECT, TABLES, WAKE_LISTENER};
+use crate::error::classify;
 
 /// The longest single wait. If wake-ups do not work, messages are found after this long.
-const NAP: Duration = Duration::from_secs(2);
+const MAX_WAIT: Duration = Duration::from_secs(2);
 /// Messages are deleted in batches of this size, because each delete is a disk write that would delay
 /// waiters.
-const MOST_READ: usize = 32;
+const DELETE_BATCH: usize = 32;
 /// On the first wait that times out, and once per this many after it, delete the messages of dead listeners:
 /// those over a minute old.
-const SELDOM: u32 = 64;
+const PURGE_EVERY: u32 = 64;
 
 /// Listens until a connection fails. A wake-up does not count as a failure.
-pub(crate) async fn listen(settings: &Settings, ear: &str, heard: Heard<'_>) -> Result<()> {
-    let mut post = Post::open(settings, ear).await?;
-    heard(None);
+pub(crate) async fn listen(
+    settings: &Settings,
+    listener_id: &str,
+    callback: ListenCallback<'_>,
+) -> Result<()> {
+    let mut mailbox = Mailbox::open(settings, listener_id).await?;
+    callback(None);
     // Report a probe only once some wake-up has arrived. A probe that was found by polling does not show that
     // later messages will arrive promptly.
-    let (mut greeted, mut rung) = (false, false);
+    let (mut probed, mut woken) = (false, false);
     loop {
-        greeted |= post.read(heard).await?;
-        if rung && std::mem::take(&mut greeted) {
-            heard(Some(HELLO));
+        probed |= mailbox.read(callback).await?;
+        if woken && std::mem::take(&mut probed) {
+            callback(Some(PROBE));
         }
         // Delete only now, after the waiters have been notified.
-        if post.read.len() >= MOST_READ {
-            post.remove().await?;
+        if mailbox.read_ids.len() >= DELETE_BATCH {
+            mailbox.delete_read().await?;
         }
-        if post.wire.takes_the_lock(NAP).await? {
-            rung = true;
+        if mailbox.waiter.acquire_lock(MAX_WAIT).await? {
+            woken = true;
             // Read immediately for low latency, and again once a new connection is waiting. Ignore errors,
             // because this connection now holds the lock and may be killed.
-            greeted |= post.read(heard).await.unwrap_or(false);
-            post.wait_anew(settings).await?;
+            probed |= mailbox.read(callback).await.unwrap_or(false);
+            mailbox.rotate(settings).await?;
         } else {
-            post.tidy().await?;
+            mailbox.cleanup().await?;
         }
     }
 }
 
 /// A listener's two connections and its read state.
-struct Post {
+struct Mailbox {
     /// The connection that waits for the named lock.
-    wire: Wire,
+    waiter: ListenerConnection,
     /// The idle connection that holds the named lock.
-    _bell: Wire,
+    _holder: ListenerConnection,
     /// The ids of messages that were read but not yet deleted.
-    read: Vec<i64>,
+    read_ids: Vec<i64>,
     /// The number of waits that timed out.
-    naps: u32,
+    timeouts: u32,
 }
 
-impl Post {
-    async fn open(settings: &Settings, ear: &str) -> Result<Self> {
-        let mut bell = Wire::open(settings, ear.into()).await?;
+impl Mailbox {
+    async fn open(settings: &Settings, listener_id: &str) -> Result<Self> {
+        let mut holder = ListenerConnection::open(settings, listener_id.into()).await?;
         // Kill any stale connection of this client that still holds the lock. Usually there is none.
-        let _ = bell.ask(RING_EAR, Duration::ZERO).await;
-        if !bell.takes_the_lock(Duration::from_secs(1)).await? {
-            return Err(Fail::new(StoreErrorKind::Unavailable, "the listener's named lock is in use"));
+        let _ = holder.execute(WAKE_LISTENER, Duration::ZERO).await;
+        if !holder.acquire_lock(Duration::from_secs(1)).await? {
+            return Err(Failure::new(StoreErrorKind::Unavailable, "the listener's named lock is in use"));
         }
-        let wire = Wire::open(settings, ear.into()).await?;
-        Ok(Self { wire, _bell: bell, read: Vec::new(), naps: 0 })
+        let waiter = ListenerConnection::open(settings, listener_id.into()).await?;
+        Ok(Self { waiter, _holder: holder, read_ids: Vec::new(), timeouts: 0 })
     }
 
     /// Makes the connection that just got the lock the idle holder, and opens a new one to wait.
-    async fn wait_anew(&mut self, settings: &Settings) -> Result<()> {
-        let wire = Wire::open(settings, self.wire.ear.clone()).await?;
-        self._bell = std::mem::replace(&mut self.wire, wire);
+    async fn rotate(&mut self, settings: &Settings) -> Result<()> {
+        let waiter = ListenerConnection::open(settings, self.waiter.listener_id.clone()).await?;
+        self._holder = std::mem::replace(&mut self.waiter, waiter);
         Ok(())
     }
 
-    /// Passes unread messages to `heard`. Returns whether one of them was a probe.
-    async fn read(&mut self, heard: Heard<'_>) -> Result<bool> {
-        let text =
-            format!("SELECT id, word FROM {{t}}mail WHERE ear = ?{} ORDER BY id", self.but_read("NOT IN"));
-        let mut greeted = false;
-        for mut row in self.wire.ask(&text, Duration::ZERO).await? {
-            self.read.push(row.int()?);
-            let word = row.text()?;
-            if word == HELLO {
-                greeted = true;
+    /// Passes unread messages to `callback`. Returns whether one of them was a probe.
+    async fn read(&mut self, callback: ListenCallback<'_>) -> Result<bool> {
+        let text = format!(
+            "SELECT id, word FROM {{t}}mail WHERE ear = ?{} ORDER BY id",
+            self.read_ids_condition("NOT IN")
+        );
+        let mut probed = false;
+        for mut row in self.waiter.execute(&text, Duration::ZERO).await? {
+            self.read_ids.push(row.int()?);
+            let payload = row.text()?;
+            if payload == PROBE {
+                probed = true;
             } else {
-                heard(Some(&word));
+                callback(Some(&payload));
             }
         }
-        Ok(greeted)
+        Ok(probed)
     }
 
     /// Returns a SQL condition on the ids already read. Ids can commit out of order, so the highest id alone
     /// is not enough.
-    fn but_read(&self, relation: &str) -> String {
-        if self.read.is_empty() {
+    fn read_ids_condition(&self, relation: &str) -> String {
+        if self.read_ids.is_empty() {
             return String::new();
         }
-        let numbers: Vec<_> = self.read.iter().map(i64::to_string).collect();
-        format!(" AND id {relation} ({})", numbers.join(", "))
+        let ids: Vec<_> = self.read_ids.iter().map(i64::to_string).collect();
+        format!(" AND id {relation} ({})", ids.join(", "))
     }
 
     /// Deletes the messages that were read.
-    async fn remove(&mut self) -> Result<()> {
-        if !self.read.is_empty() {
-            let text = format!("DELETE FROM {{t}}mail WHERE ear = ?{}", self.but_read("IN"));
-            self.wire.ask(&text, Duration::ZERO).await?;
-            self.read.clear();
+    async fn delete_read(&mut self) -> Result<()> {
+        if !self.read_ids.is_empty() {
+            let text = format!("DELETE FROM {{t}}mail WHERE ear = ?{}", self.read_ids_condition("IN"));
+            self.waiter.execute(&text, Duration::ZERO).await?;
+            self.read_ids.clear();
         }
         Ok(())
     }
 
-    async fn tidy(&mut self) -> Result<()> {
-        self.remove().await?;
-        self.naps = self.naps.wrapping_add(1);
-        if self.naps % SELDOM == 1 {
+    async fn cleanup(&mut self) -> Result<()> {
+        self.delete_read().await?;
+        self.timeouts = self.timeouts.wrapping_add(1);
+        if self.timeouts % PURGE_EVERY == 1 {
             let old = "DELETE FROM {t}mail WHERE made <= {now} - 60000000 AND ear <> ?";
-            self.wire.ask(old, Duration::ZERO).await?;
+            self.waiter.execute(old, Duration::ZERO).await?;
         }
         Ok(())
     }
 }
 
 /// A connection whose statements take the listener id as their parameter.
-struct Wire {
-    link: MySqlLink,
-    ear: Value,
+struct ListenerConnection {
+    conn: MySqlLink,
+    listener_id: Value,
     timeout: Duration,
 }
 
-impl Wire {
-    async fn open(settings: &Settings, ear: Value) -> Result<Self> {
-        Ok(Self { link: connect(settings).await?, ear, timeout: settings.timeout })
+impl ListenerConnection {
+    async fn open(settings: &Settings, listener_id: Value) -> Result<Self> {
+        Ok(Self { conn: connect(settings).await?, listener_id, timeout: settings.timeout })
     }
 
-    /// Waits up to `most` for the listener's named lock. Returns whether it was acquired.
-    async fn takes_the_lock(&mut self, most: Duration) -> Result<bool> {
-        let text = format!("SELECT GET_LOCK(CONCAT('lh:', ?), {})", most.as_secs());
-        let got = self.ask(&text, most).await?.pop();
-        Ok(got.map_or(Ok(None), |mut row| row.maybe_int())? == Some(1))
+    /// Waits up to `max` for the listener's named lock. Returns whether it was acquired.
+    async fn acquire_lock(&mut self, max: Duration) -> Result<bool> {
+        let text = format!("SELECT GET_LOCK(CONCAT('lh:', ?), {})", max.as_secs());
+        let row = self.execute(&text, max).await?.pop();
+        Ok(row.map_or(Ok(None), |mut row| row.maybe_int())? == Some(1))
     }
 
-    /// Runs a statement for this listener and returns its rows. `longer` extends the timeout.
-    async fn ask(&mut self, text: &str, longer: Duration) -> Result<Vec<Row>> {
-        let batch = [Statement { text: DIALECT.expand(text, TABLES).into(), values: vec![self.ear.clone()] }];
-        let mut answers = Vec::new();
-        let asked = tokio::time::timeout(self.timeout + longer, self.link.ask(&batch, &mut answers));
-        let asked = asked.await.map_err(|_| Fail::away("the server does not respond to the listener"))?;
-        asked.map_err(fail)?;
-        Ok(answers.into_iter().flatten().collect())
+    /// Runs a statement for this listener and returns its rows. `extra_time` extends the timeout.
+    async fn execute(&mut self, text: &str, extra_time: Duration) -> Result<Vec<Row>> {
+        let batch =
+            [Statement { text: DIALECT.expand(text, TABLES).into(), values: vec![self.listener_id.clone()] }];
+        let mut results = Vec::new();
+        let response =
+            tokio::time::timeout(self.timeout + extra_time, self.conn.execute(&batch, &mut results));
+        let response = response
+            .await
+            .map_err(|_| Failure::disconnected("the server does not respond to the listener"))?;
+        response.map_err(classify)?;
+        Ok(results.into_iter().flatten().collect())
     }
 }

@@ -19,7 +19,7 @@ type Shared = Arc<Mutex<Option<Server>>>;
 /// The databases of finished cases, oldest first. Emptying one is much cheaper than creating its tables.
 type Idle = Arc<Mutex<VecDeque<String>>>;
 /// How many stay idle, so that the connections of a finished case are gone before its tables are reused.
-const RESTING: usize = 4;
+const MIN_IDLE: usize = 4;
 const TABLES: [&str; 6] = ["claim", "ended", "mark", "record", "mail", "name"];
 
 /// Marks a database as idle when its case ends.
@@ -33,7 +33,7 @@ impl Drop for InUse {
 
 fn oldest(idle: &Idle) -> Option<String> {
     let mut idle = idle.lock().unwrap();
-    if idle.len() > RESTING { idle.pop_front() } else { None }
+    if idle.len() > MIN_IDLE { idle.pop_front() } else { None }
 }
 
 fn main() -> ExitCode {
@@ -64,7 +64,7 @@ async fn fixture(shared: &Shared, flavor: Flavor, idle: Idle) -> Check<Fixture> 
         let server = match &mut *shared {
             Some(server) => server,
             // Each case has two clients with a few connections each.
-            none => none.insert(quick(flavor).start()?),
+            none => none.insert(fast_server(flavor).start()?),
         };
         let case = if let Some(case) = oldest(&idle) {
             ask(server, &TABLES.map(|table| format!("DELETE FROM {case}.leasehold_{table}")).join(";"))?;
@@ -85,7 +85,7 @@ async fn fixture(shared: &Shared, flavor: Flavor, idle: Idle) -> Check<Fixture> 
 
 /// Configures a server for many databases and connections (two clients per case), without durability across
 /// power loss.
-fn quick(flavor: Flavor) -> Mysqld {
+fn fast_server(flavor: Flavor) -> Mysqld {
     let lines =
         ["max_connections = 500", "innodb_file_per_table = OFF", "innodb_flush_log_at_trx_commit = 2"];
     lines.into_iter().fold(Mysqld::new(flavor), Mysqld::line)

@@ -22,10 +22,10 @@
 //! # async fn rebuild(client: &mut tokio_postgres::Client) -> Result<(), tokio_postgres::Error> {
 //! use leasehold_postgres::advisory;
 //!
-//! let round = client.transaction().await?;
-//! round.execute(advisory::LOCK, &[&"rebuild:totals"]).await?;
-//! round.execute("REFRESH MATERIALIZED VIEW totals", &[]).await?;
-//! round.commit().await?;
+//! let transaction = client.transaction().await?;
+//! transaction.execute(advisory::LOCK, &[&"rebuild:totals"]).await?;
+//! transaction.execute("REFRESH MATERIALIZED VIEW totals", &[]).await?;
+//! transaction.commit().await?;
 //! # Ok(()) }
 //! ```
 //!

@@ -6,10 +6,10 @@ use leasehold_core::{Scheme, Secret, StoreUrl, UrlError};
 use leasehold_sql::{Result, shares_shedlock};
 
 /// The default schema for Leasehold's tables.
-const SCHEMA: &str = "public";
+const DEFAULT_SCHEMA: &str = "public";
 /// The prefix of Leasehold's table names.
-const TABLES: &str = "leasehold_";
-const PORT: u16 = 5432;
+const TABLE_PREFIX: &str = "leasehold_";
+const DEFAULT_PORT: u16 = 5432;
 
 /// The connection settings.
 #[derive(Debug, Clone)]
@@ -23,7 +23,7 @@ pub(crate) struct Settings {
     pub(crate) tables: String,
     /// ShedLock's table, if it is shared.
     pub(crate) shedlock: Option<String>,
-    pub(crate) tls: Tls,
+    pub(crate) tls: TlsMode,
     /// The CA certificates to trust instead of the system's.
     pub(crate) ca: Option<Vec<u8>>,
     pub(crate) program: String,
@@ -36,7 +36,7 @@ pub(crate) struct Settings {
 
 /// The TLS mode, as in libpq's `sslmode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Tls {
+pub(crate) enum TlsMode {
     /// `disable`
     Never,
     /// `prefer`: uses TLS if the server offers it. The certificate is not verified.
@@ -67,10 +67,10 @@ impl Settings {
         })?;
         let database = if path.is_empty() { user.clone() } else { path.clone() };
         let tls = match options.get("sslmode").map(String::as_str) {
-            Some("disable") => Tls::Never,
-            None | Some("prefer" | "allow") => Tls::IfOffered,
-            Some("require") => Tls::Always,
-            Some("verify-ca" | "verify-full") => Tls::Verified,
+            Some("disable") => TlsMode::Never,
+            None | Some("prefer" | "allow") => TlsMode::IfOffered,
+            Some("require") => TlsMode::Always,
+            Some("verify-ca" | "verify-full") => TlsMode::Verified,
             Some(other) => {
                 return Err(UrlError::new(
                     format!("invalid sslmode={other:?}"),
@@ -79,27 +79,29 @@ impl Settings {
             }
         };
         let ca = url.file("sslrootcert")?;
-        let tls = if ca.is_some() && tls == Tls::Always { Tls::Verified } else { tls };
-        if ca.is_some() && tls != Tls::Verified {
+        let tls = if ca.is_some() && tls == TlsMode::Always { TlsMode::Verified } else { tls };
+        if ca.is_some() && tls != TlsMode::Verified {
             let help = "add sslmode=verify-full";
             return Err(UrlError::new("sslrootcert= has no effect with this sslmode", help));
         }
-        let schema = options.get("schema").map_or(SCHEMA, |schema| schema);
-        let tables = format!("{}.{TABLES}", quoted(schema)?);
+        let schema = options.get("schema").map_or(DEFAULT_SCHEMA, |schema| schema);
+        let tables = format!("{}.{TABLE_PREFIX}", quoted(schema)?);
         let shedlock =
             shares_shedlock(url)?.then(|| quoted(schema).map(|schema| format!("{schema}.shedlock")));
         let shedlock = shedlock.transpose()?;
         let hosts = match options.get("host") {
             // `host=` gives a Unix socket directory, as in libpq URLs.
-            Some(host) => vec![(host.clone(), url.hosts.first().and_then(|host| host.port).unwrap_or(PORT))],
+            Some(host) => {
+                vec![(host.clone(), url.hosts.first().and_then(|host| host.port).unwrap_or(DEFAULT_PORT))]
+            }
             None => {
-                let each = url.each_once(PORT, "server", "list each server once")?;
-                each.into_iter().map(|host| (host.host, host.port.unwrap_or(PORT))).collect()
+                let each = url.each_once(DEFAULT_PORT, "server", "list each server once")?;
+                each.into_iter().map(|host| (host.host, host.port.unwrap_or(DEFAULT_PORT))).collect()
             }
         };
-        let places: Vec<_> = hosts.iter().map(|(host, port)| place(host, *port)).collect();
-        let shown = if schema == SCHEMA { String::new() } else { format!("?schema={schema}") };
-        let label = format!("postgres://{}/{database}{shown}", places.join(","));
+        let addresses: Vec<_> = hosts.iter().map(|(host, port)| address(host, *port)).collect();
+        let suffix = if schema == DEFAULT_SCHEMA { String::new() } else { format!("?schema={schema}") };
+        let label = format!("postgres://{}/{database}{suffix}", addresses.join(","));
         Ok(Self {
             hosts,
             user,
@@ -117,17 +119,17 @@ impl Settings {
     }
 }
 
-fn place(host: &str, port: u16) -> String {
+fn address(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Quotes a schema name. It is spliced into every statement, so characters that could escape the quoting are
 /// rejected.
 fn quoted(schema: &str) -> Result<String, UrlError> {
-    let fine = !schema.is_empty()
+    let valid = !schema.is_empty()
         && schema.len() <= 63
         && !schema.contains(|c: char| c.is_control() || matches!(c, '"' | '\'' | '?' | '{' | '}' | '\\'));
-    if fine {
+    if valid {
         return Ok(format!("\"{schema}\""));
     }
     Err(UrlError::new(format!("invalid schema={schema:?}"), "use a schema name of letters and digits"))
@@ -142,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_database_tables_and_label() {
+    fn parses_servers_database_tables_and_label() {
         let settings = parse("postgres://me:hunter2@db1,db2:5433/app?timeout=2s&schema=locks").unwrap();
         assert_eq!(settings.hosts, [("db1".to_owned(), 5432), ("db2".to_owned(), 5433)]);
         assert_eq!((&*settings.database, &*settings.tables), ("app", "\"locks\".leasehold_"));
@@ -153,11 +155,11 @@ mod tests {
         assert_eq!(settings.shedlock.as_deref(), Some("\"locks\".shedlock"));
         let settings = parse("postgres://me@localhost?host=/run/postgresql").unwrap();
         assert_eq!(settings.hosts, [("/run/postgresql".to_owned(), 5432)]);
-        assert_eq!((&*settings.database, settings.tls), ("me", Tls::IfOffered));
+        assert_eq!((&*settings.database, settings.tls), ("me", TlsMode::IfOffered));
     }
 
     #[test]
-    fn what_cannot_be_used_says_what_to_write() {
+    fn invalid_urls_are_rejected_with_help() {
         for bad in [
             "postgres://db1/app",
             "postgres://me@db1,DB1/app",

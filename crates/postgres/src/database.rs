@@ -5,23 +5,23 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
-use leasehold_sql::{Connection, Database, Dialect, Heard, Result, Statement};
+use leasehold_sql::{Database, Dialect, ListenCallback, Result, Statement};
 
 use crate::config::Settings;
-use crate::conn::tls::Encryption;
-use crate::conn::{self, Link};
+use crate::conn::tls::TlsConfig;
+use crate::conn::{self, PostgresLink};
 use crate::dialect::{CHANNEL, DIALECT};
 use crate::{doctor, watch};
 
 /// The PostgreSQL back end, with its connection settings.
 pub struct Postgres {
     settings: Settings,
-    encryption: Encryption,
+    tls_config: TlsConfig,
 }
 
 #[async_trait]
 impl Database for Postgres {
-    type Connection = Link;
+    type Connection = PostgresLink;
 
     const DIALECT: Dialect = DIALECT;
     const SLOW_LINK: &'static [&'static str] =
@@ -29,8 +29,8 @@ impl Database for Postgres {
 
     fn from_url(url: &StoreUrl) -> Result<Self, UrlError> {
         let settings = Settings::parse(url)?;
-        let encryption = Encryption::new(&settings)?;
-        Ok(Self { settings, encryption })
+        let tls_config = TlsConfig::new(&settings)?;
+        Ok(Self { settings, tls_config })
     }
 
     fn label(&self) -> &str {
@@ -54,20 +54,20 @@ impl Database for Postgres {
         batch
     }
 
-    async fn connect(&self) -> Result<Link> {
-        conn::connect(&self.settings, &self.encryption).await
+    async fn connect(&self) -> Result<PostgresLink> {
+        conn::connect(&self.settings, &self.tls_config).await
     }
 
-    async fn hear(&self, ear: &str, heard: Heard<'_>) -> Result<()> {
-        watch::listen(&self.settings, &self.encryption, &format!("{CHANNEL}{ear}"), heard).await
+    async fn hear(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()> {
+        watch::listen(&self.settings, &self.tls_config, &format!("{CHANNEL}{listener_id}"), callback).await
     }
 
-    async fn greet(&self, link: &mut Link) -> Result<String> {
-        doctor::greet(link).await
+    async fn greet(&self, conn: &mut PostgresLink) -> Result<String> {
+        doctor::describe(conn).await
     }
 
-    async fn checkup(&self, link: &mut Link) -> Vec<Check> {
-        doctor::checkup(link, &self.settings.tables).await
+    async fn checkup(&self, conn: &mut PostgresLink) -> Vec<Check> {
+        doctor::checkup(conn, &self.settings.tables).await
     }
 }
 

@@ -1,12 +1,13 @@
 //! PostgreSQL's SQL dialect.
 
-use leasehold_sql::{Dialect, ShedlockWords, Step};
+use leasehold_sql::{Dialect, Migration, ShedlockSql};
 
 /// The prefix of a notification channel's name. The listener id follows it.
 pub(crate) const CHANNEL: &str = "leasehold_";
 /// Serializes clients that create the same tables. The first key is an arbitrary constant.
-const BUILD: &str = "SELECT pg_advisory_xact_lock(1279804484, hashtext('{t}'))::text";
-const MAKE: &str = "INSERT INTO {t}name (name, version, last_token, used) VALUES [[(?, {now}, 0, {now})|, ]]
+const LOCK_SCHEMA: &str = "SELECT pg_advisory_xact_lock(1279804484, hashtext('{t}'))::text";
+const INSERT_LOCKS: &str =
+    "INSERT INTO {t}name (name, version, last_token, used) VALUES [[(?, {now}, 0, {now})|, ]]
                     ON CONFLICT (name) DO NOTHING";
 
 pub(crate) const DIALECT: Dialect = Dialect {
@@ -23,9 +24,9 @@ pub(crate) const DIALECT: Dialect = Dialect {
                                 ELSE current_setting('synchronous_commit') END, true)",
     ],
     lightly: &["BEGIN", "SELECT set_config('synchronous_commit', 'off', true)"],
-    make: MAKE,
+    make: INSERT_LOCKS,
     // `DO NOTHING` does not wait for a lock on an existing row.
-    make_free: MAKE,
+    make_free: INSERT_LOCKS,
     free: "SKIP LOCKED",
     commit: &["COMMIT"],
     moved: "ON CONFLICT (name) DO UPDATE
@@ -42,9 +43,9 @@ pub(crate) const DIALECT: Dialect = Dialect {
         &["SELECT pg_advisory_lock(hashtext(?))::text", "SELECT pg_advisory_unlock(hashtext(?))::int::bigint"],
         "pg_advisory_lock and pg_advisory_unlock",
     ),
-    build: &["BEGIN", BUILD],
+    build: &["BEGIN", LOCK_SCHEMA],
     built: &["COMMIT"],
-    shedlock: ShedlockWords {
+    shedlock: ShedlockSql {
         take: &[
             "INSERT INTO {shedlock} (name, lock_until, locked_at, locked_by)
              VALUES (?, timestamp '2000-01-01', timestamp '2000-01-01', '') ON CONFLICT (name) DO NOTHING",
@@ -57,6 +58,6 @@ pub(crate) const DIALECT: Dialect = Dialect {
                        locked_at = timestamp '1970-01-01' + ? * interval '1 microsecond', locked_by = ?
                 WHERE name = ?",
     },
-    schema: &[Step { sql: include_str!("schema.sql"), compatible: 1 }],
+    schema: &[Migration { sql: include_str!("schema.sql"), compatible: 1 }],
     grants: include_str!("grants.sql"),
 };

@@ -4,18 +4,18 @@ use std::error::Error as StdError;
 use std::io;
 
 use leasehold_core::StoreErrorKind;
-use leasehold_sql::{Fail, What};
+use leasehold_sql::{Failure, Recovery};
 use tokio_postgres::Error;
 
 /// The classification of a SQLSTATE or a SQLSTATE prefix.
-struct Said {
+struct ErrorClass {
     state: &'static str,
     kind: StoreErrorKind,
-    what: What,
+    recovery: Recovery,
     help: &'static str,
 }
 
-const LOGIN: &str =
+const LOGIN_HELP: &str =
     "check user and password: postgres://user@host/database?password_file=/path; and pg_hba.conf";
 
 /// PgBouncer reports nearly everything as a protocol violation (08P01). These messages mean a wrong configuration.
@@ -29,97 +29,102 @@ const POOLER_REFUSALS: &[&str] = &[
     "unsupported startup parameter",
 ];
 
-const SAID: &[Said] = &[
-    Said { state: "40", kind: StoreErrorKind::Unavailable, what: What::Again, help: "try again" },
-    Said {
+const ERROR_CLASSES: &[ErrorClass] = &[
+    ErrorClass {
+        state: "40",
+        kind: StoreErrorKind::Unavailable,
+        recovery: Recovery::Again,
+        help: "try again",
+    },
+    ErrorClass {
         state: "55P03",
         kind: StoreErrorKind::Unavailable,
-        what: What::Again,
+        recovery: Recovery::Again,
         help: "an open transaction has locked Leasehold's rows: check pg_stat_activity",
     },
-    Said {
+    ErrorClass {
         state: "42P01",
         kind: StoreErrorKind::Protocol,
-        what: What::Missing,
+        recovery: Recovery::Missing,
         help: "`leasehold init --print schema.sql` prints the SQL that creates the tables",
     },
-    Said {
+    ErrorClass {
         state: "22001",
         kind: StoreErrorKind::Protocol,
-        what: What::Final,
+        recovery: Recovery::Final,
         help: "use a shorter name, or widen the column in ShedLock's table",
     },
-    Said {
+    ErrorClass {
         state: "3F000",
         kind: StoreErrorKind::Protocol,
-        what: What::Final,
+        recovery: Recovery::Final,
         help: "create the schema, or choose another with schema= in the URL",
     },
-    Said {
+    ErrorClass {
         state: "3D000",
         kind: StoreErrorKind::Protocol,
-        what: What::Final,
+        recovery: Recovery::Final,
         help: "create the database, or choose another in the URL",
     },
-    Said {
+    ErrorClass {
         state: "42501",
         kind: StoreErrorKind::Denied,
-        what: What::Final,
+        recovery: Recovery::Final,
         help: "`leasehold init --print grants.sql` prints the required permissions",
     },
-    Said { state: "28", kind: StoreErrorKind::Denied, what: What::Final, help: LOGIN },
-    Said {
+    ErrorClass { state: "28", kind: StoreErrorKind::Denied, recovery: Recovery::Final, help: LOGIN_HELP },
+    ErrorClass {
         state: "25006",
         kind: StoreErrorKind::Unavailable,
-        what: What::Away,
+        recovery: Recovery::Away,
         help: "put the primary in the URL, or list all servers: postgres://user@db1,db2/database",
     },
-    Said {
+    ErrorClass {
         state: "53300",
         kind: StoreErrorKind::Unavailable,
-        what: What::Final,
+        recovery: Recovery::Final,
         help: "the server is out of connections: use a pooler, or raise max_connections",
     },
-    Said {
+    ErrorClass {
         state: "53",
         kind: StoreErrorKind::Full,
-        what: What::Final,
+        recovery: Recovery::Final,
         help: "free disk space or memory on the server; until then, leases expire at their TTL",
     },
-    Said {
+    ErrorClass {
         state: "57",
         kind: StoreErrorKind::Unavailable,
-        what: What::Away,
+        recovery: Recovery::Away,
         help: "retry once the server has restarted",
     },
-    Said {
+    ErrorClass {
         state: "25P03",
         kind: StoreErrorKind::Unavailable,
-        what: What::Away,
+        recovery: Recovery::Away,
         help: "this client stalled for over a second in a transaction: check the load on this machine",
     },
-    Said {
+    ErrorClass {
         state: "08",
         kind: StoreErrorKind::Unavailable,
-        what: What::Away,
+        recovery: Recovery::Away,
         help: "check the server, and the network to it",
     },
 ];
 
 /// Classifies a driver error.
-pub(crate) fn failed(error: &Error, place: &str) -> Fail {
-    if let Some(said) = error.as_db_error() {
-        return refused(said.code().code(), said.message());
+pub(crate) fn classify(error: &Error, address: &str) -> Failure {
+    if let Some(found) = error.as_db_error() {
+        return server_error(found.code().code(), found.message());
     }
     let mut deepest: &dyn StdError = error;
     while let Some(next) = deepest.source() {
         deepest = next;
     }
-    let why = deepest;
+    let cause = deepest;
     if let Some(help) = misconfiguration(error) {
-        return Fail::new(StoreErrorKind::Denied, format!("{place}: {why}")).help(help);
+        return Failure::new(StoreErrorKind::Denied, format!("{address}: {cause}")).help(help);
     }
-    Fail::away(format!("{place}: {why}"))
+    Failure::disconnected(format!("{address}: {cause}"))
         .help("check host and port in the URL, the server, and the network to it")
 }
 
@@ -127,7 +132,7 @@ pub(crate) fn failed(error: &Error, place: &str) -> Fail {
 fn misconfiguration(error: &Error) -> Option<&'static str> {
     // The driver exposes an error's kind only as its text.
     match error.to_string().as_str() {
-        "invalid configuration" | "authentication error" => Some(LOGIN),
+        "invalid configuration" | "authentication error" => Some(LOGIN_HELP),
         "error performing TLS handshake" => {
             // rustls reports its verdicts as invalid data. Any other I/O error is a broken connection.
             let io = error.source().and_then(|source| source.downcast_ref::<io::Error>());
@@ -139,17 +144,17 @@ fn misconfiguration(error: &Error) -> Option<&'static str> {
 }
 
 /// Classifies an error that the server sent.
-pub(crate) fn refused(state: &str, message: &str) -> Fail {
+pub(crate) fn server_error(state: &str, message: &str) -> Failure {
     if state == "08P01" && POOLER_REFUSALS.iter().any(|refusal| message.contains(refusal)) {
-        return Fail::new(StoreErrorKind::Denied, message).help(
+        return Failure::new(StoreErrorKind::Denied, message).help(
             "check user, password, database and sslmode= in the URL against the pooler's configuration",
         );
     }
-    let said = SAID.iter().find(|said| state.starts_with(said.state));
-    let Some(Said { state: _, kind, what, help }) = said else {
-        return Fail::new(StoreErrorKind::Unexpected, format!("{message} (SQLSTATE {state})"));
+    let found = ERROR_CLASSES.iter().find(|found| state.starts_with(found.state));
+    let Some(ErrorClass { state: _, kind, recovery, help }) = found else {
+        return Failure::new(StoreErrorKind::Unexpected, format!("{message} (SQLSTATE {state})"));
     };
-    Fail::new(*kind, message).to_do(*what).help(*help)
+    Failure::new(*kind, message).with_recovery(*recovery).help(*help)
 }
 
 #[cfg(test)]
@@ -157,23 +162,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_was_in_the_way_and_who_is_gone_are_told_apart() {
-        for (state, what) in [
-            ("40P01", What::Again),
-            ("40001", What::Again),
-            ("42P01", What::Missing),
-            ("57P01", What::Away),
-            ("25P03", What::Away),
-            ("28P01", What::Final),
-            ("XX000", What::Final),
+    fn sqlstates_map_to_their_recovery() {
+        for (state, recovery) in [
+            ("40P01", Recovery::Again),
+            ("40001", Recovery::Again),
+            ("42P01", Recovery::Missing),
+            ("57P01", Recovery::Away),
+            ("25P03", Recovery::Away),
+            ("28P01", Recovery::Final),
+            ("XX000", Recovery::Final),
         ] {
-            assert_eq!(refused(state, "no").what(), what, "{state}");
+            assert_eq!(server_error(state, "no").recovery(), recovery, "{state}");
         }
     }
 
     #[test]
-    fn a_full_pooler_is_an_outage_and_its_refusal_of_a_login_is_not() {
-        assert_eq!(refused("08P01", "no more connections allowed (max_client_conn)").what(), What::Away);
-        assert_eq!(refused("08P01", "SASL authentication failed").what(), What::Final);
+    fn full_pooler_is_an_outage_but_a_rejected_login_is_not() {
+        assert_eq!(
+            server_error("08P01", "no more connections allowed (max_client_conn)").recovery(),
+            Recovery::Away
+        );
+        assert_eq!(server_error("08P01", "SASL authentication failed").recovery(), Recovery::Final);
     }
 }

@@ -15,32 +15,32 @@ use leasehold_harness::servers::{NoServer, Server, require};
 use leasehold_postgres::PostgresStore;
 
 /// The servers that a suite's cases share. Each case uses its own schema.
-struct Base {
+struct Servers {
     /// Dropped first.
     pooler: Option<Server>,
     server: Server,
     /// Whether ShedLock's table is shared.
-    beside: bool,
+    shedlock: bool,
 }
 
-impl Base {
-    fn alone(postgres: Postgres) -> Result<Self, NoServer> {
+impl Servers {
+    fn direct(postgres: Postgres) -> Result<Self, NoServer> {
         // Each case has two clients with a few connections each.
-        Ok(Self { pooler: None, beside: false, server: postgres.line("max_connections = 300").start()? })
+        Ok(Self { pooler: None, shedlock: false, server: postgres.line("max_connections = 300").start()? })
     }
 
     fn pooled() -> Result<Self, NoServer> {
-        let base = Self::alone(Postgres::default())?;
-        Ok(Self { pooler: Some(PgBouncer::before(&base.server)?), ..base })
+        let servers = Self::direct(Postgres::default())?;
+        Ok(Self { pooler: Some(PgBouncer::before(&servers.server)?), ..servers })
     }
 
-    fn beside() -> Result<Self, NoServer> {
-        Ok(Self { beside: true, ..Self::alone(Postgres::default())? })
+    fn shedlock() -> Result<Self, NoServer> {
+        Ok(Self { shedlock: true, ..Self::direct(Postgres::default())? })
     }
 
     fn create(&self, schema: &str) -> Check {
         postgres::ask(&self.server, &format!("CREATE SCHEMA {schema} AUTHORIZATION locks"))?;
-        if self.beside {
+        if self.shedlock {
             // `text` columns fit every valid lock name.
             let table = format!(
                 "CREATE TABLE {schema}.shedlock (name text COLLATE \"C\" PRIMARY KEY, lock_until timestamp NOT NULL,
@@ -53,7 +53,7 @@ impl Base {
 
     fn empty(&self, schema: &str) -> Check {
         let mut statements = TABLES.map(|table| format!("DELETE FROM {schema}.leasehold_{table}")).to_vec();
-        statements.extend(self.beside.then(|| format!("DELETE FROM {schema}.shedlock")));
+        statements.extend(self.shedlock.then(|| format!("DELETE FROM {schema}.shedlock")));
         postgres::ask(&self.server, &statements.join(";"))?;
         Ok(())
     }
@@ -64,12 +64,12 @@ impl Base {
 }
 
 /// Started by the first case that needs it. `main` stops it, because statics are never dropped.
-type Shared = Arc<Mutex<Option<Base>>>;
+type Shared = Arc<Mutex<Option<Servers>>>;
 
 /// The schemas of finished cases, oldest first. Emptying one is much cheaper than creating its tables.
 type Idle = Arc<Mutex<VecDeque<String>>>;
 /// How many stay idle, so that the connections of a finished case are gone before its tables are reused.
-const RESTING: usize = 4;
+const MIN_IDLE: usize = 4;
 const TABLES: [&str; 5] = ["claim", "ended", "mark", "record", "name"];
 
 /// Marks a schema as idle when its case ends.
@@ -83,15 +83,15 @@ impl Drop for InUse {
 
 fn oldest(idle: &Idle) -> Option<String> {
     let mut idle = idle.lock().unwrap();
-    if idle.len() > RESTING { idle.pop_front() } else { None }
+    if idle.len() > MIN_IDLE { idle.pop_front() } else { None }
 }
 
 fn main() -> ExitCode {
     let all: [Shared; 3] = std::array::from_fn(|_| Shared::default());
     let ended = Suite::all([
-        suite("postgres", "postgres", &all[0], || Base::alone(Postgres::default())).as_one(),
-        suite("behind PgBouncer", "pgbouncer", &all[1], Base::pooled).called("pooled").a_tenth().as_one(),
-        suite("beside ShedLock", "postgres", &all[2], Base::beside).called("beside").a_tenth().as_one(),
+        suite("postgres", "postgres", &all[0], || Servers::direct(Postgres::default())).as_one(),
+        suite("behind PgBouncer", "pgbouncer", &all[1], Servers::pooled).called("pooled").a_tenth().as_one(),
+        suite("beside ShedLock", "postgres", &all[2], Servers::shedlock).called("beside").a_tenth().as_one(),
     ]);
     for shared in all {
         shared.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -99,7 +99,12 @@ fn main() -> ExitCode {
     ended
 }
 
-fn suite(name: &str, program: &'static str, shared: &Shared, start: fn() -> Result<Base, NoServer>) -> Suite {
+fn suite(
+    name: &str,
+    program: &'static str,
+    shared: &Shared,
+    start: fn() -> Result<Servers, NoServer>,
+) -> Suite {
     let missing = require("postgres").and_then(|_| require(program)).err().map(|missing| missing.to_string());
     let (shared, idle) = (shared.clone(), Idle::default());
     let subject = move || {
@@ -110,25 +115,25 @@ fn suite(name: &str, program: &'static str, shared: &Shared, start: fn() -> Resu
 }
 
 /// Creates two clients that share an otherwise unused schema.
-async fn fixture(shared: &Shared, start: fn() -> Result<Base, NoServer>, idle: Idle) -> Check<Fixture> {
+async fn fixture(shared: &Shared, start: fn() -> Result<Servers, NoServer>, idle: Idle) -> Check<Fixture> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let (url, schema) = {
         let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
-        let base = match &mut *shared {
-            Some(base) => base,
+        let servers = match &mut *shared {
+            Some(servers) => servers,
             none => none.insert(start()?),
         };
         let schema = if let Some(schema) = oldest(&idle) {
-            base.empty(&schema)?;
+            servers.empty(&schema)?;
             schema
         } else {
             let schema = format!("case{}", NEXT.fetch_add(1, Ordering::Relaxed));
-            base.create(&schema)?;
+            servers.create(&schema)?;
             schema
         };
-        let layout = if base.beside { "&layout=shedlock" } else { "" };
+        let layout = if servers.shedlock { "&layout=shedlock" } else { "" };
         // The timeout is long because concurrent cases share one disk.
-        (format!("{}?schema={schema}&timeout=30s{layout}", base.url()).parse().unwrap(), schema)
+        (format!("{}?schema={schema}&timeout=30s{layout}", servers.url()).parse().unwrap(), schema)
     };
     let (one, two) = (PostgresStore::open(&url)?, PostgresStore::open(&url)?);
     // The first request creates the tables, which takes longer than any case allows for a claim.

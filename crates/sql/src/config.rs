@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use leasehold_core::{StoreUrl, UrlError};
 
-use crate::error::Result;
-
 /// The default request timeout. It allows for a stalled client that holds the row lock, which the server
 /// disconnects after a second, and for other clients queued for that row.
 pub const TIMEOUT: Duration = Duration::from_secs(4);

@@ -7,22 +7,22 @@ use leasehold_core::{Code, Effect, Error, LockName, Op, StoreError, StoreErrorKi
 
 /// An error without its operation, lock name and store, which the caller adds.
 #[derive(Debug, Clone)]
-pub struct Fail {
+pub struct Failure {
     kind: StoreErrorKind,
     code: Option<Code>,
     message: String,
     help: Option<String>,
     effect: Effect,
-    what: What,
+    recovery: Recovery,
     source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
-/// A result whose error type defaults to [`Fail`].
-pub type Result<T, E = Fail> = std::result::Result<T, E>;
+/// A result whose error type defaults to [`Failure`].
+pub type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// How the caller can recover from an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum What {
+pub enum Recovery {
     /// The error is not retryable. Report it.
     Final,
     /// The connection is broken. A new one may work.
@@ -33,25 +33,25 @@ pub enum What {
     Missing,
 }
 
-impl Fail {
+impl Failure {
     /// Creates an error for an operation that had no effect.
     #[must_use]
     pub fn new(kind: StoreErrorKind, message: impl Into<String>) -> Self {
         let message = message.into();
-        let (code, help, effect, what) = (None, None, Effect::None, What::Final);
-        Self { kind, code, message, help, effect, what, source: None }
+        let (code, help, effect, recovery) = (None, None, Effect::None, Recovery::Final);
+        Self { kind, code, message, help, effect, recovery, source: None }
     }
 
     /// Creates an error for a connection that was lost or could not be opened.
     #[must_use]
-    pub fn away(message: impl Into<String>) -> Self {
-        Self::new(StoreErrorKind::Unavailable, message).to_do(What::Away)
+    pub fn disconnected(message: impl Into<String>) -> Self {
+        Self::new(StoreErrorKind::Unavailable, message).with_recovery(Recovery::Away)
     }
 
     /// Creates an error for table contents that cannot be decoded.
     #[must_use]
-    pub fn garbled(what: &str) -> Self {
-        Self::new(StoreErrorKind::Protocol, format!("unexpected data in the lock tables: {what}")).help(
+    pub fn invalid_data(detail: &str) -> Self {
+        Self::new(StoreErrorKind::Protocol, format!("unexpected data in the lock tables: {detail}")).help(
             "another program or a newer Leasehold may have written to them: inspect them before deleting anything",
         )
     }
@@ -72,8 +72,8 @@ impl Fail {
 
     /// Sets how the caller can recover.
     #[must_use]
-    pub fn to_do(mut self, what: What) -> Self {
-        self.what = what;
+    pub fn with_recovery(mut self, recovery: Recovery) -> Self {
+        self.recovery = recovery;
         self
     }
 
@@ -93,15 +93,15 @@ impl Fail {
 
     /// Returns how the caller can recover.
     #[must_use]
-    pub fn what(&self) -> What {
-        self.what
+    pub fn recovery(&self) -> Recovery {
+        self.recovery
     }
 
     /// Picks the failure to report after trying two servers: a refusal must not be hidden behind an outage, which callers
     /// may be told to ignore.
     #[must_use]
     pub fn or_later(self, later: Self) -> Self {
-        let is_outage = |fail: &Self| fail.kind == StoreErrorKind::Unavailable;
+        let is_outage = |failure: &Self| failure.kind == StoreErrorKind::Unavailable;
         if is_outage(&later) && !is_outage(&self) { self } else { later }
     }
 
@@ -119,7 +119,7 @@ impl Fail {
     /// Converts to the public error type, adding the caller's context.
     #[must_use]
     pub fn into_error(self, op: Op, name: Option<&LockName>, store: &str) -> Error {
-        let Self { kind, code, message, help, effect, what: _, source } = self;
+        let Self { kind, code, message, help, effect, recovery: _, source } = self;
         let mut error = StoreError::new(kind, op, store).saying(message);
         error.code = code.unwrap_or(error.code);
         error.name = name.cloned();
@@ -127,5 +127,29 @@ impl Fail {
         error.help = help;
         error.source = source;
         error.into()
+    }
+}
+
+// Released names. They are not deprecated, because users build with `-D warnings`.
+#[doc(hidden)]
+impl Failure {
+    #[must_use]
+    pub fn away(message: impl Into<String>) -> Self {
+        Self::disconnected(message)
+    }
+
+    #[must_use]
+    pub fn garbled(detail: &str) -> Self {
+        Self::invalid_data(detail)
+    }
+
+    #[must_use]
+    pub fn to_do(self, recovery: Recovery) -> Self {
+        self.with_recovery(recovery)
+    }
+
+    #[must_use]
+    pub fn what(&self) -> Recovery {
+        self.recovery
     }
 }

@@ -3,37 +3,37 @@
 
 use leasehold_core::{BootTime, LockName, QueueEntry};
 
-use crate::schema::rows::{columns, load, member};
+use crate::schema::rows::{columns, decode_entry, load};
 use crate::schema::statement::{Cell, Row, Value};
 
 /// Checks that rows either decode to a queue or are rejected, and that each decoded claim round-trips.
 pub fn rows(input: &[u8]) {
-    let rows = input.split(|byte| *byte == b'\n').map(|line| Row::new(cells(line))).collect();
+    let rows = input.split(|byte| *byte == b'\n').map(|text| Row::new(cells(text))).collect();
     let Ok(loaded) = load(rows) else { return };
     let now = loaded.at.boot;
-    assert!(loaded.line.members.is_sorted_by_key(|member| member.place));
+    assert!(loaded.queue.members.is_sorted_by_key(|entry| entry.place));
     // The server's clock may have stepped to any value.
     for now in [BootTime::from_nanos(0), now, BootTime::from_nanos(u64::MAX)] {
-        let line = loaded.present(now);
-        assert_eq!(line.members.len(), loaded.line.members.len());
+        let queue = loaded.clock_adjusted(now);
+        assert_eq!(queue.members.len(), loaded.queue.members.len());
     }
     let Ok(name) = LockName::parse("report:daily") else { return };
-    let snapshot = loaded.line.snapshot(loaded.at, &name);
-    assert!(snapshot.holders.len() + snapshot.waiters.len() <= loaded.line.members.len());
-    loaded.line.members.iter().filter(|member| is_dated(member)).for_each(comes_back);
+    let snapshot = loaded.queue.snapshot(loaded.at, &name);
+    assert!(snapshot.holders.len() + snapshot.waiters.len() <= loaded.queue.members.len());
+    loaded.queue.members.iter().filter(|entry| has_valid_times(entry)).for_each(assert_round_trips);
 }
 
 /// Returns whether all timestamps fit in nanoseconds. Those after the year 2554 do not.
-fn is_dated(member: &QueueEntry) -> bool {
-    let held = member.held.as_ref().map_or(BootTime::default(), |held| held.since);
-    [member.since, member.until, member.renewed, held].iter().all(|at| at.as_nanos() < u64::MAX)
+fn has_valid_times(entry: &QueueEntry) -> bool {
+    let held = entry.held.as_ref().map_or(BootTime::default(), |held| held.since);
+    [entry.since, entry.until, entry.renewed, held].iter().all(|at| at.as_nanos() < u64::MAX)
 }
 
-fn comes_back(one: &QueueEntry) {
-    let id = [Cell::Bytes(one.id.to_bytes().to_vec())];
-    let written = id.into_iter().chain(columns(one).into_iter().map(cell)).collect();
-    let read = member(&mut Row::new(written), one.place);
-    assert_eq!(read.ok().as_ref(), Some(one));
+fn assert_round_trips(entry: &QueueEntry) {
+    let id = [Cell::Bytes(entry.id.to_bytes().to_vec())];
+    let written = id.into_iter().chain(columns(entry).into_iter().map(cell)).collect();
+    let read = decode_entry(&mut Row::new(written), entry.place);
+    assert_eq!(read.ok().as_ref(), Some(entry));
 }
 
 /// Returns the cell that a database would return for a stored value.
@@ -47,7 +47,7 @@ fn cell(value: Value) -> Cell {
 
 /// Parses a row in text form, with cells separated by `|`: `_` is null, digits are an integer, `#` starts a
 /// hex id, and anything else is text.
-fn cells(line: &[u8]) -> Vec<Cell> {
+fn cells(row: &[u8]) -> Vec<Cell> {
     let cell = |text: &[u8]| {
         let text = String::from_utf8_lossy(text).into_owned();
         let id = text.strip_prefix('#').and_then(|hex| u128::from_str_radix(hex, 16).ok());
@@ -58,13 +58,13 @@ fn cells(line: &[u8]) -> Vec<Cell> {
             _ => Cell::Text(text),
         }
     };
-    line.split(|byte| *byte == b'|').map(cell).collect()
+    row.split(|byte| *byte == b'|').map(cell).collect()
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn rows_are_a_line_or_refused() {
+    fn corpus_rows_decode_or_are_rejected() {
         leasehold_conformance::corpus::hold("sql", super::rows);
     }
 }

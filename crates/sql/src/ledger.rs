@@ -6,73 +6,76 @@ use leasehold_core::{LockName, Marker, MarkerKind, MarkerOutcome, Record, Record
 
 use crate::conn::Client;
 use crate::conn::database::Database;
-use crate::conn::pool::{Haste, Lent};
-use crate::error::{Fail, Result};
+use crate::conn::pool::{PooledConnection, Priority};
+use crate::error::{Failure, Result};
 use crate::schema::rows::{micros, number};
 use crate::schema::statement::{Row, Statement, Value};
 
 /// Begins a transaction and reads a marker. Locks the row of the lock name, which serializes changes to
 /// its markers.
-async fn take_mark<D: Database>(
+async fn lock_marker<D: Database>(
     client: &Client<D>,
-    lent: &mut Lent<'_, D>,
+    conn: &mut PooledConnection<'_, D>,
     kind: MarkerKind,
     name: &LockName,
     key: &str,
 ) -> Result<Option<Marker>> {
     let mut batch = client.begin();
-    batch.extend(client.take_name(name));
+    batch.extend(client.lock_name_row(name));
     let values = vec![kind.word().into(), name.as_str().into(), key.into()];
-    batch.push(Statement::new(&client.texts.mark, values));
-    let found = lent.run(&batch).await?.pop().unwrap_or_default().into_iter().next();
-    found.map(|row| mark_of(row, kind, name)).transpose()
+    batch.push(Statement::new(&client.queries.get_marker, values));
+    let found = conn.run(&batch).await?.pop().unwrap_or_default().into_iter().next();
+    found.map(|row| decode_marker(row, kind, name)).transpose()
 }
 
-pub(crate) async fn make_mark<D: Database>(client: &Client<D>, mark: &Marker) -> Result<MarkerOutcome> {
-    let Marker { kind, name, key, by, text, lasting, age: _ } = mark;
-    let mut lent = client.pool.lend(Haste::Usual).await?;
-    let stands = take_mark(client, &mut lent, *kind, name, key).await?;
+pub(crate) async fn put_marker<D: Database>(client: &Client<D>, marker: &Marker) -> Result<MarkerOutcome> {
+    let Marker { kind, name, key, by, text, lasting, age: _ } = marker;
+    let mut conn = client.pool.checkout(Priority::Normal).await?;
+    let existing = lock_marker(client, &mut conn, *kind, name, key).await?;
     let values =
         vec![kind.word().into(), name.as_str().into(), key.into(), by.into(), text.into(), micros(*lasting)];
-    let put = stands.is_none().then(|| Statement::new(&client.texts.put_mark, values));
-    client.commit(&mut lent, put.into_iter().collect()).await?;
-    lent.give_back();
-    Ok(stands.map_or(MarkerOutcome::Made, |mark| MarkerOutcome::Already(Box::new(mark))))
+    let put = existing.is_none().then(|| Statement::new(&client.queries.put_marker, values));
+    client.commit(&mut conn, put.into_iter().collect()).await?;
+    conn.recycle();
+    Ok(existing.map_or(MarkerOutcome::Made, |marker| MarkerOutcome::Already(Box::new(marker))))
 }
 
-pub(crate) async fn remove_mark<D: Database>(
+pub(crate) async fn remove_marker<D: Database>(
     client: &Client<D>,
     kind: MarkerKind,
     name: &LockName,
     key: &str,
 ) -> Result<bool> {
-    let mut lent = client.pool.lend(Haste::Usual).await?;
-    let stood = take_mark(client, &mut lent, kind, name, key).await?.is_some();
+    let mut conn = client.pool.checkout(Priority::Normal).await?;
+    let existed = lock_marker(client, &mut conn, kind, name, key).await?.is_some();
     let values = vec![kind.word().into(), name.as_str().into(), key.into()];
-    client.commit(&mut lent, vec![Statement::new(&client.texts.drop_mark, values)]).await?;
-    lent.give_back();
-    Ok(stood)
+    client.commit(&mut conn, vec![Statement::new(&client.queries.delete_marker, values)]).await?;
+    conn.recycle();
+    Ok(existed)
 }
 
-pub(crate) async fn write_record<D: Database>(client: &Client<D>, record: &Record) -> Result<RecordId> {
+pub(crate) async fn append_record<D: Database>(client: &Client<D>, record: &Record) -> Result<RecordId> {
     let Record { kind, name, by, text, age: _ } = record;
-    let mut lent = client.pool.lend(Haste::Usual).await?;
+    let mut conn = client.pool.checkout(Priority::Normal).await?;
     // The pool retries a first batch that fails on a reused connection, which must not happen to one that inserts.
-    if lent.is_reused() {
-        lent.run(&[Statement::new(&client.texts.now, Vec::new())]).await?;
+    if conn.is_reused() {
+        conn.run(&[Statement::new(&client.queries.now, Vec::new())]).await?;
     }
     let mut batch = client.begin();
-    batch.push(Statement::new(&client.texts.one_by_one, Vec::new()));
+    batch.push(Statement::new(&client.queries.lock_records, Vec::new()));
     let name: Value = name.as_str().into();
     let values = vec![kind.word().into(), name.clone(), by.into(), text.into()];
-    batch.push(Statement::new(&client.texts.put_record, values));
-    batch.push(Statement::new(&client.texts.number, Vec::new()));
-    batch.push(Statement::new(&client.texts.trim, vec![name.clone(), name, i64::from(Record::MOST).into()]));
-    let numbered = batch.len() - 2;
-    let mut answers = client.commit(&mut lent, batch).await?;
-    lent.give_back();
-    let row = answers.get_mut(numbered).and_then(Vec::pop);
-    Ok(RecordId(row.ok_or_else(|| Fail::garbled("a record has no id"))?.count()?))
+    batch.push(Statement::new(&client.queries.put_record, values));
+    batch.push(Statement::new(&client.queries.last_record_id, Vec::new()));
+    batch.push(Statement::new(
+        &client.queries.trim_records,
+        vec![name.clone(), name, i64::from(Record::MOST).into()],
+    ));
+    let id_index = batch.len() - 2;
+    let mut results = client.commit(&mut conn, batch).await?;
+    conn.recycle();
+    let row = results.get_mut(id_index).and_then(Vec::pop);
+    Ok(RecordId(row.ok_or_else(|| Failure::invalid_data("a record has no id"))?.count()?))
 }
 
 pub(crate) async fn markers<D: Database>(
@@ -81,8 +84,8 @@ pub(crate) async fn markers<D: Database>(
     name: &LockName,
 ) -> Result<Vec<Marker>> {
     let values = vec![kind.word().into(), name.as_str().into()];
-    let rows = client.read(Statement::new(&client.texts.marks, values)).await?;
-    rows.into_iter().map(|row| mark_of(row, kind, name)).collect()
+    let rows = client.read(Statement::new(&client.queries.list_markers, values)).await?;
+    rows.into_iter().map(|row| decode_marker(row, kind, name)).collect()
 }
 
 pub(crate) async fn records<D: Database>(
@@ -91,17 +94,17 @@ pub(crate) async fn records<D: Database>(
     after: RecordId,
     limit: usize,
 ) -> Result<Vec<(RecordId, Record)>> {
-    let texts = &client.texts;
+    let queries = &client.queries;
     let (after, limit) = (number(after.0), i64::try_from(limit).unwrap_or(i64::MAX).into());
     let query = match name {
-        Some(name) => Statement::new(&texts.records_of, vec![after, name.as_str().into(), limit]),
-        None => Statement::new(&texts.records, vec![after, limit]),
+        Some(name) => Statement::new(&queries.records_by_name, vec![after, name.as_str().into(), limit]),
+        None => Statement::new(&queries.records, vec![after, limit]),
     };
     let rows = client.read(query).await?;
-    rows.into_iter().rev().filter_map(|row| record_of(row).transpose()).collect()
+    rows.into_iter().rev().filter_map(|row| decode_record(row).transpose()).collect()
 }
 
-fn mark_of(mut row: Row, kind: MarkerKind, name: &LockName) -> Result<Marker> {
+fn decode_marker(mut row: Row, kind: MarkerKind, name: &LockName) -> Result<Marker> {
     let (_, _) = (row.text()?, row.text()?);
     let (key, by, text) = (row.text()?, row.text()?, row.text()?);
     let (made, until, now): (u64, u64, u64) = (row.count()?, row.count()?, row.count()?);
@@ -111,12 +114,12 @@ fn mark_of(mut row: Row, kind: MarkerKind, name: &LockName) -> Result<Marker> {
 }
 
 /// Converts a row to a record. Returns `None` for a record kind from a later version.
-fn record_of(mut row: Row) -> Result<Option<(RecordId, Record)>> {
-    let (id, word, name) = (row.count()?, row.text()?, row.text()?);
+fn decode_record(mut row: Row) -> Result<Option<(RecordId, Record)>> {
+    let (id, kind, name) = (row.count()?, row.text()?, row.text()?);
     let (by, text) = (row.text()?, row.text()?);
     let (made, now): (u64, u64) = (row.count()?, row.count()?);
-    let Some(kind) = RecordKind::of_word(&word) else { return Ok(None) };
-    let name = LockName::parse(&name).map_err(|error| Fail::garbled(&error.to_string()))?;
+    let Some(kind) = RecordKind::of_word(&kind) else { return Ok(None) };
+    let name = LockName::parse(&name).map_err(|error| Failure::invalid_data(&error.to_string()))?;
     let age = Duration::from_micros(now.saturating_sub(made));
     Ok(Some((RecordId(id), Record { kind, name, by, text, age })))
 }

@@ -38,10 +38,17 @@ mod store;
 mod watch;
 
 pub use config::{TIMEOUT, shares_shedlock};
-pub use conn::database::{Connection, Database, Heard};
-pub use error::{Fail, Result, What};
+pub use conn::database::{Connection, Database, ListenCallback};
+pub use error::{Failure, Recovery, Result};
 pub use schema::Setup;
-pub use schema::dialect::{Dialect, ShedlockWords, Step};
+pub use schema::dialect::{Dialect, Migration, ShedlockSql};
 pub use schema::statement::{Cell, Row, Statement, Value};
 pub use store::SqlStore;
-pub use watch::listener::HELLO;
+pub use watch::listener::PROBE;
+
+// Released names. They are not deprecated, because users build with `-D warnings`.
+#[doc(hidden)]
+pub use self::{
+    Failure as Fail, ListenCallback as Heard, Migration as Step, PROBE as HELLO, Recovery as What,
+    ShedlockSql as ShedlockWords,
+};

@@ -17,7 +17,7 @@ use leasehold_core::BootTime;
 use self::group_commit::Lanes;
 use crate::conn::Client;
 use crate::conn::database::Database;
-use crate::state::known_locks::Known;
+use crate::state::known_locks::KnownLocks;
 use crate::watch::Watcher;
 
 /// The state that operations share.
@@ -26,20 +26,20 @@ pub(crate) struct Context<D: Database> {
     pub(crate) client: Arc<Client<D>>,
     pub(crate) watcher: Arc<Watcher<D>>,
     lanes: Lanes,
-    known: Known,
+    known: KnownLocks,
     /// Operations since the last cleanup.
     ops_since_cleanup: AtomicU32,
     last_cleanup: Mutex<BootTime>,
 }
 
 impl<D: Database> Context<D> {
-    pub(crate) fn new(client: Client<D>, ear: Arc<str>) -> Self {
+    pub(crate) fn new(client: Client<D>, listener_id: Arc<str>) -> Self {
         let client = Arc::new(client);
         Self {
-            watcher: Arc::new(Watcher::new(client.clone(), ear)),
+            watcher: Arc::new(Watcher::new(client.clone(), listener_id)),
             client,
             lanes: Lanes::default(),
-            known: Known::default(),
+            known: KnownLocks::default(),
             ops_since_cleanup: AtomicU32::new(0),
             last_cleanup: Mutex::default(),
         }

@@ -9,7 +9,7 @@ pub(crate) mod template;
 
 use leasehold_core::UrlError;
 
-use self::dialect::{Dialect, Step};
+use self::dialect::{Dialect, Migration};
 use self::statement::Statement;
 use crate::error::Result;
 
@@ -33,18 +33,18 @@ pub(crate) fn setup(dialect: &Dialect, tables: &str, user: &str) -> Result<Setup
         return Err(UrlError::new(format!("cannot safely quote user {user:?} in SQL"), help));
     }
     let Dialect { schema, grants, .. } = *dialect;
-    let steps = schema.iter().map(|step| dialect.expand(step.sql, tables));
-    let marks = version_insert(schema, tables);
+    let migrations = schema.iter().map(|migration| dialect.expand(migration.sql, tables));
+    let record_version = version_insert(schema, tables);
     let namespace = tables.rsplit_once('.').map_or("", |(namespace, _)| namespace);
     Ok(Setup {
-        schema: steps.chain([format!("{marks};\n")]).collect::<Vec<_>>().join("\n"),
+        schema: migrations.chain([format!("{record_version};\n")]).collect::<Vec<_>>().join("\n"),
         grants: dialect.expand(grants, tables).replace("{schema}", namespace).replace("{user}", user),
     })
 }
 
 /// Returns the statement that records the schema version.
-pub(crate) fn version_insert(schema: &[Step], tables: &str) -> String {
-    let (version, compatible) = (schema.len(), schema.last().map_or(1, |step| step.compatible));
+pub(crate) fn version_insert(schema: &[Migration], tables: &str) -> String {
+    let (version, compatible) = (schema.len(), schema.last().map_or(1, |migration| migration.compatible));
     format!("INSERT INTO {tables}layout (version, compatible) VALUES ({version}, {compatible})")
 }
 
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_falls_into_its_statements() {
+    fn script_is_split_into_statements() {
         let text =
             "-- one; two\nCREATE TABLE a (\n  b int -- c;d\n);\n\nCREATE TABLE e (f int);\n-- the end\n";
         let found: Vec<_> = split_statements(text).map(|statement| statement.text.lines().count()).collect();

@@ -15,7 +15,7 @@ use leasehold_core::{
 
 use crate::conn::Client;
 use crate::conn::database::Database;
-use crate::error::Fail;
+use crate::error::Failure;
 use crate::ops::{Context, list};
 use crate::schema::{Setup, setup};
 use crate::{doctor, ledger};
@@ -46,8 +46,9 @@ impl<D: Database> SqlStore<D> {
     /// As [`open`](Self::open).
     pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<Self> {
         let client = Client::new(D::from_url(url)?, clock);
-        let ear = u64::from_be_bytes(ClaimId::random()?.to_bytes()[..8].try_into().unwrap_or_default());
-        let context = Arc::new(Context::new(client, format!("{ear:016x}").into()));
+        let listener_id =
+            u64::from_be_bytes(ClaimId::random()?.to_bytes()[..8].try_into().unwrap_or_default());
+        let context = Arc::new(Context::new(client, format!("{listener_id:016x}").into()));
         Ok(Self(Arc::new(Inner { context })))
     }
 
@@ -71,9 +72,9 @@ impl<D: Database> SqlStore<D> {
     }
 
     /// Returns a function that converts a failure of `op` to the public error type.
-    fn failed(&self, op: Op, name: Option<&LockName>) -> impl Fn(Fail) -> Error {
+    fn failed(&self, op: Op, name: Option<&LockName>) -> impl Fn(Failure) -> Error {
         let label = self.client().label();
-        move |fail| fail.into_error(op, name, label)
+        move |failure| failure.into_error(op, name, label)
     }
 }
 
@@ -122,8 +123,8 @@ impl<D: Database> Store for SqlStore<D> {
         self.context().renew(batch).await
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
-        self.context().release(name, id, leave).await.map_err(self.failed(Op::Release, Some(name)))
+    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
+        self.context().release(name, id, mode).await.map_err(self.failed(Op::Release, Some(name)))
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
@@ -151,7 +152,7 @@ impl<D: Database> Store for SqlStore<D> {
     }
 
     async fn doubt(&self) -> SuspectedLoss {
-        self.client().pool.doubted().await
+        self.client().pool.suspected_loss().await
     }
 
     fn doctor(&self) -> Option<&dyn Doctor> {
@@ -168,7 +169,7 @@ impl<D: Database> Store for SqlStore<D> {
 #[async_trait]
 impl<D: Database> Ledger for SqlStore<D> {
     async fn mark(&self, marker: &Marker) -> Result<MarkerOutcome> {
-        let result = self.client().retry(|| ledger::make_mark(self.client(), marker));
+        let result = self.client().retry(|| ledger::put_marker(self.client(), marker));
         result.await.map_err(self.failed(Op::Ledger, Some(&marker.name)))
     }
 
@@ -177,12 +178,12 @@ impl<D: Database> Ledger for SqlStore<D> {
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
-        let result = self.client().retry(|| ledger::remove_mark(self.client(), kind, name, key));
+        let result = self.client().retry(|| ledger::remove_marker(self.client(), kind, name, key));
         result.await.map_err(self.failed(Op::Ledger, Some(name)))
     }
 
     async fn record(&self, record: &Record) -> Result<RecordId> {
-        let result = self.client().retry(|| ledger::write_record(self.client(), record));
+        let result = self.client().retry(|| ledger::append_record(self.client(), record));
         result.await.map_err(self.failed(Op::Ledger, Some(&record.name)))
     }
 

@@ -16,22 +16,22 @@ use crate::conn::pool::lock;
 use crate::error::Result;
 use crate::schema::rows::Loaded;
 use crate::state::read::read_queue;
-use crate::state::status::{NET, ends};
-use crate::state::waiters::{Places, Since};
+use crate::state::status::{FALLBACK_POLL, valid_for};
+use crate::state::waiters::{EarlySubscription, Waiters};
 
 /// The first waiter's poll interval without notifications. Waiters further back poll less often.
-const FIRST_LOOK: Duration = Duration::from_millis(25);
+const MIN_POLL: Duration = Duration::from_millis(25);
 /// The longest poll interval without notifications.
-const SELDOM: Duration = Duration::from_millis(500);
+const MAX_POLL: Duration = Duration::from_millis(500);
 
 /// A client's waiters, and the listener that wakes them.
 #[derive(Debug)]
 pub(crate) struct Watcher<D: Database> {
     client: Arc<Client<D>>,
     /// The listener id, to which other clients address notifications.
-    pub(crate) ear: Arc<str>,
-    pub(crate) waits: Arc<WaiterRegistry>,
-    pub(crate) places: Places,
+    pub(crate) listener_id: Arc<str>,
+    pub(crate) registry: Arc<WaiterRegistry>,
+    pub(crate) waiters: Waiters,
     /// Whether the listener is known to receive notifications.
     delivering: tokio::sync::watch::Sender<bool>,
     /// The listener task. It runs on the runtime of the first wait.
@@ -39,12 +39,12 @@ pub(crate) struct Watcher<D: Database> {
 }
 
 impl<D: Database> Watcher<D> {
-    pub(crate) fn new(client: Arc<Client<D>>, ear: Arc<str>) -> Self {
+    pub(crate) fn new(client: Arc<Client<D>>, listener_id: Arc<str>) -> Self {
         Self {
             client,
-            ear,
-            waits: Arc::default(),
-            places: Places::default(),
+            listener_id,
+            registry: Arc::default(),
+            waiters: Waiters::default(),
             delivering: tokio::sync::watch::Sender::new(false),
             task: Mutex::default(),
         }
@@ -69,51 +69,59 @@ impl<D: Database> Watcher<D> {
     }
 
     /// Subscribes for a claim that may have to wait, if that would save its first poll.
-    pub(crate) fn hears_since(&self, claim: &Claim) -> Option<Since> {
-        let hears = claim.turn != QueuePolicy::Now && self.client.shedlock.is_none() && self.is_delivering();
-        hears.then(|| {
-            let listening = self.waits.begin(WaiterTag::of(claim.id));
-            Since { told: listening.mark(), listening, stands: self.client.clock.now() }
+    pub(crate) fn subscribe_early(&self, claim: &Claim) -> Option<EarlySubscription> {
+        let notified =
+            claim.turn != QueuePolicy::Now && self.client.shedlock.is_none() && self.is_delivering();
+        notified.then(|| {
+            let subscription = self.registry.begin(WaiterTag::of(claim.id));
+            EarlySubscription {
+                counts: subscription.mark(),
+                subscription,
+                valid_until: self.client.clock.now(),
+            }
         })
     }
 
     /// Waits until the caller should send its claim again, or until an observed queue has changed.
     pub(crate) async fn wait(self: &Arc<Self>, name: &LockName, watch: Watch) -> Result<()> {
-        let (mut listening, mut since) = match watch {
-            Watch::Turn(id) | Watch::Hold(id) => match self.places.since(id) {
-                Some(Since { listening, told, stands }) => (Some(listening), Some((told, stands))),
-                None => (Some(self.waits.begin(WaiterTag::of(id))), None),
+        let (mut subscription, mut early) = match watch {
+            Watch::Turn(id) | Watch::Hold(id) => match self.waiters.take_subscription(id) {
+                Some(EarlySubscription { subscription, counts, valid_until }) => {
+                    (Some(subscription), Some((counts, valid_until)))
+                }
+                None => (Some(self.registry.begin(WaiterTag::of(id))), None),
             },
             // An observer is not in the queue, so it gets no notifications.
             Watch::Any(_) => (None, None),
         };
-        if listening.is_some() {
+        if subscription.is_some() {
             self.start_listener();
         }
         loop {
             // Skip the first poll if the subscription has been active since before the claim.
-            let (told, next) = match since.take().filter(|_| self.is_delivering()) {
-                Some((told, stands)) => (Some(told), stands),
+            let (counts, next) = match early.take().filter(|_| self.is_delivering()) {
+                Some((counts, valid_until)) => (Some(counts), valid_until),
                 None => {
-                    let told = listening.as_ref().map(leasehold_core::Subscription::mark);
-                    let (Loaded { line, at, .. }, silent) = read_queue(&self.client, name).await?;
-                    let Some(ends) = ends(&line, watch, at) else { return Ok(()) };
-                    let hears = listening.is_some() && self.is_delivering() && !silent;
-                    let pause = ends.min(if hears { NET } else { by_oneself(&line, watch) });
-                    (told, self.client.clock.now().after(pause.max(Duration::from_millis(1))))
+                    let counts = subscription.as_ref().map(leasehold_core::Subscription::mark);
+                    let (Loaded { queue, at, .. }, unnotified) = read_queue(&self.client, name).await?;
+                    let Some(validity) = valid_for(&queue, watch, at) else { return Ok(()) };
+                    let notified = subscription.is_some() && self.is_delivering() && !unnotified;
+                    let delay =
+                        validity.min(if notified { FALLBACK_POLL } else { poll_interval(&queue, watch) });
+                    (counts, self.client.clock.now().after(delay.max(Duration::from_millis(1))))
                 }
             };
             tokio::select! {
-                go = async {
-                    match (&mut listening, told) {
-                        (Some(listening), Some(told)) => listening.heard(told).await,
+                ready = async {
+                    match (&mut subscription, counts) {
+                        (Some(subscription), Some(counts)) => subscription.heard(counts).await,
                         _ => std::future::pending().await,
                     }
-                } => if go {
+                } => if ready {
                     if let Watch::Turn(id) = watch {
                         // The waiter can be granted now. Skip the refresh fast path, which would leave the
                         // lock idle for an extra transaction.
-                        self.places.forget(id);
+                        self.waiters.forget(id);
                     }
                     return Ok(());
                 },
@@ -125,14 +133,14 @@ impl<D: Database> Watcher<D> {
 
 /// Returns the poll interval without notifications, with jitter. It grows with the waiter's position in the
 /// queue.
-fn by_oneself(line: &Queue, watch: Watch) -> Duration {
+fn poll_interval(queue: &Queue, watch: Watch) -> Duration {
     let ahead = match watch {
         Watch::Turn(id) => {
-            line.members.iter().filter(|member| member.held.is_none()).position(|member| member.id == id)
+            queue.members.iter().filter(|entry| entry.held.is_none()).position(|entry| entry.id == id)
         }
-        Watch::Hold(_) => return SELDOM,
+        Watch::Hold(_) => return MAX_POLL,
         Watch::Any(_) => None,
     };
-    let pause = FIRST_LOOK * u32::try_from(ahead.unwrap_or(0) + 1).unwrap_or(u32::MAX).min(20);
-    pause.min(SELDOM).mul_f64(0.75 + fastrand::f64() / 2.0)
+    let delay = MIN_POLL * u32::try_from(ahead.unwrap_or(0) + 1).unwrap_or(u32::MAX).min(20);
+    delay.min(MAX_POLL).mul_f64(0.75 + fastrand::f64() / 2.0)
 }

@@ -13,7 +13,7 @@ pub(crate) struct Settings {
     /// The absolute path of the database file.
     pub(crate) path: PathBuf,
     /// Whether this is the default path. Parent directories are created only for the default path.
-    pub(crate) by_default: bool,
+    pub(crate) is_default: bool,
     /// The Unix group that shares the file.
     pub(crate) group: Option<Group>,
 }
@@ -37,7 +37,7 @@ impl Settings {
         }
         let group = options.get("group").map(|name| find_group(name)).transpose()?;
         let path = if path.is_empty() { default_path()? } else { PathBuf::from(path) };
-        let by_default = default_path().is_ok_and(|default| default == path);
+        let is_default = default_path().is_ok_and(|default| default == path);
         let directory = path.as_os_str().as_encoded_bytes().ends_with(b"/");
         if directory || path.file_name().is_none() {
             return Err(UrlError::new(format!("{url} is a directory, not a file"), "sqlite:/path/to/file"));
@@ -46,7 +46,7 @@ impl Settings {
         let path = std::path::absolute(&path).map_err(|error| {
             UrlError::new(format!("{}: {error}", path.display()), "give an absolute path")
         })?;
-        Ok(Self { path, by_default, group })
+        Ok(Self { path, is_default, group })
     }
 }
 
@@ -89,7 +89,7 @@ fn gid_in(table: &str, name: &str) -> Option<u32> {
 }
 
 /// Returns `<path><suffix>`.
-pub(crate) fn beside(path: &Path, suffix: &str) -> PathBuf {
+pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()
@@ -106,10 +106,10 @@ mod tests {
     }
 
     #[test]
-    fn relative_paths_become_absolute_and_directories_are_refused() {
+    fn relative_paths_are_resolved_and_directories_rejected() {
         let settings = parse("sqlite:locks.db").unwrap();
         assert!(settings.path.is_absolute() && settings.path.ends_with("locks.db"));
-        assert!(!settings.by_default);
+        assert!(!settings.is_default);
         for bad in ["sqlite:/", "sqlite:/tmp/", "sqlite:..", "memory:"] {
             assert_eq!(parse(bad).unwrap_err().code(), Code::URL, "{bad}");
         }
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn without_a_path_the_default_is_used() {
         let settings = parse("sqlite:").unwrap();
-        assert!(settings.by_default && settings.path.ends_with("leasehold/leasehold.db"));
+        assert!(settings.is_default && settings.path.ends_with("leasehold/leasehold.db"));
     }
 
     #[test]

@@ -5,11 +5,11 @@ use leasehold_core::{Check, Code, Op, Result};
 use crate::state::Client;
 
 /// Warn below this much free space. The database needs little, but the disk is nearly full.
-const LITTLE: u64 = 64 << 20;
+const MIN_FREE_SPACE: u64 = 64 << 20;
 
 /// Checks that the database can be read.
 pub(crate) async fn ping(client: &Client) -> Result<()> {
-    client.ask(Op::Check, None, |db, gone| db.read(gone, |_, _| Ok(()))).await
+    client.run(Op::Check, None, |db, cancelled| db.read(cancelled, |_, _| Ok(()))).await
 }
 
 /// Returns the SQLite version and the file's location.
@@ -18,17 +18,17 @@ pub(crate) async fn describe(client: &Client) -> Result<String> {
     Ok(format!("SQLite {}, file {}", rusqlite::version(), client.path.display()))
 }
 
-pub(crate) fn check_room(path: &std::path::Path) -> Check {
+pub(crate) fn check_free_space(path: &std::path::Path) -> Check {
     const NAME: &str = "room";
     let folder = path.parent().unwrap_or(path);
     match rustix::fs::statvfs(folder) {
-        Ok(told) => {
-            let free = told.f_bavail.saturating_mul(told.f_frsize);
-            let says = format!("{} MB free on the database's file system", free >> 20);
-            if free >= LITTLE {
-                return Check::ok(NAME, says);
+        Ok(stats) => {
+            let free = stats.f_bavail.saturating_mul(stats.f_frsize);
+            let message = format!("{} MB free on the database's file system", free >> 20);
+            if free >= MIN_FREE_SPACE {
+                return Check::ok(NAME, message);
             }
-            Check::warning(NAME, Code::FULL, says, "free some space: new locks fail when the disk is full")
+            Check::warning(NAME, Code::FULL, message, "free some space: new locks fail when the disk is full")
         }
         Err(error) => {
             Check::unknown(NAME, format!("cannot check: {error}"), format!("run: df {}", folder.display()))

@@ -9,7 +9,7 @@ use rusqlite::ffi;
 
 /// An error without its operation, lock name and store, which the caller adds.
 #[derive(Debug, Clone)]
-pub(crate) struct Fail {
+pub(crate) struct Failure {
     kind: StoreErrorKind,
     code: Option<Code>,
     message: String,
@@ -20,9 +20,9 @@ pub(crate) struct Fail {
     source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
-pub(crate) type Result<T, E = Fail> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
-impl Fail {
+impl Failure {
     pub(crate) fn new(kind: StoreErrorKind, message: impl Into<String>) -> Self {
         let (message, effect) = (message.into(), Effect::None);
         Self { kind, code: None, message, help: None, effect, busy: false, source: None }
@@ -46,7 +46,7 @@ impl Fail {
         )
     }
 
-    pub(crate) fn io(doing: impl fmt::Display, error: rustix::io::Errno) -> Self {
+    pub(crate) fn io(context: impl fmt::Display, error: rustix::io::Errno) -> Self {
         use rustix::io::Errno;
         let kind = match error {
             Errno::ACCESS | Errno::PERM | Errno::ROFS => StoreErrorKind::Denied,
@@ -55,7 +55,7 @@ impl Fail {
             Errno::NOSPC | Errno::DQUOT | Errno::MFILE | Errno::NFILE => StoreErrorKind::Full,
             _ => StoreErrorKind::Unavailable,
         };
-        Self::new(kind, format!("{doing}: {}", std::io::Error::from(error))).because(error)
+        Self::new(kind, format!("{context}: {}", std::io::Error::from(error))).because(error)
     }
 
     pub(crate) fn code(mut self, code: Code) -> Self {
@@ -109,11 +109,11 @@ pub(crate) fn is_busy(error: &rusqlite::Error) -> bool {
     matches!(error.sqlite_error_code(), Some(DatabaseBusy | DatabaseLocked))
 }
 
-impl From<rusqlite::Error> for Fail {
+impl From<rusqlite::Error> for Failure {
     fn from(error: rusqlite::Error) -> Self {
         use rusqlite::ErrorCode;
         let busy = is_busy(&error);
-        let fail = match error.sqlite_error_code() {
+        let failure = match error.sqlite_error_code() {
             _ if busy => Self::new(StoreErrorKind::Unavailable, "another process keeps writing to the file")
                 .help(
                     "find the process with `fuser FILE`: an open transaction in an sqlite3 shell blocks all other writers",
@@ -141,7 +141,7 @@ impl From<rusqlite::Error> for Fail {
             }
             _ => Self::new(StoreErrorKind::Unexpected, error.to_string()),
         };
-        Self { busy, ..fail.because(error) }
+        Self { busy, ..failure.because(error) }
     }
 }
 

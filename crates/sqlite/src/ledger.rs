@@ -7,19 +7,19 @@ use crate::error;
 use crate::schema::rows::{parse_name, wall_after};
 use crate::schema::time::{duration, nanos, to_sql};
 use crate::state::Client;
-use crate::state::db::How;
+use crate::state::db::WriteOptions;
 
 pub(crate) async fn put_marker(client: &Client, marker: &Marker) -> Result<MarkerOutcome> {
-    let asked = marker.clone();
+    let request = marker.clone();
     client
-        .ask(Op::Ledger, Some(&marker.name), move |db, gone| {
-            let Marker { kind, name, key, by, text, lasting, age: _ } = &asked;
-            db.write(How::DURABLE, gone, |round| {
-                let now = to_sql(round.at.boot.as_nanos());
-                if let Some(standing) = find_mark(round.connection, *kind, name, key, now)? {
-                    return Ok(MarkerOutcome::Already(Box::new(standing)));
+        .run(Op::Ledger, Some(&marker.name), move |db, cancelled| {
+            let Marker { kind, name, key, by, text, lasting, age: _ } = &request;
+            db.write(WriteOptions::DURABLE, cancelled, |tx| {
+                let now = to_sql(tx.at.boot.as_nanos());
+                if let Some(existing) = find_marker(tx.connection, *kind, name, key, now)? {
+                    return Ok(MarkerOutcome::Already(Box::new(existing)));
                 }
-                let mut insert = round.connection.prepare_cached(
+                let mut insert = tx.connection.prepare_cached(
                     "INSERT OR REPLACE INTO mark (kind, name, key, made_by, text, made, made_wall, until,
                                                   until_wall, lasting)
                      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
@@ -31,9 +31,9 @@ pub(crate) async fn put_marker(client: &Client, marker: &Marker) -> Result<Marke
                     by,
                     text,
                     now,
-                    to_sql(round.time.wall_micros()),
+                    to_sql(tx.time.wall_micros()),
                     now.saturating_add(nanos(*lasting)),
-                    wall_after(round.time, *lasting),
+                    wall_after(tx.time, *lasting),
                     nanos(*lasting),
                 ])?;
                 Ok(MarkerOutcome::Made)
@@ -43,17 +43,17 @@ pub(crate) async fn put_marker(client: &Client, marker: &Marker) -> Result<Marke
 }
 
 pub(crate) async fn markers(client: &Client, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-    let asked = name.clone();
+    let request = name.clone();
     client
-        .ask(Op::Ledger, Some(name), move |db, gone| {
-            db.read(gone, |db, at| {
+        .run(Op::Ledger, Some(name), move |db, cancelled| {
+            db.read(cancelled, |db, at| {
                 let now = to_sql(at.boot.as_nanos());
                 let mut query = db.connection.prepare_cached(
                     "SELECT key, made_by, text, made, until FROM mark
                      WHERE kind = ? AND name = ? AND until > ? ORDER BY made DESC, key",
                 )?;
-                let rows = query.query_map(params![kind.word(), asked.as_str(), now], |row| {
-                    mark_of(row, kind, &asked, now)
+                let rows = query.query_map(params![kind.word(), request.as_str(), now], |row| {
+                    decode_marker(row, kind, &request, now)
                 })?;
                 Ok(rows.collect::<rusqlite::Result<Vec<_>>>()?)
             })
@@ -67,34 +67,34 @@ pub(crate) async fn remove_marker(
     name: &LockName,
     key: &str,
 ) -> Result<bool> {
-    let (asked, key) = (name.clone(), key.to_owned());
+    let (request, key) = (name.clone(), key.to_owned());
     client
-        .ask(Op::Ledger, Some(name), move |db, gone| {
-            db.write(How::DURABLE, gone, |round| {
-                let stood =
-                    find_mark(round.connection, kind, &asked, &key, to_sql(round.at.boot.as_nanos()))?;
-                let mut delete = round
+        .run(Op::Ledger, Some(name), move |db, cancelled| {
+            db.write(WriteOptions::DURABLE, cancelled, |tx| {
+                let existed =
+                    find_marker(tx.connection, kind, &request, &key, to_sql(tx.at.boot.as_nanos()))?;
+                let mut delete = tx
                     .connection
                     .prepare_cached("DELETE FROM mark WHERE kind = ? AND name = ? AND key = ?")?;
-                delete.execute(params![kind.word(), asked.as_str(), key])?;
-                Ok(stood.is_some())
+                delete.execute(params![kind.word(), request.as_str(), key])?;
+                Ok(existed.is_some())
             })
         })
         .await
 }
 
 pub(crate) async fn append_record(client: &Client, record: &Record) -> Result<RecordId> {
-    let asked = record.clone();
-    client.ask(Op::Ledger, Some(&record.name), move |db, gone| {
-            let Record { kind, name, by, text, age: _ } = &asked;
-            db.write(How::LEASE, gone, |round| {
-                let mut insert = round.connection.prepare_cached(
+    let request = record.clone();
+    client.run(Op::Ledger, Some(&record.name), move |db, cancelled| {
+            let Record { kind, name, by, text, age: _ } = &request;
+            db.write(WriteOptions::LEASE, cancelled, |tx| {
+                let mut insert = tx.connection.prepare_cached(
                     "INSERT INTO record (kind, name, made_by, text, made, made_wall) VALUES (?, ?, ?, ?, ?, ?)",
                 )?;
-                let now = to_sql(round.at.boot.as_nanos());
-                let wall = to_sql(round.time.wall_micros());
+                let now = to_sql(tx.at.boot.as_nanos());
+                let wall = to_sql(tx.time.wall_micros());
                 let id = insert.insert(params![kind.word(), name.as_str(), by, text, now, wall])?;
-                let mut trim = round.connection.prepare_cached(
+                let mut trim = tx.connection.prepare_cached(
                     "DELETE FROM record WHERE name = ?1 AND id <=
                        (SELECT id FROM record WHERE name = ?1 ORDER BY id DESC LIMIT 1 OFFSET ?2)",
                 )?;
@@ -111,10 +111,10 @@ pub(crate) async fn records(
     after: RecordId,
     limit: usize,
 ) -> Result<Vec<(RecordId, Record)>> {
-    let asked = name.cloned();
+    let request = name.cloned();
     client
-        .ask(Op::Ledger, name, move |db, gone| {
-            db.read(gone, |db, at| {
+        .run(Op::Ledger, name, move |db, cancelled| {
+            db.read(cancelled, |db, at| {
                 let after = to_sql(after.0);
                 let limit = i64::try_from(limit).unwrap_or(i64::MAX);
                 let now = to_sql(at.boot.as_nanos());
@@ -122,11 +122,11 @@ pub(crate) async fn records(
                 let mut found = Vec::new();
                 let mut collect = |mut rows: rusqlite::Rows<'_>| -> error::Result<()> {
                     while let Some(row) = rows.next()? {
-                        found.extend(record_of(row, now)?);
+                        found.extend(decode_record(row, now)?);
                     }
                     Ok(())
                 };
-                match &asked {
+                match &request {
                     Some(name) => {
                         let sql = format!("{columns} AND name = ? ORDER BY id DESC LIMIT ?");
                         collect(db.connection.prepare_cached(&sql)?.query(params![
@@ -147,7 +147,7 @@ pub(crate) async fn records(
         .await
 }
 
-fn find_mark(
+fn find_marker(
     connection: &Connection,
     kind: MarkerKind,
     name: &LockName,
@@ -158,12 +158,12 @@ fn find_mark(
         "SELECT key, made_by, text, made, until FROM mark WHERE kind = ? AND name = ? AND key = ? AND until > ?",
     )?;
     let found = query
-        .query_row(params![kind.word(), name.as_str(), key, now], |row| mark_of(row, kind, name, now))
+        .query_row(params![kind.word(), name.as_str(), key, now], |row| decode_marker(row, kind, name, now))
         .optional();
     Ok(found?)
 }
 
-fn mark_of(row: &Row<'_>, kind: MarkerKind, name: &LockName, now: i64) -> rusqlite::Result<Marker> {
+fn decode_marker(row: &Row<'_>, kind: MarkerKind, name: &LockName, now: i64) -> rusqlite::Result<Marker> {
     let (made, until): (i64, i64) = (row.get(3)?, row.get(4)?);
     Ok(Marker {
         kind,
@@ -177,10 +177,10 @@ fn mark_of(row: &Row<'_>, kind: MarkerKind, name: &LockName, now: i64) -> rusqli
 }
 
 /// Converts a row to a record. Returns `None` for a record kind from a later version.
-fn record_of(row: &Row<'_>, now: i64) -> error::Result<Option<(RecordId, Record)>> {
+fn decode_record(row: &Row<'_>, now: i64) -> error::Result<Option<(RecordId, Record)>> {
     let id: i64 = row.get(0)?;
-    let word: String = row.get(1)?;
-    let Some(kind) = RecordKind::of_word(&word) else { return Ok(None) };
+    let kind: String = row.get(1)?;
+    let Some(kind) = RecordKind::of_word(&kind) else { return Ok(None) };
     let name = parse_name(row.get_ref(2)?.as_str().unwrap_or(""))?;
     let made: i64 = row.get(5)?;
     let (by, text) = (row.get(3)?, row.get(4)?);

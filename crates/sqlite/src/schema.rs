@@ -6,7 +6,7 @@ pub(crate) mod time;
 use leasehold_core::Code;
 use rusqlite::Connection;
 
-use crate::error::{Fail, Result};
+use crate::error::{Failure, Result};
 
 /// The SQLite application id: `LHLD` in ASCII.
 pub(crate) const APPLICATION_ID: i32 = 0x4c48_4c44;
@@ -16,7 +16,7 @@ pub(crate) const HIGH_WATER_AHEAD: u64 = 90_000_000;
 
 /// One schema migration.
 #[derive(Debug)]
-pub(crate) struct Step {
+pub(crate) struct Migration {
     /// The SQL that migrates from the previous version.
     pub(crate) sql: &'static str,
     /// The oldest schema version whose clients can still use the migrated file.
@@ -25,41 +25,42 @@ pub(crate) struct Step {
 
 /// A schema, as a list of migrations. Its version is the length of the list.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Schema(pub(crate) &'static [Step]);
+pub(crate) struct Schema(pub(crate) &'static [Migration]);
 
 impl Schema {
     /// The schema of this release.
-    pub(crate) const PRESENT: Self = Self(&[Step { sql: include_str!("schema.sql"), compatible: 1 }]);
+    pub(crate) const CURRENT: Self = Self(&[Migration { sql: include_str!("schema.sql"), compatible: 1 }]);
 
-    pub(crate) fn number(self) -> i64 {
+    pub(crate) fn version(self) -> i64 {
         i64::try_from(self.0.len()).unwrap_or(i64::MAX)
     }
 
     /// Rejects a file whose schema this release would misread.
     pub(crate) fn check(self, compatible: i64) -> Result<()> {
-        if compatible <= self.number() {
+        if compatible <= self.version() {
             return Ok(());
         }
         let message = format!(
             "the file requires schema version {compatible}, but this program supports only {}",
-            self.number()
+            self.version()
         );
-        Err(Fail::protocol(Code::NEWER_SCHEMA, message)
+        Err(Failure::protocol(Code::NEWER_SCHEMA, message)
             .help("a newer Leasehold uses this file: update this program too"))
     }
 
     /// Applies pending migrations. The caller must hold the write lock.
-    pub(crate) fn climb(self, connection: &Connection) -> Result<()> {
+    pub(crate) fn migrate(self, connection: &Connection) -> Result<()> {
         let from: i64 = connection.query_row("PRAGMA user_version", [], |row| row.get(0))?;
         let from = usize::try_from(from).unwrap_or(usize::MAX);
-        for step in self.0.iter().skip(from) {
-            connection.execute_batch(step.sql)?;
+        for migration in self.0.iter().skip(from) {
+            connection.execute_batch(migration.sql)?;
             if from > 0 {
-                connection.execute("UPDATE state SET compatible = max(compatible, ?)", [step.compatible])?;
+                connection
+                    .execute("UPDATE state SET compatible = max(compatible, ?)", [migration.compatible])?;
             }
         }
         if from < self.0.len() {
-            connection.pragma_update(None, "user_version", self.number())?;
+            connection.pragma_update(None, "user_version", self.version())?;
         }
         Ok(())
     }
@@ -69,7 +70,7 @@ impl Schema {
 pub(crate) fn random_id() -> Result<String> {
     let mut bytes = [0; 8];
     getrandom::fill(&mut bytes).map_err(|error| {
-        Fail::new(
+        Failure::new(
             leasehold_core::StoreErrorKind::Unexpected,
             format!("cannot generate random bytes: {error}"),
         )

@@ -12,10 +12,10 @@ use std::path::PathBuf;
 use leasehold_core::{Code, LockName, Op, Result, StoreErrorKind};
 
 use self::db::Db;
-use self::group_commit::Step;
+use self::group_commit::Operation;
 use self::worker::Worker;
-use crate::conn::retry::Gone;
-use crate::error::{self, Fail};
+use crate::conn::retry::Cancelled;
+use crate::error::{self, Failure};
 
 /// Sends jobs to the worker thread, and adds context to their errors.
 pub(crate) struct Client {
@@ -34,36 +34,36 @@ impl Client {
     }
 
     /// Runs a job on the worker thread.
-    pub(crate) async fn ask<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
         op: Op,
         name: Option<&LockName>,
-        job: impl FnOnce(&mut Db, Gone<'_>) -> error::Result<T> + Send + 'static,
+        job: impl FnOnce(&mut Db, Cancelled<'_>) -> error::Result<T> + Send + 'static,
     ) -> Result<T> {
-        let done = match self.owned() {
-            Ok(()) => self.worker.ask(job).await,
+        let result = match self.check_not_forked() {
+            Ok(()) => self.worker.run(job).await,
             Err(fork) => Err(fork),
         };
-        done.map_err(|fail| fail.into_error(op, name, &self.label))
+        result.map_err(|failure| failure.into_error(op, name, &self.label))
     }
 
     /// Runs an operation in a transaction shared with concurrent operations.
-    pub(crate) async fn share<T: Send + 'static>(&self, op: Op, step: Step<T>) -> Result<T> {
-        let name = step.name.clone();
-        let done = match self.owned() {
-            Ok(()) => self.worker.share(step).await,
+    pub(crate) async fn run_batched<T: Send + 'static>(&self, op: Op, operation: Operation<T>) -> Result<T> {
+        let name = operation.name.clone();
+        let result = match self.check_not_forked() {
+            Ok(()) => self.worker.run_batched(operation).await,
             Err(fork) => Err(fork),
         };
-        done.map_err(|fail| fail.into_error(op, Some(&name), &self.label))
+        result.map_err(|failure| failure.into_error(op, Some(&name), &self.label))
     }
 
     /// Fails in a forked child, which has no worker thread.
-    fn owned(&self) -> error::Result<()> {
+    fn check_not_forked(&self) -> error::Result<()> {
         if std::process::id() == self.pid {
             return Ok(());
         }
         let message = "this process is a fork of the one that opened the store";
-        Err(Fail::new(StoreErrorKind::Unexpected, message)
+        Err(Failure::new(StoreErrorKind::Unexpected, message)
             .code(Code::FORKED)
             .help("open the store after the fork"))
     }
@@ -73,6 +73,6 @@ impl Client {
         if std::process::id() != self.pid {
             return Ok(());
         }
-        self.worker.close().await.map_err(|fail| fail.into_error(Op::Close, None, &self.label))
+        self.worker.close().await.map_err(|failure| failure.into_error(Op::Close, None, &self.label))
     }
 }

@@ -15,7 +15,7 @@ use leasehold_core::{
 };
 
 use crate::config::Settings;
-use crate::ops::acquire::{self, Ties};
+use crate::ops::acquire::{self, Lifetime};
 use crate::ops::{list, release, renew};
 use crate::schema::Schema;
 use crate::schema::time::HostTime;
@@ -29,7 +29,7 @@ use crate::{doctor, ledger};
 ///
 /// See the [crate] documentation for guarantees and limitations.
 #[derive(Clone)]
-pub struct SqliteStore(Arc<Inner>, Ties);
+pub struct SqliteStore(Arc<Inner>, Lifetime);
 
 struct Inner {
     watcher: Watcher,
@@ -61,22 +61,23 @@ impl SqliteStore {
     ///
     /// As [`open`](Self::open).
     pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<Self> {
-        Self::open_as(url, clock, Schema::PRESENT)
+        Self::open_with_schema(url, clock, Schema::CURRENT)
     }
 
-    fn open_as(url: &StoreUrl, clock: Clock, schema: Schema) -> Result<Self> {
+    fn open_with_schema(url: &StoreUrl, clock: Clock, schema: Schema) -> Result<Self> {
         let settings = Settings::parse(url)?;
         let label = format!("sqlite:{}", settings.path.display());
-        let waits = Arc::new(WaiterRegistry::default());
+        let registry = Arc::new(WaiterRegistry::default());
         let opened = HostTime::new(clock).and_then(|time| {
-            let (db, created) = Db::open(settings.clone(), schema, time.clone(), waits.clone())?;
+            let (db, created) = Db::open(settings.clone(), schema, time.clone(), registry.clone())?;
             let files = db.files;
             Ok((Worker::start(db)?, time, files, created))
         });
         let (worker, time, files, created) =
-            opened.map_err(|fail| fail.into_error(Op::Open, None, &label))?;
-        let (watcher, client) = (Watcher::new(time, waits, files), Client::new(worker, settings.path, label));
-        Ok(Self(Arc::new(Inner { watcher, client, created }), Ties::Life))
+            opened.map_err(|failure| failure.into_error(Op::Open, None, &label))?;
+        let (watcher, client) =
+            (Watcher::new(time, registry, files), Client::new(worker, settings.path, label));
+        Ok(Self(Arc::new(Inner { watcher, client, created }), Lifetime::Process))
     }
 
     fn client(&self) -> &Client {
@@ -99,7 +100,7 @@ impl SqliteStore {
     /// expires or they are released by id.
     #[must_use]
     pub fn detached(&self) -> Self {
-        Self(self.0.clone(), Ties::None)
+        Self(self.0.clone(), Lifetime::Detached)
     }
 }
 
@@ -140,8 +141,8 @@ impl Store for SqliteStore {
         renew::renew(self.client(), batch).await
     }
 
-    async fn release(&self, name: &LockName, id: ClaimId, leave: ReleaseMode) -> Result<Release> {
-        release::release(self.client(), name, id, leave).await
+    async fn release(&self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
+        release::release(self.client(), name, id, mode).await
     }
 
     async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
@@ -157,7 +158,7 @@ impl Store for SqliteStore {
     }
 
     async fn anchor(&self) -> Result<Option<OwnedFd>> {
-        self.client().ask(Op::Open, None, |db, _| db.lives.anchor().map(Some)).await
+        self.client().run(Op::Open, None, |db, _| db.liveness.anchor().map(Some)).await
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {
@@ -221,7 +222,7 @@ impl Doctor for SqliteStore {
     }
 
     async fn checkup(&self) -> Vec<Check> {
-        vec![doctor::check_room(self.path())]
+        vec![doctor::check_free_space(self.path())]
     }
 
     async fn bare(&self, _name: &LockName) -> Result<Option<&'static str>> {

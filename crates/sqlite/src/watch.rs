@@ -11,19 +11,19 @@ use leasehold_core::{
 };
 use tokio::task::JoinHandle;
 
-use self::events::{Commits, Ends};
-use self::poll::View;
+use self::events::{CommitWatch, DeathWatch};
+use self::poll::PollResult;
 use self::replaced::FileWatch;
 use crate::conn::file::Files;
 use crate::conn::socket::receive;
-use crate::error::Fail;
+use crate::error::Failure;
 use crate::schema::time::HostTime;
 use crate::state::Client;
 
 /// A client's waiters, and the listener that wakes them.
 pub(crate) struct Watcher {
     time: HostTime,
-    waits: Arc<WaiterRegistry>,
+    registry: Arc<WaiterRegistry>,
     /// The task that reads the notification socket. It runs on the runtime of the first wait.
     receiver: Mutex<Option<JoinHandle<()>>>,
     files: FileWatch,
@@ -31,58 +31,58 @@ pub(crate) struct Watcher {
 
 impl Watcher {
     /// Creates a watcher for a database that has `files` open.
-    pub(crate) fn new(time: HostTime, waits: Arc<WaiterRegistry>, files: Option<Files>) -> Self {
-        Self { time, waits, receiver: Mutex::default(), files: FileWatch::new(files) }
+    pub(crate) fn new(time: HostTime, registry: Arc<WaiterRegistry>, files: Option<Files>) -> Self {
+        Self { time, registry, receiver: Mutex::default(), files: FileWatch::new(files) }
     }
 
     /// Waits until the caller should send its claim again, or until an observed queue has changed.
     pub(crate) async fn wait(&self, client: &Client, name: &LockName, watch: Watch) -> Result<()> {
-        let mut mailbox = None;
+        let mut subscription = None;
         let mut commits = None;
         match watch {
             Watch::Turn(id) | Watch::Hold(id) => {
-                mailbox = Some(self.waits.begin(WaiterTag::of(id)));
+                subscription = Some(self.registry.begin(WaiterTag::of(id)));
                 self.listen(client, Op::Wait, name).await?;
             }
-            Watch::Any(_) => commits = Some(Commits::watch(&client.path)),
+            Watch::Any(_) => commits = Some(CommitWatch::watch(&client.path)),
         }
-        let mut ends = Ends::default();
+        let mut deaths = DeathWatch::default();
         loop {
-            let mark = mailbox.as_ref().map(Subscription::mark);
-            let asked = name.clone();
+            let mark = subscription.as_ref().map(Subscription::mark);
+            let request = name.clone();
             let (view, dir) = client
-                .ask(Op::Wait, Some(name), move |db, gone| {
-                    Ok((db.look(&asked, watch, gone)?, db.lives.dir().clone()))
+                .run(Op::Wait, Some(name), move |db, cancelled| {
+                    Ok((db.poll(&request, watch, cancelled)?, db.liveness.dir().clone()))
                 })
                 .await?;
-            let View { ruling, lives, alone } = view;
-            if alone && commits.is_none() {
-                commits = Some(Commits::watch(&client.path));
+            let PollResult { readiness, blockers, detached } = view;
+            if detached && commits.is_none() {
+                commits = Some(CommitWatch::watch(&client.path));
                 // Poll again to catch commits made before the watch started.
                 continue;
             }
-            let until = match ruling {
+            let until = match readiness {
                 Readiness::Ready => return Ok(()),
                 Readiness::NotBefore(until) => Some(until),
                 Readiness::NotYet => None,
             };
-            if ends.watch(&dir, &lives) {
+            if deaths.watch(&dir, &blockers) {
                 continue;
             }
             tokio::select! {
-                go = async {
-                    match (&mut mailbox, mark) {
-                        (Some(mailbox), Some(mark)) => mailbox.heard(mark).await,
+                ready = async {
+                    match (&mut subscription, mark) {
+                        (Some(subscription), Some(mark)) => subscription.heard(mark).await,
                         _ => std::future::pending().await,
                     }
-                } => if go { return Ok(()) },
+                } => if ready { return Ok(()) },
                 () = async {
                     match &commits {
                         Some(commits) => commits.next().await,
                         None => std::future::pending().await,
                     }
                 } => {}
-                () = ends.any() => {}
+                () = deaths.any() => {}
                 () = async {
                     match until {
                         Some(until) => self.time.sleep_until(until).await,
@@ -100,15 +100,15 @@ impl Watcher {
 
     /// Starts the notification listener on the current runtime, unless it is already running.
     async fn listen(&self, client: &Client, op: Op, name: &LockName) -> Result<()> {
-        if self.hears() {
+        if self.is_listening() {
             return Ok(());
         }
         let socket = client
-            .ask(op, Some(name), |db, _| {
-                db.lives.mine()?;
-                let socket = db.lives.socket().map(|socket| socket.try_clone()).transpose();
+            .run(op, Some(name), |db, _| {
+                db.liveness.register()?;
+                let socket = db.liveness.socket().map(|socket| socket.try_clone()).transpose();
                 socket.map_err(|error| {
-                    Fail::new(
+                    Failure::new(
                         StoreErrorKind::Full,
                         format!("cannot duplicate the notification socket: {error}"),
                     )
@@ -116,20 +116,20 @@ impl Watcher {
             })
             .await?;
         let socket = socket.map(tokio::net::UnixDatagram::from_std).transpose().map_err(|error| {
-            let fail =
-                Fail::new(StoreErrorKind::Unexpected, format!("cannot listen for notifications: {error}"));
-            fail.into_error(op, Some(name), &client.label)
+            let failure =
+                Failure::new(StoreErrorKind::Unexpected, format!("cannot listen for notifications: {error}"));
+            failure.into_error(op, Some(name), &client.label)
         })?;
         let Some(socket) = socket else { return Ok(()) };
         let mut receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner);
         if receiver.as_ref().is_none_or(JoinHandle::is_finished) {
-            *receiver = Some(tokio::spawn(receive(self.waits.clone(), socket)));
+            *receiver = Some(tokio::spawn(receive(self.registry.clone(), socket)));
         }
         Ok(())
     }
 
     /// Returns whether the notification listener is running.
-    fn hears(&self) -> bool {
+    fn is_listening(&self) -> bool {
         let receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner);
         receiver.as_ref().is_some_and(|task| !task.is_finished())
     }

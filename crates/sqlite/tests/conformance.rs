@@ -11,10 +11,10 @@ fn main() -> ExitCode {
 }
 
 fn fixture() -> Check<Fixture> {
-    let home = tempfile::tempdir()?;
-    let url: StoreUrl = format!("sqlite:{}", home.path().join("locks.db").display()).parse()?;
+    let dir = tempfile::tempdir()?;
+    let url: StoreUrl = format!("sqlite:{}", dir.path().join("locks.db").display()).parse()?;
     let clock = Clock::frozen();
     let store = SqliteStore::open_with(&url, clock.clone())?;
     let second = SqliteStore::open_with(&url, clock.clone())?;
-    Ok(Fixture::new(store).second(second).clock(clock).guard(home))
+    Ok(Fixture::new(store).second(second).clock(clock).guard(dir))
 }

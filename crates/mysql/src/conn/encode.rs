@@ -7,12 +7,12 @@ use leasehold_sql::{Statement, Value};
 /// Joins the statements with `;` and inlines their parameters.
 pub(crate) fn encode_batch(batch: &[Statement]) -> String {
     let mut text = String::with_capacity(batch.iter().map(|statement| statement.text.len() + 64).sum());
-    for (index, Statement { text: words, values }) in batch.iter().enumerate() {
+    for (index, Statement { text: sql, values }) in batch.iter().enumerate() {
         if index > 0 {
             text.push(';');
         }
         let mut values = values.iter();
-        for (index, part) in words.split('?').enumerate() {
+        for (index, part) in sql.split('?').enumerate() {
             if index > 0 {
                 value(&mut text, values.next().unwrap_or(&Value::Int(None)));
             }
@@ -32,13 +32,13 @@ fn value(text: &mut String, value: &Value) {
         }
         Value::Text(Some(plain)) => {
             text.push_str("_utf8mb4 ");
-            digits(text, plain.as_bytes());
+            push_hex(text, plain.as_bytes());
         }
-        Value::Bytes(bytes) => digits(text, bytes),
+        Value::Bytes(bytes) => push_hex(text, bytes),
     }
 }
 
-fn digits(text: &mut String, bytes: &[u8]) {
+fn push_hex(text: &mut String, bytes: &[u8]) {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     text.reserve(bytes.len() * 2 + 3);
     text.push_str("X'");
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_numbers_and_digits() {
+    fn values_are_inlined_as_numbers_and_hex() {
         let values = vec!["it's; \\?".into(), (-5_i64).into(), Value::Text(None), Value::Bytes(vec![0, 255])];
         let batch = [Statement::new(&"a ?, ?, ?, ? b".into(), values), Statement::from("c")];
         assert_eq!(encode_batch(&batch), "a _utf8mb4 X'697427733b205c3f', -5, NULL, X'00ff' b;c");

@@ -24,24 +24,24 @@ fn open(url: &str) -> MySqlStore {
 }
 
 /// Opens a store with a long timeout, so that a busy machine does not fail tests that are not about timing.
-fn patient(server: &Server) -> MySqlStore {
+fn open_with_long_timeout(server: &Server) -> MySqlStore {
     open(&format!("{}?timeout=10s", url(server)))
 }
 
-/// Waits until the query returns `says`.
-async fn until(server: &Server, sql: &str, says: &str) {
+/// Waits until the query returns `expected`.
+async fn wait_for_result(server: &Server, sql: &str, expected: &str) {
     let limit = Clock::system().now().after(PATIENCE);
-    while ask(server, sql).unwrap() != says {
-        assert!(Clock::system().now() < limit, "{sql} says {}", ask(server, sql).unwrap());
+    while ask(server, sql).unwrap() != expected {
+        assert!(Clock::system().now() < limit, "{sql} returns {}", ask(server, sql).unwrap());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-async fn no_text_becomes_sql_and_no_two_names_become_one(flavor: Flavor) {
+async fn hostile_names_stay_literal_and_distinct(flavor: Flavor) {
     // These modes change the meaning of quotes and backslashes.
     let modes = "sql_mode = NO_BACKSLASH_ESCAPES,ANSI_QUOTES,PIPES_AS_CONCAT,PAD_CHAR_TO_FULL_LENGTH";
     let Some(server) = start(Mysqld::new(flavor).line(modes)) else { return };
-    let store = patient(&server);
+    let store = open_with_long_timeout(&server);
     let texts = [
         "job",
         "Job",
@@ -95,9 +95,9 @@ async fn no_text_becomes_sql_and_no_two_names_become_one(flavor: Flavor) {
     assert_eq!(seen, texts.len().to_string());
 }
 
-async fn whoever_falls_silent_in_a_transaction_loses_it(flavor: Flavor) {
+async fn stalled_transaction_is_aborted(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
-    let store = patient(&server);
+    let store = open_with_long_timeout(&server);
     let held = claim("job");
     granted(&store, &held).await;
     end(&store, &held).await;
@@ -117,13 +117,13 @@ async fn whoever_falls_silent_in_a_transaction_loses_it(flavor: Flavor) {
         })
         .collect();
     frozen.run(&batch).await.unwrap();
-    soon("the others go on", granted(&store, &claim("job"))).await;
-    assert!(frozen.run(&[Statement::from("COMMIT")]).await.is_err(), "it has its transaction still");
+    soon("other clients proceed", granted(&store, &claim("job"))).await;
+    assert!(frozen.run(&[Statement::from("COMMIT")]).await.is_err(), "the transaction must be aborted");
 }
 
-async fn connections_that_are_killed_are_doubted_and_replaced(flavor: Flavor) {
+async fn killed_connections_are_reported_and_replaced(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
-    let (store, other) = (patient(&server), patient(&server));
+    let (store, other) = (open_with_long_timeout(&server), open_with_long_timeout(&server));
     let (held, waiting) = (claim("job"), claim("job"));
     let token = granted(&store, &held).await;
     let cursor = waits(&other, &waiting).await;
@@ -133,117 +133,122 @@ async fn connections_that_are_killed_are_doubted_and_replaced(flavor: Flavor) {
             assert!(error.is_retryable(), "{error}");
         }
     };
-    let trouble = async {
-        until(&server, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE '%GET_LOCK(%lh:%' AND USER = 'locks'", "1")
+    let inject = async {
+        wait_for_result(&server, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE INFO LIKE '%GET_LOCK(%lh:%' AND USER = 'locks'", "1")
             .await;
         // The listener can take the kill for a notification, so only a pooled connection reliably shows it. The wait
         // and the listener's probe may each be using one: open enough that one is idle when it is killed.
         futures_util::future::try_join_all((0..4).map(|_| other.inspect(&held.name))).await.unwrap();
         kill_connections(&server).unwrap();
         let _ = other.inspect(&held.name).await;
-        assert_eq!(soon("doubt", other.doubt()).await, SuspectedLoss::Cut);
+        assert_eq!(soon("a suspected loss", other.doubt()).await, SuspectedLoss::Cut);
         assert!(matches!(renewed(&store, &held, token).await, Ok(Renewal::Kept { .. })));
         assert_eq!(end(&store, &held).await, Release::Released);
     };
     let mut change = std::pin::pin!(change);
-    let mut trouble = std::pin::pin!(trouble);
+    let mut inject = std::pin::pin!(inject);
     tokio::select! {
-        () = &mut change => trouble.await,
-        () = &mut trouble => soon("its turn", change).await,
+        () = &mut change => inject.await,
+        () = &mut inject => soon("the waiter is woken", change).await,
     }
     granted(&other, &waiting).await;
 }
 
-async fn a_server_that_ends_idle_connections_costs_no_lease(flavor: Flavor) {
+async fn lease_survives_the_idle_timeout(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor).line("wait_timeout = 1")) else { return };
-    let store = patient(&server);
+    let store = open_with_long_timeout(&server);
     let held = claim("job");
     let token = granted(&store, &held).await;
     for _ in 0..2 {
-        until(&server, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = 'locks'", "0").await;
+        wait_for_result(
+            &server,
+            "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = 'locks'",
+            "0",
+        )
+        .await;
         assert!(matches!(renewed(&store, &held, token).await, Ok(Renewal::Kept { .. })));
     }
     assert_eq!(end(&store, &held).await, Release::Released);
 }
 
-async fn a_server_that_stops_leaves_the_outcome_unknown_and_asked_again_it_is_the_same(flavor: Flavor) {
+async fn claim_on_a_stopped_server_can_be_retried(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
-    let store = patient(&server);
+    let store = open_with_long_timeout(&server);
     granted(&store, &claim("first")).await;
-    let hasty = open(&format!("{}?timeout=300ms", url(&server)));
+    let short_timeout = open(&format!("{}?timeout=300ms", url(&server)));
     let held = claim("job");
     server.signal(Signal::STOP).unwrap();
-    let error = soon("an answer", hasty.claim(&held)).await.unwrap_err();
+    let error = soon("a response", short_timeout.claim(&held)).await.unwrap_err();
     assert!(error.help().is_some() && error.is_retryable(), "{error}");
     server.signal(Signal::CONT).unwrap();
     let token = granted(&store, &held).await;
     assert_eq!(granted(&store, &held).await, token);
 }
 
-async fn a_lost_reply_is_cured_by_asking_again(flavor: Flavor) {
+async fn claim_is_retried_after_a_lost_reply(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
-    let far = open(&format!("mysql://locks@{}/locks?timeout=10s", proxy.address()));
-    granted(&far, &claim("first")).await;
+    let proxied = open(&format!("mysql://locks@{}/locks?timeout=10s", proxy.address()));
+    granted(&proxied, &claim("first")).await;
     // Lose the response to each round trip in turn: the transaction's first half, then the commit.
     for lost in 0..4 {
         let held = claim(&format!("job{lost}"));
         proxy.eat_next_replies(1 + lost % 2);
         let limit = Clock::system().now().after(PATIENCE);
         let token = loop {
-            match far.claim(&held).await {
-                Ok(standing) => match standing.state {
+            match proxied.claim(&held).await {
+                Ok(status) => match status.state {
                     State::Granted(grant) => break grant.token,
                     other => panic!("{other:?}"),
                 },
                 Err(error) => assert!(error.is_retryable() && Clock::system().now() < limit, "{error}"),
             }
         };
-        assert_eq!(granted(&far, &held).await, token);
-        assert_eq!(end(&far, &held).await, Release::Released);
+        assert_eq!(granted(&proxied, &held).await, token);
+        assert_eq!(end(&proxied, &held).await, Release::Released);
     }
     proxy.set(Mode::Refuse);
-    let error = far.claim(&claim("job")).await.unwrap_err();
+    let error = proxied.claim(&claim("job")).await.unwrap_err();
     assert!(error.help().is_some() && error.is_retryable(), "{error}");
 }
 
-async fn a_server_that_takes_no_writes_is_left_for_one_that_does(flavor: Flavor) {
+async fn read_only_server_is_skipped(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
     let Some(replica) = start(Mysqld::new(flavor).line("read_only = ON")) else { return };
-    let error = patient(&replica).claim(&claim("job")).await.unwrap_err();
+    let error = open_with_long_timeout(&replica).claim(&claim("job")).await.unwrap_err();
     assert!(error.to_string().contains("read-only") && error.help().is_some(), "{error}");
     let both = format!("mysql://locks@{},{}/locks?timeout=10s", replica.address(), server.address());
     granted(&open(&both), &claim("job")).await;
     assert_eq!(ask(&server, "SELECT COUNT(*) FROM leasehold_claim").unwrap(), "1");
 }
 
-async fn ten_who_start_at_once_make_the_tables_once(flavor: Flavor) {
+async fn concurrent_clients_create_the_tables_once(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
-    let stores: Vec<_> = (0..10).map(|_| patient(&server)).collect();
+    let stores: Vec<_> = (0..10).map(|_| open_with_long_timeout(&server)).collect();
     let all = stores.iter().enumerate().map(|(number, store)| async move {
         granted(store, &claim(&format!("job{number}"))).await;
     });
-    soon("all have what they want", futures_util::future::join_all(all)).await;
+    soon("all claims are granted", futures_util::future::join_all(all)).await;
     assert_eq!(ask(&server, "SELECT COUNT(*) FROM leasehold_layout").unwrap(), "1");
 }
 
-async fn words_for_the_dead_do_not_stay(flavor: Flavor) {
+async fn messages_for_dead_listeners_are_deleted(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
-    let (store, other) = (patient(&server), patient(&server));
+    let (store, other) = (open_with_long_timeout(&server), open_with_long_timeout(&server));
     let (held, waiting) = (claim("job"), claim("job"));
     granted(&store, &held).await;
     ask(&server, "INSERT INTO leasehold_mail (ear, word, made) VALUES ('dead', 'g00', 0)").unwrap();
     let cursor = waits(&other, &waiting).await;
-    let gone = until(&server, "SELECT COUNT(*) FROM leasehold_mail WHERE ear = 'dead'", "0");
+    let gone = wait_for_result(&server, "SELECT COUNT(*) FROM leasehold_mail WHERE ear = 'dead'", "0");
     tokio::select! {
         () = gone => {}
         ended = async { loop { other.changed(&waiting.name, &cursor).await.unwrap(); } } => ended,
     }
 }
 
-async fn the_doctor_tells_what_may_forget_leases(flavor: Flavor) {
+async fn doctor_warns_about_weak_durability(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor).line("innodb_flush_log_at_trx_commit = 2")) else { return };
-    let store = patient(&server);
+    let store = open_with_long_timeout(&server);
     let greeting = store.greet().await.unwrap();
     let product = match flavor {
         Flavor::MariaDb => "MariaDB 1",
@@ -253,13 +258,14 @@ async fn the_doctor_tells_what_may_forget_leases(flavor: Flavor) {
     assert!(store.ping().await.unwrap().is_some());
     assert!(store.bare(&LockName::parse("job").unwrap()).await.unwrap().is_some());
     granted(&store, &claim("job")).await;
-    let told: Vec<_> = store.checkup().await.into_iter().map(|check| (check.name, check.health)).collect();
+    let reported: Vec<_> =
+        store.checkup().await.into_iter().map(|check| (check.name, check.health)).collect();
     let ok = |name| (name, Health::Ok);
     let expected = [ok("writers"), ok("idle"), ok("encryption"), ok("tables"), ok("failover")];
-    assert_eq!(told, [&[("durability", Health::Warning)][..], &expected].concat());
+    assert_eq!(reported, [&[("durability", Health::Warning)][..], &expected].concat());
 }
 
-async fn whoever_is_refused_hears_why_and_what_to_do(flavor: Flavor) {
+async fn rejected_login_comes_with_help(flavor: Flavor) {
     let Some(server) = start(Mysqld { password: true, ..Mysqld::new(flavor) }) else { return };
     let wrong = format!("mysql://locks:hunter2@{}/locks?timeout=10s", server.address());
     let error = open(&wrong).claim(&claim("job")).await.unwrap_err();
@@ -274,7 +280,7 @@ async fn whoever_is_refused_hears_why_and_what_to_do(flavor: Flavor) {
 
 /// MySQL 9.6 has no `SHA1` function.
 #[tokio::test]
-async fn lock_names_are_those_that_the_sha1_of_mariadb_gives() {
+async fn lock_names_match_the_servers_sha1() {
     let Some(server) = start(Mysqld::mariadb()) else { return };
     let database = MySql::from_url(&url(&server).parse().unwrap()).unwrap();
     let link = database.connect().await.unwrap();
@@ -282,7 +288,7 @@ async fn lock_names_are_those_that_the_sha1_of_mariadb_gives() {
     assert_eq!(format!("{}\t{}", link.build_lock_name(database.tables()), link.lock_name("job")), expected);
 }
 
-async fn an_idle_connection_that_was_dropped_silently_is_not_reused(flavor: Flavor) {
+async fn long_idle_connection_is_not_reused(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
     let (proxy, clock) = (Proxy::start(server.address(), 1).unwrap(), Clock::frozen());
     let url = format!("mysql://locks@{}/locks?timeout=10s", proxy.address());
@@ -296,20 +302,20 @@ async fn an_idle_connection_that_was_dropped_silently_is_not_reused(flavor: Flav
 
 async fn every_waiter_is_served_after_the_server_was_killed(flavor: Flavor) {
     let Some(mut server) = start(Mysqld::new(flavor)) else { return };
-    let holder = patient(&server);
+    let holder = open_with_long_timeout(&server);
     let held = Claim { ttl: Duration::from_secs(600), ..claim("job") };
     granted(&holder, &held).await;
     let waiters = (0..8).map(|_| {
-        let (store, claim) = (patient(&server), claim("job"));
+        let (store, claim) = (open_with_long_timeout(&server), claim("job"));
         tokio::spawn(async move {
             loop {
                 let pause = Duration::from_millis(500);
                 match store.claim(&claim).await {
-                    Ok(standing) if matches!(standing.state, State::Granted(_)) => {
+                    Ok(status) if matches!(status.state, State::Granted(_)) => {
                         return end(&store, &claim).await;
                     }
-                    Ok(standing) => {
-                        drop(tokio::time::timeout(pause, store.changed(&claim.name, &standing.cursor)).await)
+                    Ok(status) => {
+                        drop(tokio::time::timeout(pause, store.changed(&claim.name, &status.cursor)).await)
                     }
                     Err(error) if error.is_retryable() => tokio::time::sleep(pause).await,
                     Err(error) => panic!("{error}"),
@@ -318,27 +324,27 @@ async fn every_waiter_is_served_after_the_server_was_killed(flavor: Flavor) {
         })
     });
     let waiters: Vec<_> = waiters.collect();
-    until(&server, "SELECT COUNT(*) FROM leasehold_locks WHERE state = 'waits'", "8").await;
+    wait_for_result(&server, "SELECT COUNT(*) FROM leasehold_locks WHERE state = 'waits'", "8").await;
     server.kill();
     // The waiters keep retrying while the server is down.
     let _server =
         tokio::task::spawn_blocking(move || server.go_on().map(|()| server)).await.unwrap().unwrap();
     assert_eq!(end(&holder, &held).await, Release::Released);
-    soon("all have had the lock", futures_util::future::try_join_all(waiters)).await.unwrap();
+    soon("every waiter is granted", futures_util::future::try_join_all(waiters)).await.unwrap();
 }
 
 on_both_servers!(
-    no_text_becomes_sql_and_no_two_names_become_one,
-    whoever_falls_silent_in_a_transaction_loses_it,
-    connections_that_are_killed_are_doubted_and_replaced,
-    a_server_that_ends_idle_connections_costs_no_lease,
-    a_server_that_stops_leaves_the_outcome_unknown_and_asked_again_it_is_the_same,
-    a_lost_reply_is_cured_by_asking_again,
-    a_server_that_takes_no_writes_is_left_for_one_that_does,
-    ten_who_start_at_once_make_the_tables_once,
-    words_for_the_dead_do_not_stay,
-    the_doctor_tells_what_may_forget_leases,
-    whoever_is_refused_hears_why_and_what_to_do,
-    an_idle_connection_that_was_dropped_silently_is_not_reused,
+    hostile_names_stay_literal_and_distinct,
+    stalled_transaction_is_aborted,
+    killed_connections_are_reported_and_replaced,
+    lease_survives_the_idle_timeout,
+    claim_on_a_stopped_server_can_be_retried,
+    claim_is_retried_after_a_lost_reply,
+    read_only_server_is_skipped,
+    concurrent_clients_create_the_tables_once,
+    messages_for_dead_listeners_are_deleted,
+    doctor_warns_about_weak_durability,
+    rejected_login_comes_with_help,
+    long_idle_connection_is_not_reused,
     every_waiter_is_served_after_the_server_was_killed,
 );

@@ -13,10 +13,10 @@ use leasehold_mysql::MySqlStore;
 
 /// How long each waiter holds the lock.
 const HOLD: Duration = Duration::from_millis(20);
-const HAND_OFFS: usize = 60;
+const HANDOFFS: usize = 60;
 
 /// The state shared by all waiters for one lock.
-struct Meeting {
+struct Measurement {
     clock: Clock,
     released: Cell<Option<BootTime>>,
     gaps: RefCell<Vec<Duration>>,
@@ -24,65 +24,66 @@ struct Meeting {
 
 #[tokio::test]
 #[ignore = "a measurement: cargo test -p leasehold-mysql --test integration latency:: -- --ignored --nocapture"]
-async fn told_and_polling() {
+async fn handoff_latency() {
     let lines = ["max_connections = 4000", "innodb_file_per_table = OFF"];
     let Some(server) = there(lines.into_iter().fold(Mysqld::mariadb(), Mysqld::line).start()) else {
         return;
     };
     for waiters in [1, 16, 128] {
-        for every in [None, Some(Duration::from_millis(25)), Some(Duration::from_millis(100))] {
-            measure(&server, waiters, every).await;
+        for poll_interval in [None, Some(Duration::from_millis(25)), Some(Duration::from_millis(100))] {
+            measure(&server, waiters, poll_interval).await;
         }
     }
 }
 
-async fn measure(server: &Server, waiters: usize, every: Option<Duration>) {
+async fn measure(server: &Server, waiters: usize, poll_interval: Option<Duration>) {
     let url = format!("{}?timeout=10s", url(server)).parse().unwrap();
     let stores: Vec<_> = (0..=waiters).map(|_| MySqlStore::open(&url).unwrap()).collect();
-    let meeting = Meeting { clock: Clock::system(), released: Cell::default(), gaps: RefCell::default() };
-    let name = format!("waiting:{waiters}:{every:?}");
+    let measurement =
+        Measurement { clock: Clock::system(), released: Cell::default(), gaps: RefCell::default() };
+    let name = format!("waiting:{waiters}:{poll_interval:?}");
     join_all(stores.iter().map(|store| async { store.inspect(&claim(&name).name).await.unwrap() })).await;
     let questions = || -> f64 {
-        let told = ask(server, "SHOW GLOBAL STATUS LIKE 'Questions'").unwrap();
-        told.split_whitespace().last().unwrap().parse().unwrap()
+        let reported = ask(server, "SHOW GLOBAL STATUS LIKE 'Questions'").unwrap();
+        reported.split_whitespace().last().unwrap().parse().unwrap()
     };
-    let (asked, begin) = (questions(), meeting.clock.now());
-    join_all(stores.iter().map(|store| play(store, &name, every, &meeting))).await;
-    let (asked, lasted) = (questions() - asked, meeting.clock.now().since(begin));
-    let mut gaps = meeting.gaps.take();
+    let (statements, begin) = (questions(), measurement.clock.now());
+    join_all(stores.iter().map(|store| contend(store, &name, poll_interval, &measurement))).await;
+    let (statements, lasted) = (questions() - statements, measurement.clock.now().since(begin));
+    let mut gaps = measurement.gaps.take();
     gaps.sort();
-    let at = |share: f64| gaps[((gaps.len() - 1) as f64 * share) as usize];
+    let at = |quantile: f64| gaps[((gaps.len() - 1) as f64 * quantile) as usize];
     println!(
         "{waiters:>4} wait, {:<14} p50 {:>7.1?}  p99 {:>7.1?}  {:>6.1} statements each, {lasted:.1?}",
-        every.map_or("told".to_owned(), |every| format!("ask each {every:?}")),
+        poll_interval.map_or("notified".to_owned(), |poll_interval| format!("poll every {poll_interval:?}")),
         at(0.5),
         at(0.99),
-        asked / gaps.len() as f64,
+        statements / gaps.len() as f64,
     );
 }
 
-async fn play(store: &MySqlStore, name: &str, every: Option<Duration>, meeting: &Meeting) {
-    while meeting.gaps.borrow().len() < HAND_OFFS {
+async fn contend(store: &MySqlStore, name: &str, poll_interval: Option<Duration>, measurement: &Measurement) {
+    while measurement.gaps.borrow().len() < HANDOFFS {
         let mine = claim(name);
         loop {
             // Under heavy contention some claim requests fail. Retry them.
-            let Ok(standing) = store.claim(&mine).await else { continue };
-            if matches!(standing.state, State::Granted(_)) {
+            let Ok(status) = store.claim(&mine).await else { continue };
+            if matches!(status.state, State::Granted(_)) {
                 break;
             }
-            match every {
-                Some(every) => tokio::time::sleep(every.mul_f64(0.5 + fastrand::f64())).await,
+            match poll_interval {
+                Some(poll_interval) => tokio::time::sleep(poll_interval.mul_f64(0.5 + fastrand::f64())).await,
                 None => {
-                    let _ = tokio::time::timeout(WAITER_TTL / 3, store.changed(&mine.name, &standing.cursor))
-                        .await;
+                    let _ =
+                        tokio::time::timeout(WAITER_TTL / 3, store.changed(&mine.name, &status.cursor)).await;
                 }
             }
         }
-        if let Some(released) = meeting.released.take() {
-            meeting.gaps.borrow_mut().push(meeting.clock.now().since(released));
+        if let Some(released) = measurement.released.take() {
+            measurement.gaps.borrow_mut().push(measurement.clock.now().since(released));
         }
         tokio::time::sleep(HOLD).await;
-        meeting.released.set(Some(meeting.clock.now()));
+        measurement.released.set(Some(measurement.clock.now()));
         end(store, &mine).await;
     }
 }

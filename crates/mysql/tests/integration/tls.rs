@@ -7,7 +7,7 @@ use leasehold_harness::servers::mysql::{Flavor, Mysqld};
 use leasehold_harness::servers::there;
 use leasehold_mysql::MySqlStore;
 
-async fn a_server_is_trusted_by_whom_signed_it_and_by_its_name(flavor: Flavor) {
+async fn certificate_issuer_and_host_name_are_verified(flavor: Flavor) {
     let Some(server) = there(Mysqld { tls: true, ..Mysqld::new(flavor) }.start()) else { return };
     let open = |host: &str, more: &str| {
         let url = format!("mysql://locks@{host}:{}/locks?timeout=10s{more}", server.address().port());
@@ -24,8 +24,8 @@ async fn a_server_is_trusted_by_whom_signed_it_and_by_its_name(flavor: Flavor) {
         let store = open(host, &more);
         granted(&store, &claim(&format!("job at {host}{more}"))).await;
         let checks = store.checkup().await;
-        let told = checks.iter().find(|check| check.name == "encryption").unwrap();
-        assert!(told.health == Health::Ok && told.says.starts_with("TLS"), "{told:?}");
+        let reported = checks.iter().find(|check| check.name == "encryption").unwrap();
+        assert!(reported.health == Health::Ok && reported.says.starts_with("TLS"), "{reported:?}");
     }
     for (host, more) in [
         // The certificate names another host, or its CA is not trusted by this machine.
@@ -35,7 +35,7 @@ async fn a_server_is_trusted_by_whom_signed_it_and_by_its_name(flavor: Flavor) {
         let error = open(host, &more).claim(&claim("job")).await.unwrap_err();
         assert!(error.help().is_some_and(|help| help.contains("ssl-mode=")), "{host}{more}: {error}");
     }
-    assert!(open(HOST, "&ssl-mode=disabled").claim(&claim("job")).await.is_err(), "it wants TLS");
+    assert!(open(HOST, "&ssl-mode=disabled").claim(&claim("job")).await.is_err(), "the server requires TLS");
 }
 
-on_both_servers!(a_server_is_trusted_by_whom_signed_it_and_by_its_name,);
+on_both_servers!(certificate_issuer_and_host_name_are_verified,);

@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use leasehold_core::{Code, Error, LockName, Op, Result, StoreErrorKind, StoreUrl};
-use leasehold_sql::{Connection as _, Database as _, Fail, Statement};
+use leasehold_sql::{Connection as _, Database as _, Failure, Statement};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::conn::Link;
+use crate::conn::PostgresLink;
 use crate::database::Postgres;
 
 /// The interval between session health checks.
-const LOOK: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The timeout of a health check.
-const ANSWER: Duration = Duration::from_secs(5);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Applied once the session is known to be dedicated, so that a dead client keeps neither the lock nor its
-/// place in the queue. The server ends a session that is idle for longer than [`LOOK`] plus twice [`ANSWER`],
+/// place in the queue. The server ends a session that is idle for longer than [`CHECK_INTERVAL`] plus twice [`CHECK_TIMEOUT`],
 /// and checks the connection during a lock wait. Settings that the server lacks are skipped.
 const SETTINGS: &str = "SELECT set_config(name, value, false) FROM pg_settings
     JOIN (VALUES ('idle_session_timeout', '15s'), ('client_connection_check_interval', '1s')) AS ours (name, value)
@@ -24,7 +24,7 @@ const LOCK: &str = "SELECT pg_advisory_lock(hashtextextended(?, 0))::text";
 const TRY_LOCK: &str = "SELECT pg_try_advisory_lock(hashtextextended(?, 0))::int::bigint";
 const UNLOCK: &str = "SELECT pg_advisory_unlock(hashtextextended(?, 0))::int::bigint";
 /// How many rounds of pooler detection a connection must pass.
-const ROUNDS: usize = 3;
+const POOLER_CHECK_ROUNDS: usize = 3;
 
 /// A session-level PostgreSQL advisory lock. See [`advisory`](crate::advisory) for how it differs from a
 /// lease.
@@ -54,10 +54,10 @@ pub struct SessionLock {
     name: LockName,
     label: String,
     /// Dropping this sender requests the release.
-    end: Option<oneshot::Sender<()>>,
+    release_signal: Option<oneshot::Sender<()>>,
     /// The task that owns the connection. The connection closes when it ends.
-    keeper: JoinHandle<Result<(), Fail>>,
-    lost: watch::Receiver<Option<Fail>>,
+    monitor: JoinHandle<Result<(), Failure>>,
+    lost: watch::Receiver<Option<Failure>>,
 }
 
 impl SessionLock {
@@ -74,10 +74,10 @@ impl SessionLock {
     /// a second.
     pub async fn lock(url: &StoreUrl, name: &LockName) -> Result<Self> {
         let mut session = Session::open(url, name).await?;
-        let asked = Statement::new(&LOCK.into(), vec![name.as_str().into()]);
-        let locked = session.link.run(&[asked]).await;
-        locked.map_err(|fail| told(fail, Op::Claim, name, &session.label))?;
-        Ok(Self::begin(session, name))
+        let query = Statement::new(&LOCK.into(), vec![name.as_str().into()]);
+        let locked = session.conn.run(&[query]).await;
+        locked.map_err(|failure| to_error(failure, Op::Claim, name, &session.label))?;
+        Ok(Self::start(session, name))
     }
 
     /// Acquires the lock if it is free. Returns `None` otherwise.
@@ -91,25 +91,25 @@ impl SessionLock {
     /// As [`lock`](Self::lock).
     pub async fn try_lock(url: &StoreUrl, name: &LockName) -> Result<Option<Self>> {
         let mut session = Session::open(url, name).await?;
-        let asked = Statement::new(&TRY_LOCK.into(), vec![name.as_str().into()]);
-        let taken = query_int(&mut session.link, asked).await;
-        let taken = taken.map_err(|fail| told(fail, Op::Claim, name, &session.label))?;
-        Ok((taken == 1).then(|| Self::begin(session, name)))
+        let query = Statement::new(&TRY_LOCK.into(), vec![name.as_str().into()]);
+        let taken = query_int(&mut session.conn, query).await;
+        let taken = taken.map_err(|failure| to_error(failure, Op::Claim, name, &session.label))?;
+        Ok((taken == 1).then(|| Self::start(session, name)))
     }
 
-    fn begin(session: Session, name: &LockName) -> Self {
+    fn start(session: Session, name: &LockName) -> Self {
         let label = session.label.clone();
-        let (end, ending) = oneshot::channel();
-        let (losing, lost) = watch::channel(None);
+        let (release_signal, release_requested) = oneshot::channel();
+        let (lost_sender, lost) = watch::channel(None);
         let unlock = Statement::new(&UNLOCK.into(), vec![name.as_str().into()]);
-        let keeper = tokio::spawn(async move {
-            let ended = keep(session, ending, unlock).await;
-            if let Err(fail) = &ended {
-                losing.send_replace(Some(fail.clone()));
+        let monitor = tokio::spawn(async move {
+            let ended = monitor_session(session, release_requested, unlock).await;
+            if let Err(failure) = &ended {
+                lost_sender.send_replace(Some(failure.clone()));
             }
             ended
         });
-        Self { name: name.clone(), label, end: Some(end), keeper, lost }
+        Self { name: name.clone(), label, release_signal: Some(release_signal), monitor, lost }
     }
 
     /// Waits until the lock is lost, and returns the reason: the session ended, or the server did not respond
@@ -121,8 +121,9 @@ impl SessionLock {
     pub async fn lost(&self) -> Error {
         let mut lost = self.lost.clone();
         let why = lost.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
-        let why = why.unwrap_or_else(|| Fail::away("the runtime that monitored the session has ended"));
-        told(why, Op::Check, &self.name, &self.label)
+        let why =
+            why.unwrap_or_else(|| Failure::disconnected("the runtime that monitored the session has ended"));
+        to_error(why, Op::Check, &self.name, &self.label)
     }
 
     /// Releases the lock and waits until another client can acquire it. Dropping also releases it, but does
@@ -136,27 +137,28 @@ impl SessionLock {
     ///
     /// Cancel safe. The connection is closed, which also releases the lock.
     pub async fn release(mut self) -> Result<()> {
-        drop(self.end.take());
-        let ended = (&mut self.keeper).await;
-        let ended =
-            ended.unwrap_or_else(|_| Err(Fail::away("the runtime that monitored the session has ended")));
-        ended.map_err(|fail| told(fail, Op::Release, &self.name, &self.label))
+        drop(self.release_signal.take());
+        let ended = (&mut self.monitor).await;
+        let ended = ended.unwrap_or_else(|_| {
+            Err(Failure::disconnected("the runtime that monitored the session has ended"))
+        });
+        ended.map_err(|failure| to_error(failure, Op::Release, &self.name, &self.label))
     }
 }
 
 impl Drop for SessionLock {
     fn drop(&mut self) {
-        self.keeper.abort();
+        self.monitor.abort();
     }
 }
 
-fn told(fail: Fail, op: Op, name: &LockName, label: &str) -> Error {
-    fail.into_error(op, Some(name), label)
+fn to_error(failure: Failure, op: Op, name: &LockName, label: &str) -> Error {
+    failure.into_error(op, Some(name), label)
 }
 
 /// A connection with a dedicated server session.
 struct Session {
-    link: Link,
+    conn: PostgresLink,
     /// The process id of the session's backend.
     backend: i64,
     label: String,
@@ -166,73 +168,78 @@ impl Session {
     async fn open(url: &StoreUrl, name: &LockName) -> Result<Self> {
         let postgres = Postgres::from_url(url)?;
         let opened = async {
-            let (mut link, mut other) = (postgres.connect().await?, postgres.connect().await?);
-            let backend = own(&mut link, &mut other).await?;
+            let (mut conn, mut other) = (postgres.connect().await?, postgres.connect().await?);
+            let backend = dedicated_backend(&mut conn, &mut other).await?;
             // Ignore errors: some platforms cannot check the client's connection, and reject that setting.
-            let _ = link.run(&[Statement::from(SETTINGS)]).await;
-            Ok((link, backend))
+            let _ = conn.run(&[Statement::from(SETTINGS)]).await;
+            Ok((conn, backend))
         };
         let opened = tokio::time::timeout(postgres.timeout(), opened).await;
-        let opened = opened.unwrap_or_else(|_| Err(Fail::away("the server does not respond")));
-        let (link, backend) = opened.map_err(|fail| told(fail, Op::Claim, name, postgres.label()))?;
-        Ok(Self { link, backend, label: postgres.label().to_owned() })
+        let opened = opened.unwrap_or_else(|_| Err(Failure::disconnected("the server does not respond")));
+        let (conn, backend) =
+            opened.map_err(|failure| to_error(failure, Op::Claim, name, postgres.label()))?;
+        Ok(Self { conn, backend, label: postgres.label().to_owned() })
     }
 }
 
 /// Returns the backend's process id, after checking that it serves only this connection.
 ///
 /// This detects both kinds of transaction pooler. One that reuses the most recently freed backend gives
-/// `other` the backend that just served `link`. A round-robin pooler gives `link` different backends for
+/// `other` the backend that just served `conn`. A round-robin pooler gives `conn` different backends for
 /// consecutive queries.
-async fn own(link: &mut Link, other: &mut Link) -> Result<i64, Fail> {
-    let (mine, theirs) = (backend(link).await?, backend(other).await?);
-    for _ in 0..ROUNDS {
-        let before = [backend(link).await?, backend(link).await?];
+async fn dedicated_backend(conn: &mut PostgresLink, other: &mut PostgresLink) -> Result<i64, Failure> {
+    let (mine, theirs) = (backend(conn).await?, backend(other).await?);
+    for _ in 0..POOLER_CHECK_ROUNDS {
+        let before = [backend(conn).await?, backend(conn).await?];
         other.run(&[Statement::from("BEGIN")]).await?;
-        let (beside, after) = (backend(other).await?, backend(link).await?);
+        let (other_during, after) = (backend(other).await?, backend(conn).await?);
         other.run(&[Statement::from("COMMIT")]).await?;
-        if mine == theirs || before != [mine; 2] || after != mine || beside != theirs {
-            return Err(lent_by_the_transaction());
+        if mine == theirs || before != [mine; 2] || after != mine || other_during != theirs {
+            return Err(pooler_error());
         }
     }
     Ok(mine)
 }
 
-fn lent_by_the_transaction() -> Fail {
+fn pooler_error() -> Failure {
     let message = "cannot use a session lock behind a pooler in transaction mode: other clients would \
                    share the session";
-    Fail::new(StoreErrorKind::Protocol, message).code(Code::UNSUPPORTED).help(
+    Failure::new(StoreErrorKind::Protocol, message).code(Code::UNSUPPORTED).help(
         "connect directly to the server, or set the pooler to session mode; leases work behind any pooler",
     )
 }
 
 /// Monitors a session that holds the lock, until the lock is released or the session ends.
-async fn keep(session: Session, mut ending: oneshot::Receiver<()>, unlock: Statement) -> Result<(), Fail> {
-    let Session { mut link, backend: held_by, label: _ } = session;
+async fn monitor_session(
+    session: Session,
+    mut release_requested: oneshot::Receiver<()>,
+    unlock: Statement,
+) -> Result<(), Failure> {
+    let Session { mut conn, backend: held_by, label: _ } = session;
     loop {
         tokio::select! {
-            _ = &mut ending => {
-                return match query_int(&mut link, unlock).await? {
+            _ = &mut release_requested => {
+                return match query_int(&mut conn, unlock).await? {
                     1 => Ok(()),
-                    _ => Err(Fail::away("the session no longer held the lock")),
+                    _ => Err(Failure::disconnected("the session no longer held the lock")),
                 };
             }
-            () = link.ended() => return Err(Fail::away("the session has ended")),
-            () = tokio::time::sleep(LOOK) => {
-                let asked = tokio::time::timeout(ANSWER, backend(&mut link)).await;
-                let now = asked.unwrap_or_else(|_| Err(Fail::away("the server does not respond")))?;
+            () = conn.closed() => return Err(Failure::disconnected("the session has ended")),
+            () = tokio::time::sleep(CHECK_INTERVAL) => {
+                let query = tokio::time::timeout(CHECK_TIMEOUT, backend(&mut conn)).await;
+                let now = query.unwrap_or_else(|_| Err(Failure::disconnected("the server does not respond")))?;
                 if now != held_by {
-                    return Err(lent_by_the_transaction());
+                    return Err(pooler_error());
                 }
             }
         }
     }
 }
 
-async fn backend(link: &mut Link) -> Result<i64, Fail> {
-    query_int(link, Statement::from("SELECT pg_backend_pid()::bigint")).await
+async fn backend(conn: &mut PostgresLink) -> Result<i64, Failure> {
+    query_int(conn, Statement::from("SELECT pg_backend_pid()::bigint")).await
 }
 
-async fn query_int(link: &mut Link, query: Statement) -> Result<i64, Fail> {
-    link.query_row(query).await?.int()
+async fn query_int(conn: &mut PostgresLink, query: Statement) -> Result<i64, Failure> {
+    conn.query_row(query).await?.int()
 }

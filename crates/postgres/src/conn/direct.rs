@@ -11,50 +11,50 @@ use std::task::{Context, Poll};
 
 use futures_util::FutureExt as _;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_postgres::Client;
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
-use tokio_postgres::{Client, Error};
-
-use crate::conn::tls::Stream;
 
 /// Returns whether `process` is the backend process id that the connection received at startup.
 pub(crate) fn is_served_by(client: &Client, process: i64) -> bool {
     // The driver exposes that id only in a cancel request, so write one to a buffer without sending it.
     let mut request = Vec::new();
-    let written = client.cancel_token().cancel_query_raw(Paper(&mut request), Plainly).now_or_never();
-    let told =
-        request.last_chunk::<8>().and_then(|key| key.first_chunk()).map(|told| i32::from_be_bytes(*told));
-    matches!(written, Some(Ok(()))) && told.map(i64::from) == Some(process)
+    let written = client.cancel_token().cancel_query_raw(Recorder(&mut request), NoopTls).now_or_never();
+    let received = request
+        .last_chunk::<8>()
+        .and_then(|key| key.first_chunk())
+        .map(|received| i32::from_be_bytes(*received));
+    matches!(written, Some(Ok(()))) && received.map(i64::from) == Some(process)
 }
 
 /// A fake stream that records writes and accepts the TLS request.
-struct Paper<'a>(&'a mut Vec<u8>);
+struct Recorder<'a>(&'a mut Vec<u8>);
 
 /// A no-op TLS connector.
-struct Plainly;
+struct NoopTls;
 
-impl<'a> TlsConnect<Paper<'a>> for Plainly {
-    type Stream = Paper<'a>;
+impl<'a> TlsConnect<Recorder<'a>> for NoopTls {
+    type Stream = Recorder<'a>;
     type Error = io::Error;
-    type Future = Ready<io::Result<Paper<'a>>>;
+    type Future = Ready<io::Result<Recorder<'a>>>;
 
-    fn connect(self, paper: Paper<'a>) -> Self::Future {
-        ready(Ok(paper))
+    fn connect(self, stream: Recorder<'a>) -> Self::Future {
+        ready(Ok(stream))
     }
 }
 
-impl TlsStream for Paper<'_> {
+impl TlsStream for Recorder<'_> {
     fn channel_binding(&self) -> ChannelBinding {
         ChannelBinding::none()
     }
 }
 
-impl AsyncRead for Paper<'_> {
+impl AsyncRead for Recorder<'_> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, read: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut &b"S"[..]).poll_read(cx, read)
     }
 }
 
-impl AsyncWrite for Paper<'_> {
+impl AsyncWrite for Recorder<'_> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(cx, bytes)
     }

@@ -13,16 +13,16 @@ use tokio_postgres::Socket;
 use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use crate::config::{Settings, Tls};
+use crate::config::{Settings, TlsMode};
 
 /// A TLS stream.
 pub(crate) type Stream = <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream;
 
 /// The TLS connector for new connections.
 #[derive(Clone)]
-pub(crate) struct Encryption(MakeRustlsConnect);
+pub(crate) struct TlsConfig(MakeRustlsConnect);
 
-impl Encryption {
+impl TlsConfig {
     pub(crate) fn new(settings: &Settings) -> Result<Self, UrlError> {
         let provider = Arc::new(ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider.clone());
@@ -32,10 +32,10 @@ impl Encryption {
                 "TLS is broken in this build; sslmode=disable connects without it",
             )
         })?;
-        let config = if settings.tls == Tls::Verified {
-            config.with_root_certificates(trusted(settings.ca.as_deref())?)
+        let config = if settings.tls == TlsMode::Verified {
+            config.with_root_certificates(root_store(settings.ca.as_deref())?)
         } else {
-            config.dangerous().with_custom_certificate_verifier(Arc::new(Anybody(provider)))
+            config.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider)))
         };
         Ok(Self(MakeRustlsConnect::new(config.with_no_client_auth())))
     }
@@ -45,7 +45,7 @@ impl Encryption {
     }
 }
 
-fn trusted(ca: Option<&[u8]>) -> Result<RootCertStore, UrlError> {
+fn root_store(ca: Option<&[u8]>) -> Result<RootCertStore, UrlError> {
     let mut roots = RootCertStore::empty();
     let Some(ca) = ca else {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -67,9 +67,9 @@ fn trusted(ca: Option<&[u8]>) -> Result<RootCertStore, UrlError> {
 /// Accepts any certificate, as `prefer` and `require` do in libpq. This prevents passive eavesdropping but
 /// does not authenticate the server.
 #[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
+struct AcceptAnyCertificate(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

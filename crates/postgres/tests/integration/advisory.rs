@@ -21,7 +21,7 @@ fn start() -> Option<(Server, StoreUrl)> {
 }
 
 /// Waits until the given numbers of advisory locks are held and waited for.
-async fn locks(server: &Server, held: &str, waited_for: &str) {
+async fn wait_for_locks(server: &Server, held: &str, waited_for: &str) {
     let counts = "SELECT count(*) FILTER (WHERE granted), count(*) FILTER (WHERE NOT granted)
                   FROM pg_locks WHERE locktype = 'advisory'";
     let wanted = format!("{held}|{waited_for}");
@@ -34,7 +34,7 @@ async fn locks(server: &Server, held: &str, waited_for: &str) {
 }
 
 #[tokio::test]
-async fn one_has_it_the_next_one_waits_and_nothing_is_left() {
+async fn session_lock_excludes_and_leaves_nothing_behind() {
     let Some((server, url)) = start() else { return };
     let lock = SessionLock::lock(&url, &job()).await.unwrap();
     assert!(SessionLock::try_lock(&url, &job()).await.unwrap().is_none());
@@ -42,48 +42,48 @@ async fn one_has_it_the_next_one_waits_and_nothing_is_left() {
         let url = url.clone();
         async move { SessionLock::lock(&url, &job()).await }
     });
-    locks(&server, "1", "1").await;
+    wait_for_locks(&server, "1", "1").await;
     lock.release().await.unwrap();
-    let next = soon("its turn", next).await.unwrap().unwrap();
+    let next = soon("the waiter is woken", next).await.unwrap().unwrap();
     let waiting = tokio::spawn({
         let url = url.clone();
         async move { SessionLock::lock(&url, &job()).await }
     });
-    locks(&server, "1", "1").await;
+    wait_for_locks(&server, "1", "1").await;
     waiting.abort();
-    locks(&server, "1", "0").await;
+    wait_for_locks(&server, "1", "0").await;
     drop(next);
-    locks(&server, "0", "0").await;
+    wait_for_locks(&server, "0", "0").await;
     assert!(SessionLock::try_lock(&url, &job()).await.unwrap().is_some());
 }
 
 #[tokio::test]
-async fn who_has_it_is_told_when_its_session_ends() {
+async fn holder_is_notified_when_its_session_ends() {
     let Some((server, url)) = start() else { return };
     let lock = SessionLock::lock(&url, &job()).await.unwrap();
     assert!(terminate_backends(&server).unwrap() > 0);
-    let why = soon("told", lock.lost()).await;
+    let why = soon("the loss is reported", lock.lost()).await;
     assert!(why.to_string().contains("ended"), "{why}");
     let other = SessionLock::try_lock(&url, &job()).await.unwrap();
-    assert!(other.is_some(), "it is free, and nobody took it back behind our back");
+    assert!(other.is_some(), "the lock must be free, not reacquired");
     assert!(lock.release().await.is_err());
 }
 
 #[tokio::test]
-async fn who_has_it_is_told_before_the_server_gives_it_to_another() {
+async fn holder_is_notified_before_the_next_grant() {
     let Some((server, direct)) = start() else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let url = format!("postgres://locks@{}/locks", proxy.address()).parse().unwrap();
     let lock = SessionLock::lock(&url, &job()).await.unwrap();
     proxy.set(Mode::FreezeOld);
     let next = tokio::spawn(async move { SessionLock::lock(&direct, &job()).await });
-    soon("told", lock.lost()).await;
-    assert!(!next.is_finished(), "the server still waits for the silent one");
-    soon("its turn", next).await.unwrap().unwrap();
+    soon("the loss is reported", lock.lost()).await;
+    assert!(!next.is_finished(), "the server has not yet ended the silent session");
+    soon("the waiter is woken", next).await.unwrap().unwrap();
 }
 
 #[tokio::test]
-async fn a_pooler_that_lends_sessions_by_the_transaction_is_refused() {
+async fn transaction_pooler_is_rejected() {
     let Some((server, _)) = start() else { return };
     for order in ["server_round_robin = 0", "server_round_robin = 1"] {
         let Some(pooler) = there(PgBouncer::at(server.address()).line(order).start()) else { return };
@@ -94,10 +94,10 @@ async fn a_pooler_that_lends_sessions_by_the_transaction_is_refused() {
             assert!(refused.help().unwrap().contains("connect directly to the server"));
         }
     }
-    locks(&server, "0", "0").await;
-    let whole = PgBouncer::at(server.address()).line("pool_mode = session").start();
-    let Some(pooler) = there(whole) else { return };
+    wait_for_locks(&server, "0", "0").await;
+    let session_mode = PgBouncer::at(server.address()).line("pool_mode = session").start();
+    let Some(pooler) = there(session_mode) else { return };
     let lock = SessionLock::lock(&pgbouncer::url(&pooler).parse().unwrap(), &job()).await.unwrap();
-    locks(&server, "1", "0").await;
+    wait_for_locks(&server, "1", "0").await;
     lock.release().await.unwrap();
 }

@@ -28,16 +28,16 @@ fn open(url: &str) -> PostgresStore {
 }
 
 /// Repeats a claim until it is granted, and returns its token.
-async fn has_its_turn(store: &PostgresStore, claim: &Claim) -> Token {
+async fn acquire(store: &PostgresStore, claim: &Claim) -> Token {
     soon("the lock becomes free", async {
         loop {
-            let standing = store.claim(claim).await.unwrap();
-            if let State::Granted(grant) = standing.state {
+            let status = store.claim(claim).await.unwrap();
+            if let State::Granted(grant) = status.state {
                 return grant.token;
             }
             // The queue position expires after 2 s.
             drop(
-                tokio::time::timeout(Duration::from_secs(1), store.changed(&claim.name, &standing.cursor))
+                tokio::time::timeout(Duration::from_secs(1), store.changed(&claim.name, &status.cursor))
                     .await,
             );
         }
@@ -46,28 +46,28 @@ async fn has_its_turn(store: &PostgresStore, claim: &Claim) -> Token {
 }
 
 #[tokio::test]
-async fn neither_an_ended_session_nor_a_restart_costs_a_lease() {
+async fn lease_survives_a_terminated_session_and_a_restart() {
     let Some(mut server) = start(Postgres::default()) else { return };
     let store = open(&url(&server));
     let held = claim("job");
     let token = granted(&store, &held).await;
     assert!(terminate_backends(&server).unwrap() > 0);
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
-    assert_eq!(soon("doubt", store.doubt()).await, SuspectedLoss::Cut);
+    assert_eq!(soon("a suspected loss", store.doubt()).await, SuspectedLoss::Cut);
     restart(&mut server).unwrap();
     assert!(
         matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }),
-        "it is on the disk"
+        "the lease must be durable"
     );
     server.kill();
-    assert!(renewed(&store, &held, token).await.is_err(), "an error is no loss");
+    assert!(renewed(&store, &held, token).await.is_err(), "an outage must be an error, not a loss");
     server.go_on().unwrap();
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
     assert_eq!(end(&store, &held).await, Release::Released);
 }
 
 #[tokio::test]
-async fn what_had_no_answer_is_asked_again_and_done_once() {
+async fn retried_claim_is_granted_once() {
     let Some(server) = start(Postgres::default()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let (store, direct) = (open(&format!("postgres://locks@{}/locks", proxy.address())), open(&url(&server)));
@@ -75,10 +75,10 @@ async fn what_had_no_answer_is_asked_again_and_done_once() {
     for lost in 1..=12 {
         let held = claim(&format!("job{lost}"));
         proxy.eat_next_replies(lost);
-        let token = soon("an answer", async {
+        let token = soon("a response", async {
             loop {
                 match store.claim(&held).await {
-                    Ok(standing) => match standing.state {
+                    Ok(status) => match status.state {
                         State::Granted(grant) => return grant.token,
                         other => panic!("{other:?}"),
                     },
@@ -96,7 +96,7 @@ async fn what_had_no_answer_is_asked_again_and_done_once() {
 }
 
 #[tokio::test]
-async fn a_client_that_falls_silent_in_a_transaction_does_not_block_the_others() {
+async fn stalled_transaction_does_not_block_others() {
     let Some(server) = start(Postgres::default()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let (slow, other) = (open(&format!("postgres://locks@{}/locks", proxy.address())), open(&url(&server)));
@@ -107,20 +107,20 @@ async fn a_client_that_falls_silent_in_a_transaction_does_not_block_the_others()
     let frozen = async {
         let between =
             "SELECT count(*) FROM pg_stat_activity WHERE usename = 'locks' AND state = 'idle in transaction'";
-        soon("it is between its two round trips", async {
+        soon("the client is idle in its transaction", async {
             while ask(&server, between).unwrap() == "0" {
                 tokio::task::yield_now().await;
             }
         })
         .await;
         proxy.set(Mode::FreezeOld);
-        has_its_turn(&other, &claim("job")).await;
+        acquire(&other, &claim("job")).await;
     };
     tokio::join!(claiming, frozen);
 }
 
 #[tokio::test]
-async fn no_lease_and_no_closure_outlasts_its_time_by_a_step_of_the_clock() {
+async fn backward_clock_step_extends_no_lease_or_cooldown() {
     let Some(library) = there(clock::library()) else { return };
     let mut postgres = Postgres::default();
     postgres.clock = Some(library);
@@ -128,16 +128,19 @@ async fn no_lease_and_no_closure_outlasts_its_time_by_a_step_of_the_clock() {
     let (store, clock) = (open(&url(&server)), ToldClock::of(&server).unwrap());
     let held = Claim { ttl: SHORT, ..claim("held") };
     let token = granted(&store, &held).await;
-    let shut = claim("shut");
-    granted(&store, &shut).await;
+    let cooling = claim("shut");
+    granted(&store, &cooling).await;
     store
-        .release(&shut.name, shut.id, ReleaseMode::Closed { lasting: SHORT, note: Note::NONE })
+        .release(&cooling.name, cooling.id, ReleaseMode::Closed { lasting: SHORT, note: Note::NONE })
         .await
         .unwrap();
     clock.step(-HOUR).unwrap();
-    assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }), "it lives on");
+    assert!(
+        matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }),
+        "the lease is still held"
+    );
     for name in ["held", "shut"] {
-        let turn = tokio::time::timeout(SHORT * 8, has_its_turn(&store, &claim(name))).await;
+        let turn = tokio::time::timeout(SHORT * 8, acquire(&store, &claim(name))).await;
         let next = turn.expect("a clock that steps back must not extend a lease or cooldown");
         // The counter keeps tokens increasing when the clock steps back.
         assert!(name != "held" || next > token, "{next} after {token}");
@@ -145,7 +148,7 @@ async fn no_lease_and_no_closure_outlasts_its_time_by_a_step_of_the_clock() {
 }
 
 #[tokio::test]
-async fn who_holds_what_a_stand_by_never_had_is_told_when_it_takes_over() {
+async fn lease_lost_in_a_failover_is_reported() {
     let Some(mut primary) = start(Postgres::default()) else { return };
     let first = open(&url(&primary));
     let kept = claim("kept");
@@ -160,14 +163,14 @@ async fn who_holds_what_a_stand_by_never_had_is_told_when_it_takes_over() {
     primary.kill();
     standby.promote().unwrap();
     assert!(matches!(renewed(&store, &kept, kept_token).await.unwrap(), Renewal::Kept { .. }));
-    assert_eq!(soon("doubt", store.doubt()).await, SuspectedLoss::Replaced);
+    assert_eq!(soon("a suspected loss", store.doubt()).await, SuspectedLoss::Replaced);
     assert_eq!(renewed(&store, &lost, lost_token).await.unwrap(), Renewal::Lost);
     let next = granted(&store, &claim("lost")).await;
-    assert!(next > lost_token, "{next} after {lost_token}: tokens rise by the clock");
+    assert!(next > lost_token, "{next} after {lost_token}: tokens must follow the clock");
 }
 
 #[tokio::test]
-async fn a_stand_by_is_told_as_such() {
+async fn standby_is_rejected_with_help() {
     let Some(primary) = start(Postgres::default()) else { return };
     let Some(standby) = there(Standby::of(&primary)) else { return };
     let store = open(&format!("postgres://locks@{}/locks", standby.server.address()));
@@ -177,7 +180,7 @@ async fn a_stand_by_is_told_as_such() {
 }
 
 #[tokio::test]
-async fn behind_a_pooler_that_starts_again_turns_are_taken_all_the_same() {
+async fn queue_survives_a_pooler_restart() {
     let Some(server) = start(Postgres::default()) else { return };
     let Some(mut pooler) = there(PgBouncer::before(&server)) else { return };
     let store = open(&pgbouncer::url(&pooler));
@@ -188,35 +191,35 @@ async fn behind_a_pooler_that_starts_again_turns_are_taken_all_the_same() {
     pooler.go_on().unwrap();
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
     end(&store, &held).await;
-    has_its_turn(&store, &waiting).await;
+    acquire(&store, &waiting).await;
     let left = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'locks' AND state LIKE 'idle in%'";
     assert_eq!(ask(&server, left).unwrap(), "0");
 }
 
 #[tokio::test]
-async fn ten_who_start_at_once_find_one_set_of_tables() {
+async fn concurrent_clients_create_the_tables_once() {
     let Some(server) = start(Postgres::default()) else { return };
     let stores: Vec<_> = (0..10).map(|_| open(&url(&server))).collect();
     let claims: Vec<_> = (0..10).map(|_| Claim { turn: QueuePolicy::Now, ..claim("job") }).collect();
-    let asked = stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim));
-    let answers = futures_util::future::join_all(asked).await;
+    let requests = stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim));
+    let results = futures_util::future::join_all(requests).await;
     let granted =
-        answers.into_iter().filter(|answer| matches!(answer.as_ref().unwrap().state, State::Granted(_)));
+        results.into_iter().filter(|result| matches!(result.as_ref().unwrap().state, State::Granted(_)));
     assert_eq!(granted.count(), 1);
     assert_eq!(ask(&server, "SELECT count(*) FROM leasehold_layout").unwrap(), "1");
 }
 
 #[tokio::test]
-async fn a_user_needs_what_is_printed_and_no_more() {
+async fn printed_grants_are_sufficient() {
     let Some(server) = start(Postgres::default()) else { return };
     let owner = open(&url(&server));
     granted(&owner, &claim("first")).await;
-    let few = format!("postgres://few@{}/locks", server.address());
+    let restricted = format!("postgres://few@{}/locks", server.address());
     ask(&server, "CREATE ROLE few LOGIN").unwrap();
-    let refused = open(&few).claim(&claim("job")).await.unwrap_err();
+    let refused = open(&restricted).claim(&claim("job")).await.unwrap_err();
     assert!(refused.help().unwrap().contains("grants.sql"), "{refused}: {:?}", refused.help());
-    ask(&server, &PostgresStore::setup(&few.parse().unwrap()).unwrap().grants).unwrap();
-    let store = open(&few);
+    ask(&server, &PostgresStore::setup(&restricted.parse().unwrap()).unwrap().grants).unwrap();
+    let store = open(&restricted);
     let held = claim("job");
     let token = granted(&store, &held).await;
     waits(&store, &claim("job")).await;
@@ -226,7 +229,7 @@ async fn a_user_needs_what_is_printed_and_no_more() {
 }
 
 #[tokio::test]
-async fn of_ten_who_ask_at_the_same_moment_one_is_let_in() {
+async fn one_of_ten_concurrent_claims_is_granted() {
     let Some(server) = start(Postgres::default()) else { return };
     let stores: Vec<_> = (0..10).map(|_| open(&url(&server))).collect();
     for store in &stores {
@@ -235,18 +238,18 @@ async fn of_ten_who_ask_at_the_same_moment_one_is_let_in() {
     for round in 0..20 {
         let claims: Vec<_> =
             (0..10).map(|_| Claim { turn: QueuePolicy::Now, ..claim(&format!("job{round}")) }).collect();
-        let asked = stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim));
-        let answers = futures_util::future::join_all(asked).await;
+        let requests = stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim));
+        let results = futures_util::future::join_all(requests).await;
         // Two claims that both read a free lock are both granted, or collide on the primary key.
-        let states: Vec<_> = answers.iter().flatten().map(|standing| &standing.state).collect();
+        let states: Vec<_> = results.iter().flatten().map(|status| &status.state).collect();
         let granted = states.iter().filter(|state| matches!(state, State::Granted(_))).count();
-        assert_eq!((granted, states.len()), (1, 10), "concurrent claims must be serialized: {answers:?}");
+        assert_eq!((granted, states.len()), (1, 10), "concurrent claims must be serialized: {results:?}");
     }
 }
 
 /// Without notifications, a waiter would find the lock free only when it refreshes its 2 s queue position.
 #[tokio::test]
-async fn whoever_waits_is_told_long_before_it_would_look() {
+async fn waiter_is_notified_without_polling() {
     let Some(server) = start(Postgres::default()) else { return };
     let holder = open(&url(&server));
     // With a frozen clock the waiter never polls, so only a notification can wake it.
@@ -266,7 +269,7 @@ async fn whoever_waits_is_told_long_before_it_would_look() {
 }
 
 #[tokio::test]
-async fn who_only_goes_on_waiting_takes_no_line_to_itself() {
+async fn waiter_refresh_needs_no_row_lock() {
     let Some(server) = start(Postgres::default()) else { return };
     let (store, waiting) = (open(&url(&server)), claim("job"));
     granted(&store, &claim("job")).await;
@@ -279,17 +282,17 @@ async fn who_only_goes_on_waiting_takes_no_line_to_itself() {
     while ask(&server, &sleeps.replace("pg_cancel_backend(pid)", "pid")).unwrap() == "0" {
         tokio::task::yield_now().await;
     }
-    let answer = store.claim(&waiting).await;
+    let result = store.claim(&waiting).await;
     assert_eq!(ask(&server, sleeps).unwrap(), "1");
     taken.await.unwrap();
     assert!(matches!(
-        answer.expect("a waiter's refresh must not need the row lock").state,
+        result.expect("a waiter's refresh must not need the row lock").state,
         State::Waiting { .. }
     ));
 }
 
 #[tokio::test]
-async fn a_record_whose_reply_is_lost_is_not_written_twice() {
+async fn record_is_not_duplicated_after_a_lost_reply() {
     let Some(server) = start(Postgres::default()) else { return };
     for request in 0.. {
         let proxy = Proxy::start(server.address(), 1).unwrap();

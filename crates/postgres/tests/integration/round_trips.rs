@@ -10,47 +10,50 @@ use leasehold_sql::{Connection as _, Database as _};
 
 const WAITERS: usize = 32;
 
-async fn two_for_each(share: LockMode) {
+async fn assert_two_claims_each(mode: LockMode) {
     let Some(server) = there(Postgres::default().start()) else { return };
     let stores: Vec<_> =
         (0..2).map(|_| PostgresStore::open(&url(&server).parse().unwrap()).unwrap()).collect();
     let began = Clock::system().now();
-    let asked = asked_by_a_line([&stores[0], &stores[1]], WAITERS, share, || {}).await.turns.into_inner();
-    println!("{asked} claims for {WAITERS} tenures of {share}");
+    let requests = asked_by_a_line([&stores[0], &stores[1]], WAITERS, mode, || {}).await.turns.into_inner();
+    println!("{requests} claims for {WAITERS} tenures of {mode}");
     // On a busy machine each waiter may lose its position once per `WAITER_TTL`, and then asks again.
     let lapses = Clock::system().now().since(began).div_duration_f64(WAITER_TTL) as usize;
-    assert!(asked <= (2 + lapses) * WAITERS + WAITERS / 8, "{asked} claims for {WAITERS} tenures of {share}");
+    assert!(
+        requests <= (2 + lapses) * WAITERS + WAITERS / 8,
+        "{requests} claims for {WAITERS} tenures of {mode}"
+    );
 }
 
 #[tokio::test]
-async fn whoever_waits_for_a_mutex_asks_twice() {
-    two_for_each(LockMode::EXCLUSIVE).await;
+async fn mutex_waiter_claims_twice() {
+    assert_two_claims_each(LockMode::EXCLUSIVE).await;
 }
 
 #[tokio::test]
-async fn whoever_waits_for_a_permit_asks_twice() {
-    two_for_each(LockMode::permits(1, 3).unwrap()).await;
+async fn semaphore_waiter_claims_twice() {
+    assert_two_claims_each(LockMode::permits(1, 3).unwrap()).await;
 }
 
 /// Runs one statement repeatedly and returns the session's peak number of prepared statements.
-async fn prepared(url: &str) -> i64 {
+async fn peak_prepared(url: &str) -> i64 {
     let database = leasehold_postgres::Postgres::from_url(&url.parse().unwrap()).unwrap();
-    let (mut link, mut most) = (database.connect().await.unwrap(), 0);
+    let (mut link, mut peak) = (database.connect().await.unwrap(), 0);
     for _ in 0..50 {
-        let mut said = link.run(&["SELECT count(*) FROM pg_prepared_statements".into()]).await.unwrap();
-        most = most.max(said[0][0].int().unwrap());
+        let mut rows = link.run(&["SELECT count(*) FROM pg_prepared_statements".into()]).await.unwrap();
+        peak = peak.max(rows[0][0].int().unwrap());
     }
     let mut scans = link.run(&["SHOW enable_seqscan".into()]).await.unwrap();
-    assert_eq!(scans[0][0].text().unwrap() == "off", most > 0, "plans that are kept go by indexes");
-    most
+    assert_eq!(scans[0][0].text().unwrap() == "off", peak > 0, "cached plans must use indexes");
+    peak
 }
 
 #[tokio::test]
-async fn what_is_said_often_is_prepared_but_not_behind_a_pooler() {
+async fn frequent_statements_are_prepared_except_behind_a_pooler() {
     let Some(server) = there(Postgres::default().start()) else { return };
     for mode in ["disable", "prefer"] {
-        assert_eq!(prepared(&format!("{}?sslmode={mode}", url(&server))).await, 1, "{mode}");
+        assert_eq!(peak_prepared(&format!("{}?sslmode={mode}", url(&server))).await, 1, "{mode}");
     }
     let Some(pooler) = there(PgBouncer::before(&server)) else { return };
-    assert_eq!(prepared(&pgbouncer::url(&pooler)).await, 0, "nothing may be prepared behind a pooler");
+    assert_eq!(peak_prepared(&pgbouncer::url(&pooler)).await, 0, "nothing may be prepared behind a pooler");
 }

@@ -25,22 +25,22 @@ const UNLOCK: &str = "UPDATE shedlock SET lock_until = timezone('utc', CURRENT_T
     WHERE name = $1 AND locked_by = $2";
 
 /// A simulated ShedLock client with the same host name as our claims.
-struct Shed(Client);
+struct ShedLockClient(Client);
 
-impl Shed {
-    async fn does(&self, words: &str) -> bool {
-        self.0.execute(words, &[&"job", &"here"]).await.unwrap() == 1
+impl ShedLockClient {
+    async fn execute(&self, sql: &str) -> bool {
+        self.0.execute(sql, &[&"job", &"here"]).await.unwrap() == 1
     }
 }
 
-async fn start() -> Option<(Server, PostgresStore, Shed)> {
+async fn start() -> Option<(Server, PostgresStore, ShedLockClient)> {
     let server = there(Postgres::default().start())?;
     let (client, connection) = tokio_postgres::connect(&url(&server), NoTls).await.unwrap();
     tokio::spawn(connection);
     // The stored times must not depend on the session's time zone.
     client.batch_execute(&format!("SET TIME ZONE 'Asia/Tokyo'; {TABLE}")).await.unwrap();
     let store = open(&server);
-    Some((server, store, Shed(client)))
+    Some((server, store, ShedLockClient(client)))
 }
 
 fn open(server: &Server) -> PostgresStore {
@@ -54,63 +54,65 @@ fn ours() -> Claim {
 }
 
 #[tokio::test]
-async fn what_we_hold_it_finds_locked_until_we_let_go() {
-    let Some((_server, store, shed)) = start().await else { return };
+async fn our_lease_blocks_shedlock_until_release() {
+    let Some((_server, store, shedlock)) = start().await else { return };
     let held = ours();
     let token = granted(&store, &held).await;
-    assert!(!shed.does(LOCK).await && !shed.does(UNLOCK).await && !shed.does(EXTEND).await);
+    assert!(
+        !shedlock.execute(LOCK).await && !shedlock.execute(UNLOCK).await && !shedlock.execute(EXTEND).await
+    );
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
-    assert!(!shed.does(LOCK).await);
+    assert!(!shedlock.execute(LOCK).await);
     assert_eq!(end(&store, &held).await, Release::Released);
-    assert!(shed.does(LOCK).await && shed.does(UNLOCK).await);
+    assert!(shedlock.execute(LOCK).await && shedlock.execute(UNLOCK).await);
     let (one, two) = (ours(), ours());
     let [one, two] = [one, two].map(|claim| Claim { share: LockMode::SHARED, ..claim });
     granted(&store, &one).await;
     granted(&store, &two).await;
     end(&store, &one).await;
-    assert!(!shed.does(LOCK).await, "one still reads");
+    assert!(!shedlock.execute(LOCK).await, "one reader still holds the lock");
     let note = Note::NONE;
-    let shut = ReleaseMode::Closed { lasting: Duration::from_secs(1), note };
-    store.release(&two.name, two.id, shut).await.unwrap();
-    assert!(!shed.does(LOCK).await, "it is kept shut");
-    soon("it opens", async { while !shed.does(LOCK).await {} }).await;
+    let cooldown = ReleaseMode::Closed { lasting: Duration::from_secs(1), note };
+    store.release(&two.name, two.id, cooldown).await.unwrap();
+    assert!(!shedlock.execute(LOCK).await, "the lock is in cooldown");
+    soon("the cooldown ends", async { while !shedlock.execute(LOCK).await {} }).await;
 }
 
 #[tokio::test]
-async fn what_a_dead_holder_of_ours_had_it_gets_when_the_lease_is_over_and_that_is_lost() {
-    let Some((_server, store, shed)) = start().await else { return };
+async fn shedlock_acquires_after_our_lease_expires() {
+    let Some((_server, store, shedlock)) = start().await else { return };
     let held = Claim { ttl: Duration::from_secs(1), ..ours() };
     let token = granted(&store, &held).await;
-    soon("it has run out", async { while !shed.does(LOCK).await {} }).await;
+    soon("the lease expires", async { while !shedlock.execute(LOCK).await {} }).await;
     assert_eq!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost);
 }
 
 #[tokio::test]
-async fn what_it_holds_we_wait_for_show_and_can_end() {
-    let Some((server, store, shed)) = start().await else { return };
-    assert!(shed.does(LOCK).await);
+async fn shedlock_holder_blocks_us_is_shown_and_can_be_broken() {
+    let Some((server, store, shedlock)) = start().await else { return };
+    assert!(shedlock.execute(LOCK).await);
     let waiting = ours();
     waits(&store, &waiting).await;
     let seen = store.inspect(&waiting.name).await.unwrap();
     assert_eq!((&*seen.holders[0].owner.host, &*seen.holders[0].owner.program), ("here", "ShedLock"));
     assert!(seen.holders[0].left > Duration::from_secs(15));
-    assert!(shed.does(EXTEND).await, "our wait has not touched it");
+    assert!(shedlock.execute(EXTEND).await, "waiting must not change the row");
     let tried = store.claim(&Claim { turn: QueuePolicy::Now, ..ours() }).await.unwrap();
     assert!(matches!(tried.state, State::Waiting { .. }));
     let turn = async {
         loop {
-            let standing = store.claim(&waiting).await.unwrap();
-            if matches!(standing.state, State::Granted(_)) {
+            let status = store.claim(&waiting).await.unwrap();
+            if matches!(status.state, State::Granted(_)) {
                 return;
             }
-            let changed = store.changed(&waiting.name, &standing.cursor);
+            let changed = store.changed(&waiting.name, &status.cursor);
             drop(tokio::time::timeout(Duration::from_secs(1), changed).await);
         }
     };
-    let unlock = async { assert!(shed.does(UNLOCK).await) };
-    soon("its turn, which nobody tells it", async { tokio::join!(turn, unlock) }).await;
+    let unlock = async { assert!(shedlock.execute(UNLOCK).await) };
+    soon("the waiter is granted by polling", async { tokio::join!(turn, unlock) }).await;
     end(&store, &waiting).await;
-    assert!(shed.does(LOCK).await);
+    assert!(shedlock.execute(LOCK).await);
     let stuck = store.inspect(&waiting.name).await.unwrap().holders.remove(0);
     assert_eq!(store.release(&waiting.name, stuck.id, ReleaseMode::Open).await.unwrap(), Release::Released);
     granted(&store, &ours()).await;
@@ -118,8 +120,8 @@ async fn what_it_holds_we_wait_for_show_and_can_end() {
 }
 
 #[tokio::test]
-async fn of_many_on_both_sides_one_works_at_a_time() {
-    let Some((server, _, shed)) = start().await else { return };
+async fn exclusion_holds_under_mixed_contention() {
+    let Some((server, _, shedlock)) = start().await else { return };
     ask(
         &server,
         "CREATE TABLE work (busy int, done int); INSERT INTO work VALUES (0, 0); GRANT ALL ON work TO locks",
@@ -130,17 +132,17 @@ async fn of_many_on_both_sides_one_works_at_a_time() {
         assert_eq!(
             db.execute("UPDATE work SET busy = busy + 1 WHERE busy = 0", &[]).await.unwrap(),
             1,
-            "two at once"
+            "two holders at once"
         );
         db.execute("UPDATE work SET busy = busy - 1, done = done + 1", &[]).await.unwrap();
     };
     let theirs = async {
         for _ in 0..16 {
-            while !shed.does(LOCK).await {
+            while !shedlock.execute(LOCK).await {
                 tokio::time::sleep(Duration::from_millis(3)).await;
             }
-            work(&shed.0).await;
-            assert!(shed.does(UNLOCK).await);
+            work(&shedlock.0).await;
+            assert!(shedlock.execute(UNLOCK).await);
         }
     };
     let us = async || {
@@ -150,23 +152,23 @@ async fn of_many_on_both_sides_one_works_at_a_time() {
         for _ in 0..8 {
             let claim = ours();
             loop {
-                let standing = store.claim(&claim).await.unwrap();
-                if matches!(standing.state, State::Granted(_)) {
+                let status = store.claim(&claim).await.unwrap();
+                if matches!(status.state, State::Granted(_)) {
                     break;
                 }
-                let changed = store.changed(&claim.name, &standing.cursor);
+                let changed = store.changed(&claim.name, &status.cursor);
                 drop(tokio::time::timeout(Duration::from_secs(1), changed).await);
             }
             work(&db).await;
             end(&store, &claim).await;
         }
     };
-    soon("all have worked", async { tokio::join!(theirs, us(), us()) }).await;
+    soon("all clients finish", async { tokio::join!(theirs, us(), us()) }).await;
     assert_eq!(ask(&server, "SELECT busy, done FROM work").unwrap(), "0|32");
 }
 
 #[tokio::test]
-async fn without_its_table_the_error_says_so() {
+async fn missing_shedlock_table_is_explained() {
     let Some(server) = there(Postgres::default().start()) else { return };
     let error = open(&server).claim(&ours()).await.unwrap_err();
     assert!(error.help().unwrap().contains("layout=shedlock"), "{error}");

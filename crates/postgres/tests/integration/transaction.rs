@@ -21,18 +21,18 @@ fn open(server: &Server) -> PostgresStore {
     PostgresStore::open(&format!("{}?timeout=10s", url(server)).parse().unwrap()).unwrap()
 }
 
-async fn keeps(db: &Client, name: &str, token: Token) -> bool {
+async fn keeps_lease(db: &Client, name: &str, token: Token) -> bool {
     db.query_opt(KEEP_LEASE, &[&name, &token.as_i64()]).await.unwrap().is_some()
 }
 
-async fn tell(db: &Client, words: &str) {
-    db.batch_execute(words).await.unwrap();
+async fn execute(db: &Client, sql: &str) {
+    db.batch_execute(sql).await.unwrap();
 }
 
 /// Waits until a transaction is blocked on a lock.
-async fn somebody_waits(server: &Server) {
+async fn wait_until_blocked(server: &Server) {
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
-    soon("somebody waits for a row", async {
+    soon("a transaction blocks on a row lock", async {
         while ask(server, waiting).unwrap() == "0" {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -41,67 +41,64 @@ async fn somebody_waits(server: &Server) {
 }
 
 #[tokio::test]
-async fn a_lease_that_runs_out_under_a_transaction_is_nobody_elses_before_that_ends() {
+async fn expired_lease_is_kept_until_the_transaction_ends() {
     let Some(server) = there(Postgres::default().start()) else { return };
     let (store, other, db) = (open(&server), open(&server), connect(&server).await);
     for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
         let held = Claim { ttl: Duration::from_secs(1), ..claim("job") };
         let token = granted(&store, &held).await;
-        tell(&db, &format!("BEGIN ISOLATION LEVEL {level}")).await;
-        assert!(keeps(&db, "job", token).await);
+        execute(&db, &format!("BEGIN ISOLATION LEVEL {level}")).await;
+        assert!(keeps_lease(&db, "job", token).await);
         // While the lease is valid, a non-blocking claim returns without waiting for the transaction.
         let tried = other.claim(&Claim { turn: QueuePolicy::Now, ..claim("job") }).await.unwrap();
         assert!(matches!(tried.state, State::Waiting { .. }), "{tried:?}");
         let next = claim("job");
         let (wanted, store) = (next.clone(), other.clone());
-        let taking = tokio::spawn(async move {
+        let acquiring = tokio::spawn(async move {
             loop {
-                let standing = store.claim(&wanted).await.unwrap();
-                if let State::Granted(grant) = standing.state {
+                let status = store.claim(&wanted).await.unwrap();
+                if let State::Granted(grant) = status.state {
                     return grant.token;
                 }
                 drop(
-                    tokio::time::timeout(
-                        Duration::from_secs(1),
-                        store.changed(&wanted.name, &standing.cursor),
-                    )
-                    .await,
+                    tokio::time::timeout(Duration::from_secs(1), store.changed(&wanted.name, &status.cursor))
+                        .await,
                 );
             }
         });
         // The waiter blocks on the row only after the lease has expired.
-        somebody_waits(&server).await;
-        assert!(!taking.is_finished());
-        tell(&db, "COMMIT").await;
-        let newer = soon("the next one has it", taking).await.unwrap();
+        wait_until_blocked(&server).await;
+        assert!(!acquiring.is_finished());
+        execute(&db, "COMMIT").await;
+        let newer = soon("the next claim is granted", acquiring).await.unwrap();
         assert!(newer > token);
-        assert!(!keeps(&db, "job", token).await, "it is over");
-        assert!(keeps(&db, "job", newer).await && !keeps(&db, "other", newer).await);
+        assert!(!keeps_lease(&db, "job", token).await, "the old lease has ended");
+        assert!(keeps_lease(&db, "job", newer).await && !keeps_lease(&db, "other", newer).await);
         assert_eq!(end(&other, &next).await, Release::Released);
     }
 }
 
 #[tokio::test]
-async fn what_happens_to_the_lease_while_a_transaction_asks_for_it_counts() {
+async fn lease_check_sees_concurrent_changes() {
     let Some(server) = there(Postgres::default().start()) else { return };
     let (store, one) = (open(&server), connect(&server).await);
     let token = granted(&store, &claim("job")).await;
-    for (words, end, kept) in [
+    for (sql, end, kept) in [
         ("DELETE FROM leasehold_claim", "ROLLBACK", true),
         ("UPDATE leasehold_claim SET renewals = renewals + 1", "COMMIT", true),
         ("DELETE FROM leasehold_claim", "COMMIT", false),
     ] {
-        tell(&one, &format!("BEGIN; {words}")).await;
+        execute(&one, &format!("BEGIN; {sql}")).await;
         let db = connect(&server).await;
-        let asking = tokio::spawn(async move { keeps(&db, "job", token).await });
-        somebody_waits(&server).await;
-        tell(&one, end).await;
-        assert_eq!(soon("an answer", asking).await.unwrap(), kept, "{words}, {end}");
+        let checking = tokio::spawn(async move { keeps_lease(&db, "job", token).await });
+        wait_until_blocked(&server).await;
+        execute(&one, end).await;
+        assert_eq!(soon("a response", checking).await.unwrap(), kept, "{sql}, {end}");
     }
 }
 
 #[tokio::test]
-async fn tokens_that_a_process_hands_on_by_itself_are_of_the_same_lease() {
+async fn lease_check_accepts_local_handoff_tokens() {
     let Some(server) = there(Postgres::default().start()) else { return };
     let db = connect(&server).await;
     let first = granted(&open(&server), &Claim { tokens: 5, ..claim("job") }).await.as_i64();
@@ -116,19 +113,19 @@ async fn tokens_that_a_process_hands_on_by_itself_are_of_the_same_lease() {
 }
 
 #[tokio::test]
-async fn a_lock_of_the_transactions_own_ends_with_it_or_with_a_savepoint_before_it() {
+async fn advisory_lock_ends_with_its_transaction_or_savepoint() {
     let Some(server) = there(Postgres::default().start()) else { return };
     let (one, other) = (connect(&server).await, connect(&server).await);
     let free = async || -> bool { other.query_one(advisory::TRY_LOCK, &[&"job"]).await.unwrap().get(0) };
     for end in ["COMMIT", "ROLLBACK", "ROLLBACK TO before"] {
-        tell(&one, "BEGIN; SAVEPOINT before").await;
+        execute(&one, "BEGIN; SAVEPOINT before").await;
         one.execute(advisory::LOCK, &[&"job"]).await.unwrap();
         assert!(!free().await);
-        tell(&one, end).await;
+        execute(&one, end).await;
         assert!(free().await, "{end}");
-        tell(&one, "ROLLBACK").await;
+        execute(&one, "ROLLBACK").await;
     }
-    tell(&one, "BEGIN").await;
+    execute(&one, "BEGIN").await;
     one.execute(advisory::LOCK, &[&"job"]).await.unwrap();
     granted(&open(&server), &claim("job")).await;
 }

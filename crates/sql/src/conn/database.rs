@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::{Check, StoreUrl, UrlError};
 
-use crate::error::{Fail, Result};
+use crate::error::{Failure, Result};
 use crate::schema::dialect::Dialect;
 use crate::schema::statement::{Row, Statement};
 
@@ -60,13 +60,13 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// Returns an error if no writable server is reachable, or if it rejects the login.
     async fn connect(&self) -> Result<Self::Connection>;
 
-    /// Listens for notifications to the listener id `ear` on a dedicated connection, until that connection
-    /// ends. Calls `heard` with `None` once it is listening, and then with each payload.
+    /// Listens for notifications to the listener id `listener_id` on a dedicated connection, until that connection
+    /// ends. Calls `callback` with `None` once it is listening, and then with each payload.
     ///
     /// # Errors
     ///
     /// Always ends with an error, which says why listening stopped.
-    async fn hear(&self, ear: &str, heard: Heard<'_>) -> Result<()>;
+    async fn hear(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()>;
 
     /// Returns a short description of the server: product, version and login.
     ///
@@ -80,7 +80,7 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
 }
 
 /// A listener callback. It receives `None` when listening starts, and then each notification payload.
-pub type Heard<'a> = &'a (dyn Fn(Option<&str>) + Send + Sync);
+pub type ListenCallback<'a> = &'a (dyn Fn(Option<&str>) + Send + Sync);
 
 /// A database connection. Dropping it closes it, and the server rolls back any open transaction.
 #[async_trait]
@@ -104,7 +104,7 @@ pub trait Connection: fmt::Debug + Send + 'static {
     /// As [`run`](Self::run), and if the query returns no rows.
     async fn query_row(&mut self, query: Statement) -> Result<Row> {
         let row = self.run(&[query]).await?.into_iter().flatten().next();
-        row.ok_or_else(|| Fail::garbled("the query returned no rows"))
+        row.ok_or_else(|| Failure::invalid_data("the query returned no rows"))
     }
 
     /// Returns the server's identity, which is used to detect a failover.

@@ -6,12 +6,12 @@ use std::time::Duration;
 use leasehold_core::{BatchResult, BatchState, Claim, ClaimId, ClaimStatus, Queue};
 
 use crate::conn::database::Database;
-use crate::conn::pool::Haste;
-use crate::error::{Fail, Result};
+use crate::conn::pool::Priority;
+use crate::error::{Failure, Result};
 use crate::ops::Context;
-use crate::ops::group_commit::{Answer, Order};
-use crate::ops::transaction::Asked;
-use crate::state::status::standing;
+use crate::ops::group_commit::{Request, Response};
+use crate::ops::transaction::Target;
+use crate::state::status::claim_status;
 
 impl<D: Database> Context<D> {
     /// Sends a claim. The inner error is a rejection by the queue state machine.
@@ -20,55 +20,56 @@ impl<D: Database> Context<D> {
         claim: &Claim,
         allowance: Duration,
     ) -> Result<leasehold_core::Result<ClaimStatus>> {
-        let since = self.watcher.hears_since(claim);
-        let done = match self.still_waits(claim, allowance).await? {
-            Some(stands) => Ok(stands),
+        let early = self.watcher.subscribe_early(claim);
+        let result = match self.refresh_waiter(claim, allowance).await? {
+            Some(timed) => Ok(timed),
             None => {
-                let Answer::Stands(done) = self.clone().ask(Order::Claim(claim.clone(), allowance)).await?
+                let Response::Claimed(result) =
+                    self.clone().submit(Request::Claim(claim.clone(), allowance)).await?
                 else {
-                    return Err(Fail::garbled("wrong response type"));
+                    return Err(Failure::invalid_data("wrong response type"));
                 };
-                self.tidy_seldom().await;
-                done
+                self.cleanup_if_due().await;
+                result
             }
         };
-        self.watcher.places.note(claim, done.as_ref().ok(), since);
+        self.watcher.waiters.update(claim, result.as_ref().ok(), early);
         let label = self.client.label();
-        Ok(done.map(|stands| stands.standing).map_err(|overruled| overruled.into_error(label, claim)))
+        Ok(result.map(|timed| timed.status).map_err(|rejection| rejection.into_error(label, claim)))
     }
 
     /// Claims all locks or none. The inner error is a rejection by the queue state machine.
     pub(crate) async fn claim_all(&self, claims: &[Claim]) -> Result<leasehold_core::Result<BatchResult>> {
         let label = self.client.label();
-        let asked: Vec<Asked> = claims.iter().map(|claim| (claim.name.clone(), Some(claim.id))).collect();
-        let done = self.step(Haste::Usual, &asked, |lines, at, counter| {
-            let mut pairs: Vec<(Queue, &Claim)> = lines.iter().cloned().zip(claims).collect();
-            let joint = Queue::claim_all(at, &mut pairs, counter, Some(&self.watcher.ear));
-            let done = joint.map(|joint| match joint {
+        let targets: Vec<Target> = claims.iter().map(|claim| (claim.name.clone(), Some(claim.id))).collect();
+        let result = self.transact(Priority::Normal, &targets, |queues, at, counter| {
+            let mut pairs: Vec<(Queue, &Claim)> = queues.iter().cloned().zip(claims).collect();
+            let batch = Queue::claim_all(at, &mut pairs, counter, Some(&self.watcher.listener_id));
+            let result = batch.map(|batch| match batch {
                 BatchState::All(states) => {
-                    let stand = pairs.iter_mut().zip(states).map(|((line, claim), state)| {
-                        reach(line, claim.id, &self.watcher.ear);
-                        standing(line, claim.id, state, at)
+                    let statuses = pairs.iter_mut().zip(states).map(|((queue, claim), state)| {
+                        set_listener(queue, claim.id, &self.watcher.listener_id);
+                        claim_status(queue, claim.id, state, at)
                     });
-                    BatchResult::All(stand.collect())
+                    BatchResult::All(statuses.collect())
                 }
                 BatchState::None { index, state } => {
-                    let (line, claim) = &pairs[index];
-                    BatchResult::None { index, standing: standing(line, claim.id, state, at) }
+                    let (queue, claim) = &pairs[index];
+                    BatchResult::None { index, standing: claim_status(queue, claim.id, state, at) }
                 }
             });
-            for (line, (ruled, _)) in lines.iter_mut().zip(pairs) {
-                *line = ruled;
+            for (queue, (updated, _)) in queues.iter_mut().zip(pairs) {
+                *queue = updated;
             }
-            done
+            result
         });
-        Ok(done.await?.map_err(|(index, overruled)| overruled.into_error(label, &claims[index])))
+        Ok(result.await?.map_err(|(index, rejection)| rejection.into_error(label, &claims[index])))
     }
 }
 
 /// Directs a claim's notifications to the client that last sent it.
-pub(crate) fn reach(line: &mut Queue, id: ClaimId, ear: &Arc<str>) {
-    if let Some(member) = line.members.iter_mut().find(|member| member.id == id) {
-        member.life = Some(ear.clone());
+pub(crate) fn set_listener(queue: &mut Queue, id: ClaimId, listener_id: &Arc<str>) {
+    if let Some(entry) = queue.members.iter_mut().find(|entry| entry.id == id) {
+        entry.life = Some(listener_id.clone());
     }
 }

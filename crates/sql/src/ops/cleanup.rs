@@ -4,63 +4,69 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::conn::database::Database;
-use crate::conn::pool::{Haste, lock};
+use crate::conn::pool::{Priority, lock};
 use crate::error::Result;
 use crate::ops::Context;
-use crate::ops::list::name_of;
-use crate::ops::transaction::Asked;
+use crate::ops::list::decode_name;
+use crate::ops::transaction::Target;
 use crate::schema::statement::Statement;
 
 /// A busy client cleans up after this many operations.
-const EVERY: u32 = 1024;
+const CLEANUP_EVERY: u32 = 1024;
 /// A short-lived client cleans up on one operation in this many, at random. A typical cron job makes only
 /// two.
-const ONE_IN: u32 = 256;
+const CLEANUP_ONE_IN: u32 = 256;
 /// A client counts as short-lived until it has made this many operations.
-const FEW: u32 = 32;
+const SHORT_LIVED_OPS: u32 = 32;
 /// The minimum interval between a busy client's cleanups. Each reads all tombstones, and a busy client leaves
 /// thousands per second.
-const PAUSE: Duration = Duration::from_secs(5);
+const MIN_CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum locks swept per cleanup.
-const MOST_NAMES: i64 = 100;
+const MAX_SWEPT_LOCKS: i64 = 100;
 
 impl<D: Database> Context<D> {
     /// Runs a cleanup if one is due. Errors are only logged, because a later cleanup retries.
-    pub(crate) async fn tidy_seldom(&self) {
-        let steps = self.ops_since_cleanup.fetch_add(1, Ordering::Relaxed);
-        let rarely = steps < FEW && fastrand::u32(..ONE_IN) == 0;
-        if rarely || (steps >= EVERY && self.may_tidy()) {
+    pub(crate) async fn cleanup_if_due(&self) {
+        let ops = self.ops_since_cleanup.fetch_add(1, Ordering::Relaxed);
+        let by_chance = ops < SHORT_LIVED_OPS && fastrand::u32(..CLEANUP_ONE_IN) == 0;
+        if by_chance || (ops >= CLEANUP_EVERY && self.interval_has_passed()) {
             self.ops_since_cleanup.store(0, Ordering::Relaxed);
-            if let Err(fail) = self.tidy().await {
-                tracing::debug!(target: "leasehold_sql::names", why = fail.message(), "cannot delete expired rows; will retry later");
+            if let Err(failure) = self.cleanup().await {
+                tracing::debug!(
+                    target: "leasehold_sql::names",
+                    why = failure.message(),
+                    "cannot delete expired rows; will retry later"
+                );
             }
         }
     }
 
-    fn may_tidy(&self) -> bool {
+    fn interval_has_passed(&self) -> bool {
         let now = self.client.clock.now();
         let mut last = lock(&self.last_cleanup);
-        let may = now.since(*last) >= PAUSE;
-        if may {
+        let due = now.since(*last) >= MIN_CLEANUP_INTERVAL;
+        if due {
             *last = now;
         }
-        may
+        due
     }
 
-    async fn tidy(&self) -> Result<()> {
-        let mut lent = self.client.pool.lend(Haste::Usual).await?;
-        let lapsed = lent.run(&[Statement::new(&self.client.texts.lapsed, vec![MOST_NAMES.into()])]).await?;
-        lent.give_back();
-        for row in lapsed.into_iter().flatten() {
+    async fn cleanup(&self) -> Result<()> {
+        let mut conn = self.client.pool.checkout(Priority::Normal).await?;
+        let expired = conn
+            .run(&[Statement::new(&self.client.queries.expired_locks, vec![MAX_SWEPT_LOCKS.into()])])
+            .await?;
+        conn.recycle();
+        for row in expired.into_iter().flatten() {
             // An empty operation sweeps the queue and notifies its waiters.
-            let asked: [Asked; 1] = [(name_of(row)?, None)];
-            self.step(Haste::Usual, &asked, |_, _, _| ()).await?;
+            let targets: [Target; 1] = [(decode_name(row)?, None)];
+            self.transact(Priority::Normal, &targets, |_, _, _| ()).await?;
         }
-        let mut lent = self.client.pool.lend(Haste::Usual).await?;
-        for text in &self.client.texts.tidy {
-            lent.run(&[Statement::new(text, Vec::new())]).await?;
+        let mut conn = self.client.pool.checkout(Priority::Normal).await?;
+        for text in &self.client.queries.cleanup {
+            conn.run(&[Statement::new(text, Vec::new())]).await?;
         }
-        lent.give_back();
+        conn.recycle();
         Ok(())
     }
 }

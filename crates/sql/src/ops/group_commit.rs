@@ -16,23 +16,23 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::conn::database::Database;
-use crate::conn::pool::{Haste, lock};
-use crate::error::{Fail, Result, What};
+use crate::conn::pool::{Priority, lock};
+use crate::error::{Failure, Recovery, Result};
 use crate::ops::Context;
-use crate::ops::acquire::reach;
-use crate::ops::transaction::{Asked, Others, Ruled};
-use crate::state::status::Stands;
+use crate::ops::acquire::set_listener;
+use crate::ops::transaction::{OnLocked, QueueUpdate, Target};
+use crate::state::status::TimedStatus;
 
 /// Maximum requests per transaction. More would hold row locks for too long.
-const MOST_AT_ONCE: usize = 64;
+const MAX_BATCH: usize = 64;
 /// How long a batch waits for the previous one before it starts anyway.
-const PATIENCE: Duration = Duration::from_millis(20);
+const MAX_BATCH_WAIT: Duration = Duration::from_millis(20);
 /// Maximum transactions in flight per lane. It matches the pool size.
-const MOST_UNDER_WAY: usize = 6;
+const MAX_IN_FLIGHT: usize = 6;
 
 /// An operation on one lock's queue.
 #[derive(Debug)]
-pub(crate) enum Order {
+pub(crate) enum Request {
     /// A claim, with the allowance of a waiter on a slow link, or zero.
     Claim(Claim, Duration),
     Release(LockName, ClaimId, ReleaseMode),
@@ -40,36 +40,43 @@ pub(crate) enum Order {
 
 /// The result of an operation.
 #[derive(Debug)]
-pub(crate) enum Answer {
-    Stands(Result<Stands, Rejection>),
+pub(crate) enum Response {
+    Claimed(Result<TimedStatus, Rejection>),
     Released(Release),
 }
 
-impl Order {
-    fn haste(&self) -> Haste {
+impl Request {
+    fn priority(&self) -> Priority {
         match self {
-            Self::Claim(..) => Haste::Usual,
-            Self::Release(..) => Haste::Urgent,
+            Self::Claim(..) => Priority::Normal,
+            Self::Release(..) => Priority::Urgent,
         }
     }
 
-    fn asks(&self) -> Asked {
+    fn target(&self) -> Target {
         match self {
             Self::Claim(claim, _) => (claim.name.clone(), Some(claim.id)),
             Self::Release(name, id, _) => (name.clone(), Some(*id)),
         }
     }
 
-    fn rule(&self, line: &mut Queue, at: Moment, counter: &mut Counter, ear: &Arc<str>) -> Answer {
+    fn apply(
+        &self,
+        queue: &mut Queue,
+        at: Moment,
+        counter: &mut Counter,
+        listener_id: &Arc<str>,
+    ) -> Response {
         match self {
             Self::Claim(claim, allowance) => {
-                let state = line.claim_with_allowance(at, claim, *allowance, counter, Some(ear.clone()));
-                Answer::Stands(state.map(|state| {
-                    reach(line, claim.id, ear);
-                    Stands::new(line, claim.id, state, at)
+                let state =
+                    queue.claim_with_allowance(at, claim, *allowance, counter, Some(listener_id.clone()));
+                Response::Claimed(state.map(|state| {
+                    set_listener(queue, claim.id, listener_id);
+                    TimedStatus::new(queue, claim.id, state, at)
                 }))
             }
-            Self::Release(_, id, leave) => Answer::Released(line.release(at.boot, *id, leave.clone())),
+            Self::Release(_, id, mode) => Response::Released(queue.release(at.boot, *id, mode.clone())),
         }
     }
 }
@@ -77,43 +84,43 @@ impl Order {
 /// An operation and the channel for its result.
 #[derive(Debug)]
 struct Job {
-    order: Order,
-    asks: Asked,
-    answer: oneshot::Sender<Result<Answer>>,
+    request: Request,
+    target: Target,
+    reply: oneshot::Sender<Result<Response>>,
 }
 
 impl Job {
     /// Whether this is a claim whose caller has given up. Granting it would block the lock for nothing.
     fn is_abandoned_claim(&self) -> bool {
-        matches!(self.order, Order::Claim(..)) && self.answer.is_closed()
+        matches!(self.request, Request::Claim(..)) && self.reply.is_closed()
     }
 
-    fn tell(self, done: Result<Answer>) {
+    fn respond(self, done: Result<Response>) {
         // A caller that went away either retries or releases by id.
-        let _ = self.answer.send(done);
+        let _ = self.reply.send(done);
     }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
-    usual: Lane,
+    normal: Lane,
     urgent: Lane,
 }
 
 impl Lanes {
-    fn of(&self, haste: Haste) -> &Lane {
-        match haste {
-            Haste::Usual => &self.usual,
-            Haste::Urgent => &self.urgent,
+    fn get(&self, priority: Priority) -> &Lane {
+        match priority {
+            Priority::Normal => &self.normal,
+            Priority::Urgent => &self.urgent,
         }
     }
 }
 
 #[derive(Debug, Default)]
-struct Lane(Mutex<Waiting>);
+struct Lane(Mutex<Backlog>);
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct Backlog {
     jobs: Vec<Job>,
     /// Whether a task is serving this lane.
     served: bool,
@@ -123,114 +130,116 @@ impl Lane {
     /// Takes the next batch, with at most one request per lock. If there are none, marks the lane idle and
     /// returns `None`.
     fn next(&self) -> Option<Vec<Job>> {
-        let mut waiting = lock(&self.0);
+        let mut backlog = lock(&self.0);
         // Drop requests whose caller has given up. Anything that it left behind is released by id.
-        waiting.jobs.retain(|job| !job.answer.is_closed());
-        let mut batch: Vec<Job> = Vec::with_capacity(waiting.jobs.len().min(MOST_AT_ONCE));
+        backlog.jobs.retain(|job| !job.reply.is_closed());
+        let mut batch: Vec<Job> = Vec::with_capacity(backlog.jobs.len().min(MAX_BATCH));
         let mut names = std::collections::HashSet::new();
-        let jobs = std::mem::take(&mut waiting.jobs);
+        let jobs = std::mem::take(&mut backlog.jobs);
         for job in jobs {
-            if batch.len() < MOST_AT_ONCE && names.insert(job.asks.0.clone()) {
+            if batch.len() < MAX_BATCH && names.insert(job.target.0.clone()) {
                 batch.push(job);
             } else {
-                waiting.jobs.push(job);
+                backlog.jobs.push(job);
             }
         }
-        waiting.served = !batch.is_empty();
-        waiting.served.then_some(batch)
+        backlog.served = !batch.is_empty();
+        backlog.served.then_some(batch)
     }
 }
 
 /// Resets a lane if its task is dropped early, as happens when the runtime shuts down.
-struct Serves<'a> {
+struct ServeGuard<'a> {
     lane: &'a Lane,
     done: bool,
 }
 
-impl Drop for Serves<'_> {
+impl Drop for ServeGuard<'_> {
     fn drop(&mut self) {
         if !self.done {
-            *lock(&self.lane.0) = Waiting::default();
+            *lock(&self.lane.0) = Backlog::default();
         }
     }
 }
 
 impl<D: Database> Context<D> {
     /// Submits an operation and waits for its result. It may still run if the caller goes away.
-    pub(crate) async fn ask(self: Arc<Self>, order: Order) -> Result<Answer> {
-        let (answer, answered) = oneshot::channel();
-        let (haste, asks) = (order.haste(), order.asks());
-        let begins = {
-            let mut waiting = lock(&self.lanes.of(haste).0);
-            waiting.jobs.push(Job { order, asks, answer });
-            !std::mem::replace(&mut waiting.served, true)
+    pub(crate) async fn submit(self: Arc<Self>, request: Request) -> Result<Response> {
+        let (reply, response) = oneshot::channel();
+        let (priority, target) = (request.priority(), request.target());
+        let was_idle = {
+            let mut backlog = lock(&self.lanes.get(priority).0);
+            backlog.jobs.push(Job { request, target, reply });
+            !std::mem::replace(&mut backlog.served, true)
         };
-        if begins {
-            tokio::spawn(self.serve(haste));
+        if was_idle {
+            tokio::spawn(self.serve(priority));
         }
-        answered.await.unwrap_or_else(|_| Err(Fail::away("the store's runtime has shut down").unknown()))
+        response
+            .await
+            .unwrap_or_else(|_| Err(Failure::disconnected("the store's runtime has shut down").unknown()))
     }
 
-    async fn serve(self: Arc<Self>, haste: Haste) {
-        let mut serves = Serves { lane: self.lanes.of(haste), done: false };
-        let mut under_way = JoinSet::new();
-        while let Some(batch) = serves.lane.next() {
-            under_way.spawn(self.clone().work(haste, batch));
-            let _ = tokio::time::timeout(PATIENCE, under_way.join_next()).await;
-            while under_way.len() >= MOST_UNDER_WAY {
-                under_way.join_next().await;
+    async fn serve(self: Arc<Self>, priority: Priority) {
+        let mut guard = ServeGuard { lane: self.lanes.get(priority), done: false };
+        let mut in_flight = JoinSet::new();
+        while let Some(batch) = guard.lane.next() {
+            in_flight.spawn(self.clone().run_batch(priority, batch));
+            let _ = tokio::time::timeout(MAX_BATCH_WAIT, in_flight.join_next()).await;
+            while in_flight.len() >= MAX_IN_FLIGHT {
+                in_flight.join_next().await;
             }
         }
-        serves.done = true;
-        under_way.detach_all();
+        guard.done = true;
+        in_flight.detach_all();
     }
 
-    async fn work(self: Arc<Self>, haste: Haste, batch: Vec<Job>) {
+    async fn run_batch(self: Arc<Self>, priority: Priority, batch: Vec<Job>) {
         let alone = if batch.len() == 1 || self.client.shedlock.is_some() {
             batch
         } else {
-            self.together(haste, batch).await
+            self.run_together(priority, batch).await
         };
-        let mut each: JoinSet<()> = JoinSet::new();
+        let mut tasks: JoinSet<()> = JoinSet::new();
         for job in alone {
-            each.spawn(self.clone().by_itself(haste, job));
+            tasks.spawn(self.clone().run_alone(priority, job));
         }
-        each.join_all().await;
+        tasks.join_all().await;
     }
 
-    async fn by_itself(self: Arc<Self>, haste: Haste, job: Job) {
-        let asked = [job.asks.clone()];
-        let done = self.step(haste, &asked, |lines, at, counter| {
-            let [line] = lines else { return Err(Fail::garbled("the queue is missing")) };
+    async fn run_alone(self: Arc<Self>, priority: Priority, job: Job) {
+        let targets = [job.target.clone()];
+        let done = self.transact(priority, &targets, |queues, at, counter| {
+            let [queue] = queues else { return Err(Failure::invalid_data("the queue is missing")) };
             if job.is_abandoned_claim() {
-                return Err(Fail::away("the caller cancelled the request"));
+                return Err(Failure::disconnected("the caller cancelled the request"));
             }
-            Ok(job.order.rule(line, at, counter, &self.watcher.ear))
+            Ok(job.request.apply(queue, at, counter, &self.watcher.listener_id))
         });
         let done = done.await.flatten();
-        job.tell(done);
+        job.respond(done);
     }
 
     /// Runs a batch in one transaction. Returns the jobs that must be run individually.
-    async fn together(&self, haste: Haste, batch: Vec<Job>) -> Vec<Job> {
-        let asked: Vec<Asked> = batch.iter().map(|job| job.asks.clone()).collect();
-        let taken = async {
-            self.client.ready().await?;
-            let mut lent = self.client.pool.lend(haste).await?;
-            let lines = self.take(&mut lent, &asked, Others::LeftOut).await?;
-            Ok::<_, Fail>((lent, lines))
+    async fn run_together(&self, priority: Priority, batch: Vec<Job>) -> Vec<Job> {
+        let targets: Vec<Target> = batch.iter().map(|job| job.target.clone()).collect();
+        let locked = async {
+            self.client.ensure_schema().await?;
+            let mut conn = self.client.pool.checkout(priority).await?;
+            let queues = self.lock_queues(&mut conn, &targets, OnLocked::Skip).await?;
+            Ok::<_, Failure>((conn, queues))
         };
-        let (lent, lines) = match taken.await {
-            Ok(taken) => taken,
-            Err(fail) if fail.what() == What::Away => {
-                batch.into_iter().for_each(|job| job.tell(Err(fail.clone())));
+        let (conn, queues) = match locked.await {
+            Ok(locked) => locked,
+            Err(failure) if failure.recovery() == Recovery::Away => {
+                batch.into_iter().for_each(|job| job.respond(Err(failure.clone())));
                 return Vec::new();
             }
             // Nothing was written, and a single job may be the cause.
             Err(_) => return batch,
         };
-        let (mut alone, mut done, mut ruled) = (Vec::new(), Vec::new(), Vec::new());
-        for ((job, (name, _)), before) in batch.into_iter().zip(&asked).zip(lines) {
+        let (mut alone, mut done, mut updates) = (Vec::new(), Vec::new(), Vec::new());
+        for ((job, (name, _)), before) in batch.into_iter().zip(&targets).zip(queues) {
             if job.is_abandoned_claim() {
                 continue;
             }
@@ -238,17 +247,17 @@ impl<D: Database> Context<D> {
                 alone.push(job);
                 continue;
             };
-            let (mut line, mut counter) = (before.swept(), Counter { last: before.last });
-            let answer = job.order.rule(&mut line, before.at, &mut counter, &self.watcher.ear);
-            ruled.push(Ruled { name, before, line, last: counter.last });
-            done.push((job, answer));
+            let (mut queue, mut counter) = (before.swept(), Counter { last: before.last });
+            let result = job.request.apply(&mut queue, before.at, &mut counter, &self.watcher.listener_id);
+            updates.push(QueueUpdate { name, before, queue, last: counter.last });
+            done.push((job, result));
         }
-        match self.settle(lent, ruled).await {
+        match self.save_and_commit(conn, updates).await {
             Ok(()) => {
-                done.into_iter().for_each(|(job, answer)| job.tell(Ok(answer)));
+                done.into_iter().for_each(|(job, result)| job.respond(Ok(result)));
             }
-            Err(fail) if fail.is_unknown() => {
-                done.into_iter().for_each(|(job, _)| job.tell(Err(fail.clone())));
+            Err(failure) if failure.is_unknown() => {
+                done.into_iter().for_each(|(job, _)| job.respond(Err(failure.clone())));
             }
             Err(_) => alone.extend(done.into_iter().map(|(job, _)| job)),
         }

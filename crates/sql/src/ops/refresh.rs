@@ -6,46 +6,51 @@ use std::time::Duration;
 use leasehold_core::{Claim, Counter, State, WAITER_TTL};
 
 use crate::conn::database::Database;
-use crate::conn::pool::Haste;
+use crate::conn::pool::Priority;
 use crate::error::Result;
 use crate::ops::Context;
 use crate::schema::rows::{self, Loaded, micros};
 use crate::schema::statement::Statement;
-use crate::state::status::Stands;
+use crate::state::status::TimedStatus;
 
 impl<D: Database> Context<D> {
     /// Refreshes a waiter's queue entry and returns its status if it must keep waiting. Returns `None` in
     /// every other case, which needs a full transaction.
-    pub(crate) async fn still_waits(&self, claim: &Claim, allowance: Duration) -> Result<Option<Stands>> {
-        if !self.watcher.places.has(claim.id) || leasehold_core::fault!("sql_takes_the_line_to_wait") {
+    pub(crate) async fn refresh_waiter(
+        &self,
+        claim: &Claim,
+        allowance: Duration,
+    ) -> Result<Option<TimedStatus>> {
+        if !self.watcher.waiters.contains(claim.id) || leasehold_core::fault!("sql_takes_the_line_to_wait") {
             return Ok(None);
         }
-        let mut lent = self.client.pool.lend(Haste::Usual).await?;
+        let mut conn = self.client.pool.checkout(Priority::Normal).await?;
         let mut batch: Vec<_> =
-            self.client.texts.lightly.iter().map(|text| Statement::new(text, Vec::new())).collect();
+            self.client.queries.begin_relaxed.iter().map(|text| Statement::new(text, Vec::new())).collect();
         // Refresh the entry only if it has neither expired nor been granted.
         let values = vec![
             micros(WAITER_TTL.max(allowance)),
-            (&*self.watcher.ear).into(),
+            (&*self.watcher.listener_id).into(),
             claim.name.as_str().into(),
             claim.id.to_bytes().into(),
         ];
-        batch.push(Statement::new(&self.client.texts.refresh, values));
-        batch.push(rows::look(&self.client.texts, &claim.name));
-        let looked = batch.len() - 1;
-        let mut answers = self.client.commit(&mut lent, batch).await?;
-        lent.give_back();
-        let loaded = rows::load(answers.swap_remove(looked))?;
-        Ok(goes_on_waiting(&loaded, claim))
+        batch.push(Statement::new(&self.client.queries.refresh, values));
+        batch.push(rows::read_statement(&self.client.queries, &claim.name));
+        let read_index = batch.len() - 1;
+        let mut results = self.client.commit(&mut conn, batch).await?;
+        conn.recycle();
+        let loaded = rows::load(results.swap_remove(read_index))?;
+        Ok(status_if_waiting(&loaded, claim))
     }
 }
 
 /// Returns what a full transaction would respond, or `None` if it would do more than refresh the entry.
-fn goes_on_waiting(loaded: &Loaded, claim: &Claim) -> Option<Stands> {
+fn status_if_waiting(loaded: &Loaded, claim: &Claim) -> Option<TimedStatus> {
     let at = loaded.at;
-    let mut line = loaded.present(at.boot);
-    line.sweep(at.boot, |_| false);
-    let waits = line.members.iter().any(|member| member.id == claim.id && member.held.is_none());
-    let state = waits.then(|| line.claim(at, claim, &mut Counter { last: loaded.last }, None))?.ok()?;
-    matches!(state, State::Waiting { .. } | State::Closed(_)).then(|| Stands::new(&line, claim.id, state, at))
+    let mut queue = loaded.clock_adjusted(at.boot);
+    queue.sweep(at.boot, |_| false);
+    let is_waiting = queue.members.iter().any(|entry| entry.id == claim.id && entry.held.is_none());
+    let state = is_waiting.then(|| queue.claim(at, claim, &mut Counter { last: loaded.last }, None))?.ok()?;
+    matches!(state, State::Waiting { .. } | State::Closed(_))
+        .then(|| TimedStatus::new(&queue, claim.id, state, at))
 }

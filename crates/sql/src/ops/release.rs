@@ -5,29 +5,29 @@ use std::sync::Arc;
 use leasehold_core::{ClaimId, LockName, Owner, Release, ReleaseMode};
 
 use crate::conn::database::Database;
-use crate::conn::pool::Haste;
+use crate::conn::pool::Priority;
 use crate::error::Result;
 use crate::ops::Context;
-use crate::ops::group_commit::{Answer, Order};
+use crate::ops::group_commit::{Request, Response};
 
 impl<D: Database> Context<D> {
     pub(crate) async fn release(
         self: &Arc<Self>,
         name: &LockName,
         id: ClaimId,
-        leave: ReleaseMode,
+        mode: ReleaseMode,
     ) -> Result<Release> {
-        self.watcher.places.forget(id);
-        match self.clone().ask(Order::Release(name.clone(), id, leave)).await? {
-            Answer::Released(released) => Ok(released),
-            Answer::Stands(_) => Ok(Release::NotHeld),
+        self.watcher.waiters.forget(id);
+        match self.clone().submit(Request::Release(name.clone(), id, mode)).await? {
+            Response::Released(released) => Ok(released),
+            Response::Claimed(_) => Ok(Release::NotHeld),
         }
     }
 
     pub(crate) async fn end_cooldown(&self, name: &LockName, by: &Owner) -> Result<bool> {
-        let asked = [(name.clone(), None)];
-        let ended = self.step(Haste::Usual, &asked, |lines, _, _| {
-            lines.first_mut().is_some_and(|line| line.end_cooldown(by))
+        let targets = [(name.clone(), None)];
+        let ended = self.transact(Priority::Normal, &targets, |queues, _, _| {
+            queues.first_mut().is_some_and(|queue| queue.end_cooldown(by))
         });
         ended.await
     }

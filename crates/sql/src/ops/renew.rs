@@ -3,22 +3,22 @@
 use leasehold_core::{LockName, Op, Renew, Renewal};
 
 use crate::conn::database::Database;
-use crate::conn::pool::Haste;
+use crate::conn::pool::Priority;
 use crate::error::Result;
 use crate::ops::Context;
-use crate::ops::transaction::Asked;
+use crate::ops::transaction::Target;
 
 /// Maximum renewals per transaction. More would hold row locks for too long.
-const MOST_AT_ONCE: usize = 64;
+const MAX_BATCH: usize = 64;
 
 impl<D: Database> Context<D> {
     pub(crate) async fn renew(&self, batch: &[Renew]) -> Vec<leasehold_core::Result<Renewal>> {
         let mut results = Vec::with_capacity(batch.len());
-        for chunk in batch.chunks(MOST_AT_ONCE) {
+        for chunk in batch.chunks(MAX_BATCH) {
             match self.renew_chunk(chunk).await {
                 Ok(renewed) => results.extend(renewed.into_iter().map(Ok)),
-                Err(fail) => results.extend(chunk.iter().map(|renew| {
-                    Err(fail.clone().into_error(Op::Renew, Some(&renew.claim.name), self.client.label()))
+                Err(failure) => results.extend(chunk.iter().map(|renew| {
+                    Err(failure.clone().into_error(Op::Renew, Some(&renew.claim.name), self.client.label()))
                 })),
             }
         }
@@ -29,11 +29,11 @@ impl<D: Database> Context<D> {
         let mut names: Vec<&LockName> = batch.iter().map(|renew| &renew.claim.name).collect();
         names.sort_unstable();
         names.dedup();
-        let asked: Vec<Asked> = names.iter().map(|name| ((*name).clone(), None)).collect();
-        let renewed = self.step(Haste::Urgent, &asked, |lines, at, _| {
+        let targets: Vec<Target> = names.iter().map(|name| ((*name).clone(), None)).collect();
+        let renewed = self.transact(Priority::Urgent, &targets, |queues, at, _| {
             let renew = |Renew { claim, tenure, .. }: &Renew| {
-                let line = names.binary_search(&&claim.name).ok().and_then(|index| lines.get_mut(index));
-                line.map_or(Renewal::Lost, |line| line.renew(at, claim.id, tenure))
+                let queue = names.binary_search(&&claim.name).ok().and_then(|index| queues.get_mut(index));
+                queue.map_or(Renewal::Lost, |queue| queue.renew(at, claim.id, tenure))
             };
             batch.iter().map(renew).collect()
         });

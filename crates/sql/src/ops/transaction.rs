@@ -10,193 +10,202 @@ use std::sync::Arc;
 use leasehold_core::{ClaimId, Counter, LockName, Moment, Notification, Queue, WaiterTag};
 
 use crate::conn::database::Database;
-use crate::conn::pool::{Haste, Lent};
+use crate::conn::pool::{PooledConnection, Priority};
 use crate::conn::run_commit;
-use crate::error::{Fail, Result, What};
+use crate::error::{Failure, Recovery, Result};
 use crate::ops::Context;
 use crate::schema::rows::{self, Loaded};
-use crate::schema::shedlock::Beside;
+use crate::schema::shedlock::ShedlockRow;
 use crate::schema::statement::Statement;
 use crate::state::writes::Writes;
-use crate::watch::filter::is_news;
-use crate::watch::listener::word_of;
+use crate::watch::filter::is_informative;
+use crate::watch::listener::encode_payload;
 
 /// A lock to load, and the claim id whose tombstone to load with it.
-pub(crate) type Asked = (LockName, Option<ClaimId>);
+pub(crate) type Target = (LockName, Option<ClaimId>);
 
 /// What to do if another transaction has locked a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Others {
+pub(crate) enum OnLocked {
     /// Wait for it.
-    WaitedFor,
+    Wait,
     /// Skip that lock.
-    LeftOut,
+    Skip,
 }
 
 /// A locked queue, before and after an operation.
-pub(crate) struct Ruled<'a> {
+pub(crate) struct QueueUpdate<'a> {
     pub(crate) name: &'a LockName,
     pub(crate) before: Loaded,
-    pub(crate) line: Queue,
+    pub(crate) queue: Queue,
     /// The last token issued for this lock.
     pub(crate) last: u64,
 }
 
 /// A notification to send.
-struct Letter {
-    ear: Arc<str>,
-    called: WaiterTag,
-    word: Notification,
+struct Message {
+    listener_id: Arc<str>,
+    tag: WaiterTag,
+    kind: Notification,
 }
 
 impl<D: Database> Context<D> {
-    /// Applies `rule` to the queues of the given locks, which must be distinct. After a conflict, `rule` runs
+    /// Runs `apply` on the queues of the given locks, which must be distinct. After a conflict, `apply` runs
     /// again on freshly loaded queues.
-    pub(crate) async fn step<T>(
+    pub(crate) async fn transact<T>(
         &self,
-        haste: Haste,
-        asked: &[Asked],
-        rule: impl Fn(&mut [Queue], Moment, &mut Counter) -> T + Send + Sync,
+        priority: Priority,
+        targets: &[Target],
+        apply: impl Fn(&mut [Queue], Moment, &mut Counter) -> T + Send + Sync,
     ) -> Result<T>
     where
         T: Send,
     {
-        self.client.retry(|| self.try_step(haste, asked, &rule)).await
+        self.client.retry(|| self.try_transact(priority, targets, &apply)).await
     }
 
-    async fn try_step<T>(
+    async fn try_transact<T>(
         &self,
-        haste: Haste,
-        asked: &[Asked],
-        rule: &(impl Fn(&mut [Queue], Moment, &mut Counter) -> T + Send + Sync),
+        priority: Priority,
+        targets: &[Target],
+        apply: &(impl Fn(&mut [Queue], Moment, &mut Counter) -> T + Send + Sync),
     ) -> Result<T> {
-        let mut lent = self.client.pool.lend(haste).await?;
-        let befores = self.take(&mut lent, asked, Others::WaitedFor).await?;
-        let Some(befores) = befores.into_iter().collect::<Option<Vec<_>>>() else {
+        let mut conn = self.client.pool.checkout(priority).await?;
+        let originals = self.lock_queues(&mut conn, targets, OnLocked::Wait).await?;
+        let Some(originals) = originals.into_iter().collect::<Option<Vec<_>>>() else {
             // A cleanup deleted the row while this transaction waited for it.
-            return Err(Fail::away("the lock's row was deleted during the request").to_do(What::Again));
+            return Err(Failure::disconnected("the lock's row was deleted during the request")
+                .with_recovery(Recovery::Again));
         };
-        let Some(at) = befores.first().map(|loaded| loaded.at) else {
-            return Err(Fail::garbled("the request has no lock"));
+        let Some(at) = originals.first().map(|loaded| loaded.at) else {
+            return Err(Failure::invalid_data("the request has no lock"));
         };
-        let mut lines: Vec<Queue> = befores.iter().map(Loaded::swept).collect();
-        let highest = befores.iter().map(|before| before.last).max().unwrap_or(0);
+        let mut queues: Vec<Queue> = originals.iter().map(Loaded::swept).collect();
+        let highest = originals.iter().map(|before| before.last).max().unwrap_or(0);
         let mut counter = Counter { last: highest };
-        let answer = rule(&mut lines, at, &mut counter);
-        let ruled = asked.iter().zip(befores).zip(lines).map(|(((name, _), before), line)| {
+        let result = apply(&mut queues, at, &mut counter);
+        let updates = targets.iter().zip(originals).zip(queues).map(|(((name, _), before), queue)| {
             let last = if counter.last == highest { before.last } else { counter.last };
-            Ruled { name, before, line, last }
+            QueueUpdate { name, before, queue, last }
         });
-        self.settle(lent, ruled.collect()).await?;
-        Ok(answer)
+        self.save_and_commit(conn, updates.collect()).await?;
+        Ok(result)
     }
 
     /// Writes the changed queues, commits, and notifies the affected waiters.
-    pub(crate) async fn settle(&self, mut lent: Lent<'_, D>, ruled: Vec<Ruled<'_>>) -> Result<()> {
-        let (mut writes, mut beside, mut letters) = (Writes::default(), Vec::new(), Vec::new());
-        let grants = ruled.iter().any(|ruled| ruled.last != ruled.before.last);
-        for Ruled { name, before, mut line, last } in ruled {
-            let told = line.concerns(&before.line).filter(|_| !leasehold_core::fault!("sql_says_nothing"));
+    pub(crate) async fn save_and_commit(
+        &self,
+        mut conn: PooledConnection<'_, D>,
+        updates: Vec<QueueUpdate<'_>>,
+    ) -> Result<()> {
+        let (mut writes, mut statements, mut messages) = (Writes::default(), Vec::new(), Vec::new());
+        let grants = updates.iter().any(|update| update.last != update.before.last);
+        for QueueUpdate { name, before, mut queue, last } in updates {
+            let affected =
+                queue.concerns(&before.queue).filter(|_| !leasehold_core::fault!("sql_says_nothing"));
             // Do not filter with ShedLock: its holder is not in the stored queue, so that does not show what
             // a waiter knows.
-            let told = told.filter(|told| {
-                self.client.shedlock.is_some() || is_news(&before.line, &line, before.at.boot, *told)
+            let affected = affected.filter(|affected| {
+                self.client.shedlock.is_some()
+                    || is_informative(&before.queue, &queue, before.at.boot, *affected)
             });
-            letters.extend(told.filter_map(|(member, word)| {
-                Some(Letter { ear: member.life.clone()?, called: WaiterTag::of(member.id), word })
+            messages.extend(affected.filter_map(|(entry, kind)| {
+                Some(Message { listener_id: entry.life.clone()?, tag: WaiterTag::of(entry.id), kind })
             }));
-            if let (Some(table), Some(row)) = (&self.client.shedlock, &before.beside) {
-                beside.extend(table.part(name, row, &mut line, before.at));
+            if let (Some(table), Some(row)) = (&self.client.shedlock, &before.shedlock_row) {
+                statements.extend(table.sync_row(name, row, &mut queue, before.at));
             }
-            writes.note(name, &before, &line, last);
+            writes.diff(name, &before, &queue, last);
         }
-        let (mine, others): (Vec<_>, Vec<_>) =
-            letters.into_iter().partition(|letter| *letter.ear == *self.watcher.ear);
-        beside.extend(writes.statements(&self.client.texts));
-        for Letter { ear, called, word } in &others {
-            beside.push(Statement::new(
-                &self.client.texts.say,
-                vec![(&**ear).into(), word_of(*called, *word).as_str().into()],
+        let (local, others): (Vec<_>, Vec<_>) =
+            messages.into_iter().partition(|message| *message.listener_id == *self.watcher.listener_id);
+        statements.extend(writes.statements(&self.client.queries));
+        for Message { listener_id, tag, kind } in &others {
+            statements.push(Statement::new(
+                &self.client.queries.notify,
+                vec![(&**listener_id).into(), encode_payload(*tag, *kind).as_str().into()],
             ));
         }
-        let mut batch =
-            self.client.with_commit(beside, others.into_iter().map(|letter| letter.ear).collect());
+        let mut batch = self
+            .client
+            .with_commit(statements, others.into_iter().map(|message| message.listener_id).collect());
         if grants {
             batch = self.client.pool.database.with_short_lock_waits(batch);
         }
-        run_commit(&mut lent, &batch).await?;
-        for Letter { ear: _, called, word } in mine {
-            self.watcher.waits.tell(called, word);
+        run_commit(&mut conn, &batch).await?;
+        for Message { listener_id: _, tag, kind } in local {
+            self.watcher.registry.tell(tag, kind);
         }
-        lent.give_back();
+        conn.recycle();
         Ok(())
     }
 
     /// Begins a transaction, then locks and loads the given queues. An entry is `None` if its row was skipped
     /// as locked, or was deleted by a cleanup during the wait.
-    pub(crate) async fn take(
+    pub(crate) async fn lock_queues(
         &self,
-        lent: &mut Lent<'_, D>,
-        asked: &[Asked],
-        others: Others,
+        conn: &mut PooledConnection<'_, D>,
+        targets: &[Target],
+        on_locked: OnLocked,
     ) -> Result<Vec<Option<Loaded>>> {
         // Lock rows in sorted order to avoid deadlocks.
-        let mut names: Vec<&LockName> = asked.iter().map(|(name, _)| name).collect();
+        let mut names: Vec<&LockName> = targets.iter().map(|(name, _)| name).collect();
         names.sort_unstable();
-        let texts = &self.client.texts;
+        let queries = &self.client.queries;
         let each = || names.iter().map(|name| name.as_str().into());
-        let ids = asked.iter().filter_map(|(_, id)| Some(id.as_ref()?.to_bytes().into()));
+        let ids = targets.iter().filter_map(|(_, id)| Some(id.as_ref()?.to_bytes().into()));
         // Lock all rows before reading any queue, because data read before waiting for a lock would be stale.
-        let (make, heads) = match others {
-            Others::WaitedFor => (&texts.make_names, &texts.heads),
-            Others::LeftOut => (&texts.make_free_names, &texts.free_heads),
+        let (insert, lock_rows) = match on_locked {
+            OnLocked::Wait => (&queries.insert_locks, &queries.lock_rows),
+            OnLocked::Skip => (&queries.insert_locks_nowait, &queries.lock_free_rows),
         };
         let mut batch = self.client.begin();
-        let begun = batch.len();
-        let new = names.iter().filter(|name| !self.known.has(name)).map(|name| name.as_str().into());
-        batch.extend(make.of_each(new));
+        let after_begin = batch.len();
+        let new = names.iter().filter(|name| !self.known.contains(name)).map(|name| name.as_str().into());
+        batch.extend(insert.of_each(new));
         let shedlock = self.client.shedlock.iter();
         batch.extend(shedlock.flat_map(|table| names.iter().flat_map(|name| table.take(name))));
-        let taken = batch.len();
-        batch.extend(heads.of_each(each()));
-        batch.extend(texts.claims.of_each(each()));
+        let first_result = batch.len();
+        batch.extend(lock_rows.of_each(each()));
+        batch.extend(queries.claims.of_each(each()));
         if leasehold_core::fault!("sql_reads_too_early") {
-            let early = batch.remove(taken + 1);
-            batch.insert(begun, early);
+            let claims_query = batch.remove(first_result + 1);
+            batch.insert(after_begin, claims_query);
         }
-        let ended = texts.ended.of_each(ids);
-        let buried = ended.is_some();
-        batch.extend(ended);
-        match others {
-            Others::WaitedFor => {}
-            Others::LeftOut => batch.extend(texts.free_claims.of_each(each())),
+        let tombstones = queries.tombstones.of_each(ids);
+        let has_ids = tombstones.is_some();
+        batch.extend(tombstones);
+        match on_locked {
+            OnLocked::Wait => {}
+            OnLocked::Skip => batch.extend(queries.lock_free_claims.of_each(each())),
         }
         batch.extend(
-            self.client.shedlock.iter().flat_map(|table| asked.iter().map(|(name, _)| table.look(name))),
+            self.client.shedlock.iter().flat_map(|table| targets.iter().map(|(name, _)| table.look(name))),
         );
-        let mut answers = lent.run(&batch).await.map_err(|fail| self.client.explain(fail))?;
+        let mut results =
+            conn.run(&batch).await.map_err(|failure| self.client.explain_missing_table(failure))?;
         if leasehold_core::fault!("sql_reads_too_early") {
-            let early = answers.remove(begun);
-            answers.insert(taken + 1, early);
+            let claims_query = results.remove(after_begin);
+            results.insert(first_result + 1, claims_query);
         }
-        let mut answers = answers.into_iter().skip(taken);
-        let mut next = || answers.next().unwrap_or_default();
-        let (heads, claims) = (next(), next());
-        let ended = if buried { next() } else { Vec::new() };
-        let names: Vec<&LockName> = asked.iter().map(|(name, _)| name).collect();
-        let mut lines = rows::load_taken(&names, heads, claims, ended)?;
+        let mut results = results.into_iter().skip(first_result);
+        let mut next = || results.next().unwrap_or_default();
+        let (lock_rows, claims) = (next(), next());
+        let tombstones = if has_ids { next() } else { Vec::new() };
+        let names: Vec<&LockName> = targets.iter().map(|(name, _)| name).collect();
+        let mut queues = rows::load_locked(&names, lock_rows, claims, tombstones)?;
         // A skipped row may still exist, so keep it in the cache.
-        let there = names.iter().copied().zip(lines.iter().map(Option::is_some));
-        self.known.note(there.filter(|(_, there)| *there || others == Others::WaitedFor));
-        if others == Others::LeftOut {
-            rows::leave_out(&names, &mut lines, next())?;
+        let exists = names.iter().copied().zip(queues.iter().map(Option::is_some));
+        self.known.update(exists.filter(|(_, exists)| *exists || on_locked == OnLocked::Wait));
+        if on_locked == OnLocked::Skip {
+            rows::drop_contended(&names, &mut queues, next())?;
         }
         if self.client.shedlock.is_some() {
-            for (loaded, name) in lines.iter_mut().zip(names) {
-                let beside = Beside::read(Some(next()), name)?;
-                loaded.iter_mut().for_each(|loaded| loaded.beside.clone_from(&beside));
+            for (loaded, name) in queues.iter_mut().zip(names) {
+                let row = ShedlockRow::read(Some(next()), name)?;
+                loaded.iter_mut().for_each(|loaded| loaded.shedlock_row.clone_from(&row));
             }
         }
-        Ok(lines)
+        Ok(queues)
     }
 }

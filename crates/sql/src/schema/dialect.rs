@@ -43,9 +43,9 @@ pub struct Dialect {
     /// Releases the lock taken by `build`.
     pub built: &'static [&'static str],
     /// The statements that lock, read and write a row of ShedLock's table.
-    pub shedlock: ShedlockWords,
+    pub shedlock: ShedlockSql,
     /// The schema migrations, one per version.
-    pub schema: &'static [Step],
+    pub schema: &'static [Migration],
     /// The minimal grants for a user of locks. `{user}` expands to the user and `{schema}` to the schema of
     /// the tables.
     pub grants: &'static str,
@@ -62,7 +62,7 @@ impl Dialect {
 /// The statements for ShedLock's table, which `{shedlock}` expands to. Its timestamps are UTC and carry no
 /// time zone.
 #[derive(Debug, Clone, Copy)]
-pub struct ShedlockWords {
+pub struct ShedlockSql {
     /// Inserts an unheld row for the lock if there is none, and locks the row until commit. Each statement
     /// takes the lock name as its parameter.
     pub take: &'static [&'static str],
@@ -75,7 +75,7 @@ pub struct ShedlockWords {
 
 /// One schema migration.
 #[derive(Debug, Clone, Copy)]
-pub struct Step {
+pub struct Migration {
     /// The statements, each terminated by a `;` at the end of a line.
     pub sql: &'static str,
     /// The oldest schema version whose clients can still use the migrated tables.

@@ -8,15 +8,15 @@ use leasehold_core::{
     QueuePolicy, ServerTime, StoredCooldown, Token,
 };
 
-use crate::error::{Fail, Result};
-use crate::schema::queries::Texts;
-use crate::schema::shedlock::Beside;
+use crate::error::{Failure, Result};
+use crate::schema::queries::Queries;
+use crate::schema::shedlock::ShedlockRow;
 use crate::schema::statement::{Row, Statement, Value};
 
 /// The stored state of one lock.
 #[derive(Debug, Clone)]
 pub(crate) struct Loaded {
-    pub(crate) line: Queue,
+    pub(crate) queue: Queue,
     /// The last token issued for this lock.
     pub(crate) last: u64,
     /// When the lock's row was last written, by the server's clock. `None` if it has no row.
@@ -24,122 +24,128 @@ pub(crate) struct Loaded {
     /// The server's time of the read.
     pub(crate) at: Moment,
     /// The lock's row in ShedLock's table, if that is shared.
-    pub(crate) beside: Option<Beside>,
+    pub(crate) shedlock_row: Option<ShedlockRow>,
 }
 
 impl Loaded {
     /// Returns the queue, adjusted for any backward step of the server's clock since it was written.
-    pub(crate) fn present(&self, now: BootTime) -> Queue {
-        let mut line = self.line.clone();
+    pub(crate) fn clock_adjusted(&self, now: BootTime) -> Queue {
+        let mut queue = self.queue.clone();
         if !leasehold_core::fault!("sql_clock_steps_back") {
-            line.rewind(&mut self.written.unwrap_or_default(), now);
+            queue.rewind(&mut self.written.unwrap_or_default(), now);
         }
-        line
+        queue
     }
 
-    /// Like `present`, but without expired entries and with any ShedLock holder added.
+    /// Like `clock_adjusted`, but without expired entries and with any ShedLock holder added.
     pub(crate) fn swept(&self) -> Queue {
         let now = self.at.boot;
-        let mut line = self.present(now);
-        line.sweep(now, |_| false);
-        self.join(&mut line, now);
-        line
+        let mut queue = self.clock_adjusted(now);
+        queue.sweep(now, |_| false);
+        self.add_foreign_holder(&mut queue, now);
+        queue
     }
 
     /// Sorts on the client, because `ORDER BY` may make the server use an on-disk temporary table.
-    fn in_order(&mut self) {
-        self.line.members.sort_unstable_by_key(|member| member.place);
+    fn sort_entries(&mut self) {
+        self.queue.members.sort_unstable_by_key(|entry| entry.place);
     }
 }
 
 /// Returns the query that reads a queue without locking it. It omits tombstones.
-pub(crate) fn look(texts: &Texts, name: &LockName) -> Statement {
-    Statement::new(&texts.line, vec![name.as_str().into(), name.as_str().into()])
+pub(crate) fn read_statement(queries: &Queries, name: &LockName) -> Statement {
+    Statement::new(&queries.read_queue, vec![name.as_str().into(), name.as_str().into()])
 }
 
-/// Decodes the response to [`look`].
+/// Decodes the response to [`read_statement`].
 pub(crate) fn load(rows: Vec<Row>) -> Result<Loaded> {
     let mut loaded = None;
     for mut row in rows {
-        let at = moment_of(&mut row)?;
-        let head = head(&mut row, at)?;
+        let at = decode_now(&mut row)?;
+        let head = decode_lock_row(&mut row, at)?;
         let loaded = loaded.get_or_insert(head);
         if let Some(place) = row.maybe_int()? {
-            loaded.line.members.push(member(&mut row, unsigned(place))?);
+            loaded.queue.members.push(decode_entry(&mut row, unsigned(place))?);
         }
     }
-    let mut loaded = loaded.ok_or_else(|| Fail::garbled("the query returned no rows"))?;
-    loaded.in_order();
+    let mut loaded = loaded.ok_or_else(|| Failure::invalid_data("the query returned no rows"))?;
+    loaded.sort_entries();
     Ok(loaded)
 }
 
-/// Decodes the responses for [locked rows](Texts::heads): the lock rows, the claims with the server's time,
+/// Decodes the responses for [locked rows](Queries::lock_rows): the lock rows, the claims with the server's time,
 /// and the relevant tombstones. Returns the queues in the order of `names`, with `None` for a lock that has
 /// no row.
-pub(crate) fn load_taken(
+pub(crate) fn load_locked(
     names: &[&LockName],
-    heads: Vec<Row>,
+    lock_rows: Vec<Row>,
     claims: Vec<Row>,
-    ended: Vec<Row>,
+    tombstones: Vec<Row>,
 ) -> Result<Vec<Option<Loaded>>> {
-    let places: HashMap<&str, usize> =
+    let indexes: HashMap<&str, usize> =
         names.iter().enumerate().map(|(index, name)| (name.as_str(), index)).collect();
-    let place = |row: &mut Row| Ok::<_, Fail>(row.maybe_text()?.and_then(|name| places.get(&*name).copied()));
-    let mut lines: Vec<Option<Loaded>> = names.iter().map(|_| None).collect();
-    let at = claims.first().cloned().ok_or_else(|| Fail::garbled("the server time is missing"));
-    let at = at.and_then(|mut row| moment_of(&mut row))?;
-    for mut row in heads {
+    let place =
+        |row: &mut Row| Ok::<_, Failure>(row.maybe_text()?.and_then(|name| indexes.get(&*name).copied()));
+    let mut queues: Vec<Option<Loaded>> = names.iter().map(|_| None).collect();
+    let at = claims.first().cloned().ok_or_else(|| Failure::invalid_data("the server time is missing"));
+    let at = at.and_then(|mut row| decode_now(&mut row))?;
+    for mut row in lock_rows {
         if let Some(index) = place(&mut row)? {
-            lines[index] = Some(head(&mut row, at)?);
+            queues[index] = Some(decode_lock_row(&mut row, at)?);
         }
     }
     for mut row in claims {
-        moment_of(&mut row)?;
-        if let Some(loaded) = place(&mut row)?.and_then(|index| lines[index].as_mut()) {
+        decode_now(&mut row)?;
+        if let Some(loaded) = place(&mut row)?.and_then(|index| queues[index].as_mut()) {
             let place = row.count()?;
-            loaded.line.members.push(member(&mut row, place)?);
+            loaded.queue.members.push(decode_entry(&mut row, place)?);
         }
     }
-    for mut row in ended {
-        if let Some(loaded) = place(&mut row)?.and_then(|index| lines[index].as_mut()) {
-            loaded.line.tombstones.bury(ClaimId::from_bytes(row.id()?), moment(&mut row)?);
+    for mut row in tombstones {
+        if let Some(loaded) = place(&mut row)?.and_then(|index| queues[index].as_mut()) {
+            loaded.queue.tombstones.bury(ClaimId::from_bytes(row.id()?), decode_time(&mut row)?);
         }
     }
-    lines.iter_mut().flatten().for_each(Loaded::in_order);
-    Ok(lines)
+    queues.iter_mut().flatten().for_each(Loaded::sort_entries);
+    Ok(queues)
 }
 
 /// Drops each queue in which another transaction has locked a claim row. `free` lists the claim rows that are
 /// not locked. A holder that checks its lease inside its own transaction keeps that row locked until it
 /// commits.
-pub(crate) fn leave_out(names: &[&LockName], lines: &mut [Option<Loaded>], free: Vec<Row>) -> Result<()> {
+pub(crate) fn drop_contended(
+    names: &[&LockName],
+    queues: &mut [Option<Loaded>],
+    free: Vec<Row>,
+) -> Result<()> {
     let mut rows: HashMap<String, usize> = HashMap::new();
     for mut row in free {
         *rows.entry(row.text()?).or_default() += 1;
     }
-    for (name, line) in names.iter().zip(lines) {
+    for (name, queue) in names.iter().zip(queues) {
         let free = rows.get(name.as_str()).copied().unwrap_or(0);
-        if line.as_ref().is_some_and(|loaded| loaded.line.members.len() != free) {
-            *line = None;
+        if queue.as_ref().is_some_and(|loaded| loaded.queue.members.len() != free) {
+            *queue = None;
         }
     }
     Ok(())
 }
 
-fn moment_of(row: &mut Row) -> Result<Moment> {
+fn decode_now(row: &mut Row) -> Result<Moment> {
     let now: u64 = row.count()?;
     Ok(Moment { boot: from_micros(now), wall: ServerTime::from_micros(now) })
 }
 
 /// Decodes a lock's own row.
-fn head(row: &mut Row, at: Moment) -> Result<Loaded> {
+fn decode_lock_row(row: &mut Row, at: Moment) -> Result<Loaded> {
     let (version, last, used) = (row.maybe_int()?, row.maybe_int()?, row.maybe_int()?);
-    let line = Queue { version: version.map_or(0, unsigned), shut: shut(row)?, ..Queue::default() };
+    let queue =
+        Queue { version: version.map_or(0, unsigned), shut: decode_cooldown(row)?, ..Queue::default() };
     let written = used.map(unsigned).map(from_micros);
-    Ok(Loaded { line, last: last.map_or(0, unsigned), written, at, beside: None })
+    Ok(Loaded { queue, last: last.map_or(0, unsigned), written, at, shedlock_row: None })
 }
 
-fn shut(row: &mut Row) -> Result<Option<StoredCooldown>> {
+fn decode_cooldown(row: &mut Row) -> Result<Option<StoredCooldown>> {
     let (_made, until) = (row.maybe_int()?, row.maybe_int()?);
     let by = (row.maybe_text()?, row.maybe_text()?, row.maybe_int()?, row.maybe_text()?, row.maybe_text()?);
     let note = row.maybe_text()?;
@@ -148,34 +154,35 @@ fn shut(row: &mut Row) -> Result<Option<StoredCooldown>> {
     else {
         return Ok(None);
     };
-    let pid = u32::try_from(pid).map_err(|_| Fail::garbled("invalid process id"))?;
+    let pid = u32::try_from(pid).map_err(|_| Failure::invalid_data("invalid process id"))?;
     let by = Owner { host, user, pid, program, tag };
-    Ok(Some(StoredCooldown { until: from_micros(unsigned(until)), by, note: note_of(&note)? }))
+    Ok(Some(StoredCooldown { until: from_micros(unsigned(until)), by, note: decode_note(&note)? }))
 }
 
-pub(crate) fn member(row: &mut Row, place: u64) -> Result<QueueEntry> {
+pub(crate) fn decode_entry(row: &mut Row, place: u64) -> Result<QueueEntry> {
     let id = ClaimId::from_bytes(row.id()?);
     let life = row.maybe_text()?.map(Into::into);
     let (host, user, pid, program, tag) = (row.text()?, row.text()?, row.count()?, row.text()?, row.text()?);
     let owner = Owner { host, user, pid, program, tag };
     let (take, whole) = (row.count()?, row.count()?);
-    let share = |take| LockMode::from_parts(take, whole).map_err(|_| Fail::garbled("invalid lock mode"));
+    let share =
+        |take| LockMode::from_parts(take, whole).map_err(|_| Failure::invalid_data("invalid lock mode"));
     let wants = row.maybe_int()?;
     let wants = wants
-        .map(|wants| u32::try_from(wants).map_err(|_| Fail::garbled("invalid lock mode")))
+        .map(|wants| u32::try_from(wants).map_err(|_| Failure::invalid_data("invalid lock mode")))
         .transpose()?;
     let reshape = row.count()?;
-    let turn = turn_of(&row.text()?)?;
-    let (ttl, delay, at_least) = (span(row)?, span(row)?, span(row)?);
-    let note = note_of(&row.text()?)?;
-    let (since, until, renewed) = (moment(row)?, moment(row)?, moment(row)?);
+    let turn = decode_policy(&row.text()?)?;
+    let (ttl, delay, at_least) = (decode_duration(row)?, decode_duration(row)?, decode_duration(row)?);
+    let note = decode_note(&row.text()?)?;
+    let (since, until, renewed) = (decode_time(row)?, decode_time(row)?, decode_time(row)?);
     let held = match row.maybe_int()? {
         None => None,
         Some(token) => Some(Held {
-            token: token_of(token)?,
-            first: token_of(row.int()?)?,
+            token: decode_token(token)?,
+            first: decode_token(row.int()?)?,
             run: row.count()?,
-            since: moment(row)?,
+            since: decode_time(row)?,
             renewals: row.count()?,
             tenure: row.count()?,
         }),
@@ -203,40 +210,40 @@ pub(crate) fn member(row: &mut Row, place: u64) -> Result<QueueEntry> {
     })
 }
 
-fn note_of(text: &str) -> Result<Note> {
-    Note::parse(text).map_err(|_| Fail::garbled("invalid note"))
+fn decode_note(text: &str) -> Result<Note> {
+    Note::parse(text).map_err(|_| Failure::invalid_data("invalid note"))
 }
 
-fn token_of(number: i64) -> Result<Token> {
-    Token::new(unsigned(number)).ok_or_else(|| Fail::garbled("invalid token"))
+fn decode_token(number: i64) -> Result<Token> {
+    Token::new(unsigned(number)).ok_or_else(|| Failure::invalid_data("invalid token"))
 }
 
-fn span(row: &mut Row) -> Result<Duration> {
+fn decode_duration(row: &mut Row) -> Result<Duration> {
     Ok(Duration::from_micros(row.count()?))
 }
 
-fn moment(row: &mut Row) -> Result<BootTime> {
+fn decode_time(row: &mut Row) -> Result<BootTime> {
     Ok(from_micros(row.count()?))
 }
 
 /// The stored names of the queue policies. They must never be reassigned.
-const TURNS: [(QueuePolicy, &str); 3] =
+const POLICIES: [(QueuePolicy, &str); 3] =
     [(QueuePolicy::Now, "now"), (QueuePolicy::Any, "any"), (QueuePolicy::Fifo, "fifo")];
 
-fn turn_word(turn: QueuePolicy) -> &'static str {
-    TURNS.iter().find(|(other, _)| *other == turn).map_or("any", |(_, word)| word)
+fn encode_policy(turn: QueuePolicy) -> &'static str {
+    POLICIES.iter().find(|(other, _)| *other == turn).map_or("any", |(_, word)| word)
 }
 
-fn turn_of(word: &str) -> Result<QueuePolicy> {
-    TURNS
+fn decode_policy(word: &str) -> Result<QueuePolicy> {
+    POLICIES
         .iter()
         .find(|(_, other)| *other == word)
         .map(|(turn, _)| *turn)
-        .ok_or_else(|| Fail::garbled("invalid queue policy"))
+        .ok_or_else(|| Failure::invalid_data("invalid queue policy"))
 }
 
-/// Encodes a queue entry in the column order that [`Texts`] uses.
-pub(crate) fn columns(member: &QueueEntry) -> Vec<Value> {
+/// Encodes a queue entry in the column order that [`Queries`] uses.
+pub(crate) fn columns(entry: &QueueEntry) -> Vec<Value> {
     let QueueEntry {
         id: _,
         owner,
@@ -254,7 +261,7 @@ pub(crate) fn columns(member: &QueueEntry) -> Vec<Value> {
         held,
         anchored: _,
         life,
-    } = member;
+    } = entry;
     let Owner { host, user, pid, program, tag } = owner;
     let LockDelay { delay, at_least } = aftermath;
     let mut values = vec![
@@ -268,14 +275,14 @@ pub(crate) fn columns(member: &QueueEntry) -> Vec<Value> {
         share.of().into(),
         wanted.map(|wanted| i64::from(wanted.take())).into(),
         (*reshape).into(),
-        turn_word(*turn).into(),
+        encode_policy(*turn).into(),
         micros(*ttl),
         micros(*delay),
         micros(*at_least),
         note.text().unwrap_or("").into(),
-        early(*since),
-        late(*until),
-        early(*renewed),
+        micros_floor(*since),
+        micros_ceil(*until),
+        micros_floor(*renewed),
     ];
     match held {
         None => values.extend(vec![Value::Int(None); 6]),
@@ -283,7 +290,7 @@ pub(crate) fn columns(member: &QueueEntry) -> Vec<Value> {
             token.as_i64().into(),
             first.as_i64().into(),
             (*run).into(),
-            early(*since),
+            micros_floor(*since),
             (*renewals).into(),
             (*tenure).into(),
         ]),
@@ -291,7 +298,7 @@ pub(crate) fn columns(member: &QueueEntry) -> Vec<Value> {
     values
 }
 
-pub(crate) fn shut_columns(shut: Option<&StoredCooldown>, now: Value) -> Vec<Value> {
+pub(crate) fn cooldown_columns(shut: Option<&StoredCooldown>, now: Value) -> Vec<Value> {
     let Some(StoredCooldown { until, by, note }) = shut else {
         let (number, text) = (Value::Int(None), Value::Text(None));
         let none = [&number, &number, &text, &text, &number, &text, &text, &text];
@@ -299,7 +306,7 @@ pub(crate) fn shut_columns(shut: Option<&StoredCooldown>, now: Value) -> Vec<Val
     };
     let Owner { host, user, pid, program, tag } = by;
     let note = note.text().unwrap_or("").into();
-    vec![now, late(*until), host.into(), user.into(), (*pid).into(), program.into(), tag.into(), note]
+    vec![now, micros_ceil(*until), host.into(), user.into(), (*pid).into(), program.into(), tag.into(), note]
 }
 
 pub(crate) fn from_micros(micros: u64) -> BootTime {
@@ -319,11 +326,11 @@ pub(crate) fn micros(duration: Duration) -> Value {
 }
 
 /// Encodes a start time in microseconds, rounding down.
-pub(crate) fn early(at: BootTime) -> Value {
+pub(crate) fn micros_floor(at: BootTime) -> Value {
     number(at.as_nanos() / 1000)
 }
 
 /// Encodes an expiry in microseconds, rounding up so that it is never earlier than promised.
-pub(crate) fn late(at: BootTime) -> Value {
+pub(crate) fn micros_ceil(at: BootTime) -> Value {
     number(at.as_nanos().div_ceil(1000))
 }

@@ -12,15 +12,15 @@ use leasehold_core::{
 };
 
 use crate::error::Result;
-use crate::schema::dialect::ShedlockWords;
-use crate::schema::rows::{Loaded, early, from_micros};
+use crate::schema::dialect::ShedlockSql;
+use crate::schema::rows::{Loaded, from_micros, micros_floor};
 use crate::schema::statement::{Row, Statement};
 
 /// The suffix of `locked_by` in rows that Leasehold holds. ShedLock identifies its rows by host name alone,
 /// so without the suffix it could release a Leasehold lock on the same host.
-const OURS: &str = " (leasehold)";
+const OUR_SUFFIX: &str = " (leasehold)";
 /// The maximum length of the host name before that suffix.
-const HOST: usize = 200;
+const MAX_HOST_LEN: usize = 200;
 
 /// The statements, with the table name filled in.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub(crate) struct Shedlock {
 
 /// A row of ShedLock's table.
 #[derive(Debug, Clone)]
-pub(crate) struct Beside {
+pub(crate) struct ShedlockRow {
     until: BootTime,
     since: BootTime,
     by: String,
@@ -40,12 +40,12 @@ pub(crate) struct Beside {
 }
 
 impl Shedlock {
-    pub(crate) fn new(words: &ShedlockWords, table: &str) -> Self {
-        let worded = |text: &str| -> Arc<str> { text.replace("{shedlock}", table).as_str().into() };
+    pub(crate) fn new(sql: &ShedlockSql, table: &str) -> Self {
+        let expand = |text: &str| -> Arc<str> { text.replace("{shedlock}", table).as_str().into() };
         Self {
-            take: words.take.iter().map(|text| worded(text)).collect(),
-            look: worded(words.look),
-            write: worded(words.write),
+            take: sql.take.iter().map(|text| expand(text)).collect(),
+            look: expand(sql.look),
+            write: expand(sql.write),
         }
     }
 
@@ -58,31 +58,31 @@ impl Shedlock {
         Statement::new(&self.look, vec![name.as_str().into()])
     }
 
-    /// Removes the ShedLock holder from `line`, because it is not stored in Leasehold's tables. Returns the
+    /// Removes the ShedLock holder from `queue`, because it is not stored in Leasehold's tables. Returns the
     /// update, if any, that makes ShedLock's row show how long Leasehold holds the lock.
-    pub(crate) fn part(
+    pub(crate) fn sync_row(
         &self,
         name: &LockName,
-        row: &Beside,
-        line: &mut Queue,
+        row: &ShedlockRow,
+        queue: &mut Queue,
         at: Moment,
     ) -> Option<Statement> {
-        if let Some(stranger) = row.stranger(at.boot) {
-            let all = line.members.len();
-            line.members.retain(|member| member.id != stranger.id);
-            if line.members.len() < all {
+        if let Some(foreign_holder) = row.foreign_holder(at.boot) {
+            let all = queue.members.len();
+            queue.members.retain(|entry| entry.id != foreign_holder.id);
+            if queue.members.len() < all {
                 return None;
             }
             // The ShedLock holder was released by force.
         }
-        let (until, since, by) = match taken(line) {
+        let (until, since, by) = match blocked_until(queue) {
             Some((until, by)) => {
-                let host: String = by.host.chars().take(HOST).collect();
+                let host: String = by.host.chars().take(MAX_HOST_LEN).collect();
                 // The column has millisecond precision. Round up, because an early expiry would admit a
                 // second holder.
                 let until = BootTime::from_nanos(until.as_nanos().div_ceil(1_000_000) * 1_000_000);
                 let since = if row.until > at.boot && row.ours { row.since } else { at.boot };
-                (until, since, format!("{host}{OURS}"))
+                (until, since, format!("{host}{OUR_SUFFIX}"))
             }
             None if row.until > at.boot => (at.boot, row.since, row.by.clone()),
             None => return None,
@@ -93,34 +93,34 @@ impl Shedlock {
         let name = name.as_str();
         Some(Statement::new(
             &self.write,
-            vec![name.into(), early(until), early(since), (&by).into(), name.into()],
+            vec![name.into(), micros_floor(until), micros_floor(since), (&by).into(), name.into()],
         ))
     }
 }
 
 /// Returns until when Leasehold blocks this lock, including any lock delay or cooldown, and the owner
 /// responsible.
-fn taken(line: &Queue) -> Option<(BootTime, &Owner)> {
-    let holders = line.members.iter().filter_map(|member| {
-        let held = member.held.as_ref()?;
-        let LockDelay { delay, at_least } = member.aftermath;
-        Some((member.until.after(delay).max(held.since.after(at_least)), &member.owner))
+fn blocked_until(queue: &Queue) -> Option<(BootTime, &Owner)> {
+    let holders = queue.members.iter().filter_map(|entry| {
+        let held = entry.held.as_ref()?;
+        let LockDelay { delay, at_least } = entry.aftermath;
+        Some((entry.until.after(delay).max(held.since.after(at_least)), &entry.owner))
     });
-    holders.chain(line.shut.iter().map(|shut| (shut.until, &shut.by))).max_by_key(|(until, _)| *until)
+    holders.chain(queue.shut.iter().map(|shut| (shut.until, &shut.by))).max_by_key(|(until, _)| *until)
 }
 
-impl Beside {
+impl ShedlockRow {
     /// Decodes the response to [`Shedlock::look`], if that query was sent.
-    pub(crate) fn read(answer: Option<Vec<Row>>, name: &LockName) -> Result<Option<Self>> {
-        let Some(mut row) = answer.into_iter().flatten().next() else { return Ok(None) };
-        let (stands, until, since, by) = (row.text()?, row.count()?, row.count()?, row.text()?);
+    pub(crate) fn read(result: Option<Vec<Row>>, name: &LockName) -> Result<Option<Self>> {
+        let Some(mut row) = result.into_iter().flatten().next() else { return Ok(None) };
+        let (stored_name, until, since, by) = (row.text()?, row.count()?, row.count()?, row.text()?);
         // With a case-insensitive collation, two Leasehold locks can share one row.
-        let ours = by.ends_with(OURS) && stands == name.as_str();
+        let ours = by.ends_with(OUR_SUFFIX) && stored_name == name.as_str();
         Ok(Some(Self { until: from_micros(until), since: from_micros(since), by, ours }))
     }
 
     /// Returns the row's third-party holder, if there is one, as an exclusive queue entry.
-    pub(crate) fn stranger(&self, now: BootTime) -> Option<QueueEntry> {
+    pub(crate) fn foreign_holder(&self, now: BootTime) -> Option<QueueEntry> {
         let Self { until, since, by, ours } = self;
         if *ours || *until <= now {
             return None;
@@ -153,11 +153,11 @@ impl Beside {
 impl Loaded {
     /// Puts the ShedLock holder at the front of the queue. Returns whether there is one, since its release
     /// sends no notification.
-    pub(crate) fn join(&self, line: &mut Queue, now: BootTime) -> bool {
-        let stranger = self.beside.as_ref().and_then(|row| row.stranger(now));
-        let there = stranger.is_some();
-        line.members.splice(0..0, stranger);
-        there
+    pub(crate) fn add_foreign_holder(&self, queue: &mut Queue, now: BootTime) -> bool {
+        let foreign_holder = self.shedlock_row.as_ref().and_then(|row| row.foreign_holder(now));
+        let exists = foreign_holder.is_some();
+        queue.members.splice(0..0, foreign_holder);
+        exists
     }
 }
 
@@ -168,19 +168,19 @@ mod tests {
 
     const NOW: BootTime = BootTime::from_nanos(1_000_000_000);
 
-    fn row(name: &str, by: &str, micros: i64) -> Beside {
+    fn row(name: &str, by: &str, micros: i64) -> ShedlockRow {
         let text = |text: &str| Cell::Text(text.to_owned());
         let cells = vec![text(name), Cell::Int(micros), Cell::Int(0), text(by)];
-        Beside::read(Some(vec![Row::new(cells)]), &LockName::parse("job").unwrap()).unwrap().unwrap()
+        ShedlockRow::read(Some(vec![Row::new(cells)]), &LockName::parse("job").unwrap()).unwrap().unwrap()
     }
 
     #[test]
-    fn who_has_the_row_is_a_stranger_unless_it_is_ours_or_over() {
-        assert!(row("job", "db-1", 1_000_001).stranger(NOW).is_some());
-        assert!(row("job", "db-1", 1_000_000).stranger(NOW).is_none());
-        assert!(row("job", "db-1 (leasehold)", 2_000_000).stranger(NOW).is_none());
+    fn row_has_a_foreign_holder_unless_ours_or_expired() {
+        assert!(row("job", "db-1", 1_000_001).foreign_holder(NOW).is_some());
+        assert!(row("job", "db-1", 1_000_000).foreign_holder(NOW).is_none());
+        assert!(row("job", "db-1 (leasehold)", 2_000_000).foreign_holder(NOW).is_none());
         assert!(
-            row("Job", "db-1 (leasehold)", 2_000_000).stranger(NOW).is_some(),
+            row("Job", "db-1 (leasehold)", 2_000_000).foreign_holder(NOW).is_some(),
             "the row belongs to another lock"
         );
     }

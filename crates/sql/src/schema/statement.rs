@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::error::{Fail, Result};
+use crate::error::{Failure, Result};
 
 /// A statement parameter.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,7 +106,7 @@ impl Row {
     }
 
     fn next(&mut self) -> Result<Cell> {
-        self.0.next().ok_or_else(|| Fail::garbled("a column is missing"))
+        self.0.next().ok_or_else(|| Failure::invalid_data("a column is missing"))
     }
 
     /// Reads the next column as a nullable integer.
@@ -118,7 +118,7 @@ impl Row {
         match self.next()? {
             Cell::Null => Ok(None),
             Cell::Int(number) => Ok(Some(number)),
-            _ => Err(Fail::garbled("a column is not an integer")),
+            _ => Err(Failure::invalid_data("a column is not an integer")),
         }
     }
 
@@ -132,9 +132,9 @@ impl Row {
             Cell::Null => Ok(None),
             Cell::Text(text) => Ok(Some(text)),
             Cell::Bytes(bytes) => {
-                String::from_utf8(bytes).map(Some).map_err(|_| Fail::garbled("a column is not text"))
+                String::from_utf8(bytes).map(Some).map_err(|_| Failure::invalid_data("a column is not text"))
             }
-            Cell::Int(_) => Err(Fail::garbled("a column is not text")),
+            Cell::Int(_) => Err(Failure::invalid_data("a column is not text")),
         }
     }
 
@@ -144,7 +144,7 @@ impl Row {
     ///
     /// Returns an error if the column is missing, is null or has another type.
     pub fn int(&mut self) -> Result<i64> {
-        self.maybe_int()?.ok_or_else(|| Fail::garbled("a number is missing"))
+        self.maybe_int()?.ok_or_else(|| Failure::invalid_data("a number is missing"))
     }
 
     /// Reads the next column as an integer of type `T`, usually unsigned.
@@ -153,7 +153,7 @@ impl Row {
     ///
     /// Returns an error if the column is not an integer or is out of range for `T`.
     pub fn count<T: TryFrom<i64>>(&mut self) -> Result<T> {
-        T::try_from(self.int()?).map_err(|_| Fail::garbled("a number is out of range"))
+        T::try_from(self.int()?).map_err(|_| Failure::invalid_data("a number is out of range"))
     }
 
     /// Reads the next column as a string.
@@ -162,7 +162,7 @@ impl Row {
     ///
     /// Returns an error if the column is missing, is null or is not UTF-8 text.
     pub fn text(&mut self) -> Result<String> {
-        self.maybe_text()?.ok_or_else(|| Fail::garbled("a text value is missing"))
+        self.maybe_text()?.ok_or_else(|| Failure::invalid_data("a text value is missing"))
     }
 
     /// Reads the next column as a claim id.
@@ -173,9 +173,9 @@ impl Row {
     pub fn id(&mut self) -> Result<[u8; 16]> {
         match self.next()? {
             Cell::Bytes(bytes) => {
-                bytes.try_into().map_err(|_| Fail::garbled("a claim id is not 16 bytes long"))
+                bytes.try_into().map_err(|_| Failure::invalid_data("a claim id is not 16 bytes long"))
             }
-            _ => Err(Fail::garbled("a claim has no id")),
+            _ => Err(Failure::invalid_data("a claim has no id")),
         }
     }
 }

@@ -2,22 +2,22 @@
 
 use crate::schema::statement::{Statement, Value};
 
-/// A template that contains `[[each|between]]`. `each` is repeated once per row, separated by `between`.
+/// A template that contains `[[row_sql|separator]]`. `row_sql` is repeated once per row, joined by `separator`.
 #[derive(Debug)]
-pub(crate) struct Many {
+pub(crate) struct Template {
     head: String,
-    each: String,
-    between: String,
+    row_sql: String,
+    separator: String,
     tail: String,
 }
 
-impl Many {
+impl Template {
     pub(crate) fn new(text: &str) -> Self {
         let (head, rest) = text.split_once("[[").unwrap_or((text, "|]]"));
         let (row, tail) = rest.split_once("]]").unwrap_or((rest, ""));
-        let (each, between) = row.split_once('|').unwrap_or((row, ""));
-        let [head, each, between, tail] = [head, each, between, tail].map(str::to_owned);
-        Self { head, each, between, tail }
+        let (row_sql, separator) = row.split_once('|').unwrap_or((row, ""));
+        let [head, row_sql, separator, tail] = [head, row_sql, separator, tail].map(str::to_owned);
+        Self { head, row_sql, separator, tail }
     }
 
     /// Builds the statement from each row's values. Returns `None` if there are no rows.
@@ -25,15 +25,15 @@ impl Many {
         if rows.is_empty() {
             return None;
         }
-        let Self { head, each, between, tail } = self;
-        let more = rows.len() * (each.len() + between.len());
-        let mut text = String::with_capacity(head.len() + more + tail.len());
+        let Self { head, row_sql, separator, tail } = self;
+        let rows_len = rows.len() * (row_sql.len() + separator.len());
+        let mut text = String::with_capacity(head.len() + rows_len + tail.len());
         text.push_str(head);
         for index in 0..rows.len() {
             if index > 0 {
-                text.push_str(between);
+                text.push_str(separator);
             }
-            text.push_str(each);
+            text.push_str(row_sql);
         }
         text.push_str(tail);
         Some(Statement { text: text.into(), values: rows.into_iter().flatten().collect() })
@@ -50,13 +50,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_stands_there_once_for_each() {
-        let many = Many::new("a WHERE [[b = ? AND c = ?| OR ]] d");
+    fn row_is_repeated_for_each_set_of_values() {
+        let template = Template::new("a WHERE [[b = ? AND c = ?| OR ]] d");
         let rows = |count: i64| (0..count).map(|row| vec![row.into(), (-row).into()]).collect();
-        let said = many.of(rows(2)).unwrap();
-        assert_eq!(&*said.text, "a WHERE b = ? AND c = ? OR b = ? AND c = ? d");
-        assert_eq!(said.values, [0_i64, 0, 1, -1].map(Value::from));
-        assert_eq!(&*many.of(rows(1)).unwrap().text, "a WHERE b = ? AND c = ? d");
-        assert!(many.of(rows(0)).is_none());
+        let statement = template.of(rows(2)).unwrap();
+        assert_eq!(&*statement.text, "a WHERE b = ? AND c = ? OR b = ? AND c = ? d");
+        assert_eq!(statement.values, [0_i64, 0, 1, -1].map(Value::from));
+        assert_eq!(&*template.of(rows(1)).unwrap().text, "a WHERE b = ? AND c = ? d");
+        assert!(template.of(rows(0)).is_none());
     }
 }

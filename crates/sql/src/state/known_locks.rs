@@ -8,24 +8,24 @@ use leasehold_core::LockName;
 use crate::conn::pool::lock;
 
 /// Maximum size of the cache of locks that have a row.
-const MOST_KNOWN: usize = 10_000;
+const MAX_KNOWN: usize = 10_000;
 /// The locks that had a row when last accessed. The insert is skipped for them.
 #[derive(Debug, Default)]
-pub(crate) struct Known(Mutex<HashSet<LockName>>);
+pub(crate) struct KnownLocks(Mutex<HashSet<LockName>>);
 
-impl Known {
-    pub(crate) fn has(&self, name: &LockName) -> bool {
+impl KnownLocks {
+    pub(crate) fn contains(&self, name: &LockName) -> bool {
         lock(&self.0).contains(name)
     }
 
     /// Adds the locks that have a row, and removes those that do not.
-    pub(crate) fn note<'a>(&self, names: impl Iterator<Item = (&'a LockName, bool)>) {
+    pub(crate) fn update<'a>(&self, names: impl Iterator<Item = (&'a LockName, bool)>) {
         let mut known = lock(&self.0);
-        for (name, there) in names {
-            if !there {
+        for (name, exists) in names {
+            if !exists {
                 known.remove(name);
             } else if !known.contains(name) {
-                if known.len() >= MOST_KNOWN {
+                if known.len() >= MAX_KNOWN {
                     known.clear();
                 }
                 known.insert(name.clone());

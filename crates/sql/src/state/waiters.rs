@@ -6,37 +6,43 @@ use std::sync::Mutex;
 use leasehold_core::{BootTime, Claim, ClaimId, NotificationCounts, QueuePolicy, State, Subscription};
 
 use crate::conn::pool::lock;
-use crate::state::status::Stands;
+use crate::state::status::TimedStatus;
 
 /// This client's claims that were waiting at their last response, each with its notification subscription.
 #[derive(Debug, Default)]
-pub(crate) struct Places(Mutex<HashMap<ClaimId, Option<Since>>>);
+pub(crate) struct Waiters(Mutex<HashMap<ClaimId, Option<EarlySubscription>>>);
 
 /// A subscription made before a claim was sent, so that no notification after the response is missed.
 #[derive(Debug)]
-pub(crate) struct Since {
-    pub(crate) listening: Subscription,
-    pub(crate) told: NotificationCounts,
+pub(crate) struct EarlySubscription {
+    pub(crate) subscription: Subscription,
+    pub(crate) counts: NotificationCounts,
     /// How long the response stays valid if no notification arrives.
-    pub(crate) stands: BootTime,
+    pub(crate) valid_until: BootTime,
 }
 
-impl Places {
+impl Waiters {
     /// Records the outcome of a claim.
-    pub(crate) fn note(&self, claim: &Claim, stands: Option<&Stands>, since: Option<Since>) {
-        let state = stands.map(|stands| &stands.standing.state);
-        let waits = matches!(state, Some(State::Waiting { .. } | State::Closed(_)));
-        if waits && claim.turn != QueuePolicy::Now && claim.succeeds.is_none() {
-            let ends = stands.map(|stands| stands.ends).unwrap_or_default();
-            let since = since.map(|since| Since { stands: since.stands.after(ends), ..since });
-            lock(&self.0).insert(claim.id, since);
+    pub(crate) fn update(
+        &self,
+        claim: &Claim,
+        timed: Option<&TimedStatus>,
+        early: Option<EarlySubscription>,
+    ) {
+        let state = timed.map(|timed| &timed.status.state);
+        let is_waiting = matches!(state, Some(State::Waiting { .. } | State::Closed(_)));
+        if is_waiting && claim.turn != QueuePolicy::Now && claim.succeeds.is_none() {
+            let valid_for = timed.map(|timed| timed.valid_for).unwrap_or_default();
+            let early = early
+                .map(|early| EarlySubscription { valid_until: early.valid_until.after(valid_for), ..early });
+            lock(&self.0).insert(claim.id, early);
         } else {
             self.forget(claim.id);
         }
     }
 
     /// Takes the claim's subscription, which serves one wait.
-    pub(crate) fn since(&self, id: ClaimId) -> Option<Since> {
+    pub(crate) fn take_subscription(&self, id: ClaimId) -> Option<EarlySubscription> {
         lock(&self.0).get_mut(&id)?.take()
     }
 
@@ -44,7 +50,7 @@ impl Places {
         lock(&self.0).remove(&id);
     }
 
-    pub(crate) fn has(&self, id: ClaimId) -> bool {
+    pub(crate) fn contains(&self, id: ClaimId) -> bool {
         lock(&self.0).contains_key(&id)
     }
 }

@@ -6,21 +6,22 @@
 
 use leasehold_core::{BootTime, Notification, Queue, QueueEntry};
 
-use crate::state::status::LOOKS_ANYWAY;
+use crate::state::status::MAX_WAITER_POLL;
 
-/// Returns whether `word` tells `member` anything new, given that the queue changed from `before` to `after`.
-pub(crate) fn is_news(
+/// Returns whether `kind` tells `entry` anything new, given that the queue changed from `before` to `after`.
+pub(crate) fn is_informative(
     before: &Queue,
     after: &Queue,
     now: BootTime,
-    (member, word): (&QueueEntry, Notification),
+    (entry, kind): (&QueueEntry, Notification),
 ) -> bool {
-    let is_ready = |line: &Queue| line.ready().any(|ready| ready == member);
-    let ends_unseen = |one: &QueueEntry| one.until.since(now) < LOOKS_ANYWAY && !before.members.contains(one);
-    match word {
+    let is_ready = |queue: &Queue| queue.ready().any(|ready| ready == entry);
+    let expires_before_poll =
+        |other: &QueueEntry| other.until.since(now) < MAX_WAITER_POLL && !before.members.contains(other);
+    match kind {
         Notification::Go => !(is_ready(before) && is_ready(after)),
         Notification::Look => {
-            before.shut.is_some() || after.shut.is_some() || after.members.iter().any(ends_unseen)
+            before.shut.is_some() || after.shut.is_some() || after.members.iter().any(expires_before_poll)
         }
     }
 }
@@ -35,29 +36,31 @@ mod tests {
     const AT: Moment = Moment { boot: BootTime::from_nanos(1), wall: ServerTime::from_micros(1) };
 
     /// Returns the notifications for the entries that remain in the queue.
-    fn words(line: &mut Queue, step: impl FnOnce(&mut Queue)) -> Vec<Notification> {
-        let before = line.clone();
-        step(line);
-        let told = line.concerns(&before).filter(|told| is_news(&before, line, AT.boot, *told));
-        told.filter(|(member, _)| line.members.contains(member)).map(|(_, word)| word).collect()
+    fn notifications(queue: &mut Queue, change: impl FnOnce(&mut Queue)) -> Vec<Notification> {
+        let before = queue.clone();
+        change(queue);
+        let sent = queue.concerns(&before).filter(|sent| is_informative(&before, queue, AT.boot, *sent));
+        sent.filter(|(entry, _)| queue.members.contains(entry)).map(|(_, kind)| kind).collect()
     }
 
     #[test]
-    fn a_change_of_the_owner_is_one_word_and_one_more_for_a_lease_that_may_end_before_the_next_look() {
-        for (ttl, more) in [(LOOKS_ANYWAY, vec![]), (LOOKS_ANYWAY / 2, vec![Notification::Look])] {
+    fn handoff_sends_one_notification_and_another_for_a_short_lease() {
+        for (ttl, extra) in [(MAX_WAITER_POLL, vec![]), (MAX_WAITER_POLL / 2, vec![Notification::Look])] {
             let [first, second, third] =
                 [(); 3].map(|()| Claim { ttl, turn: QueuePolicy::Fifo, ..claim("job") });
-            let state = |line: &mut Queue, claim| {
-                words(line, |line| drop(line.claim(AT, claim, &mut Counter { last: 0 }, None).unwrap()))
+            let state = |queue: &mut Queue, claim| {
+                notifications(queue, |queue| {
+                    drop(queue.claim(AT, claim, &mut Counter { last: 0 }, None).unwrap())
+                })
             };
-            let line = &mut Queue::default();
-            assert_eq!([state(line, &first), state(line, &second)], [[], []]);
+            let queue = &mut Queue::default();
+            assert_eq!([state(queue, &first), state(queue, &second)], [[], []]);
             assert_eq!(
-                words(line, |line| _ = line.release(AT.boot, first.id, ReleaseMode::Open)),
+                notifications(queue, |queue| _ = queue.release(AT.boot, first.id, ReleaseMode::Open)),
                 [Notification::Go]
             );
-            assert_eq!(state(line, &third), []);
-            assert_eq!(state(line, &second), more);
+            assert_eq!(state(queue, &third), []);
+            assert_eq!(state(queue, &second), extra);
         }
     }
 }

@@ -18,22 +18,22 @@ use leasehold_core::{BootTime, LockDelay, Queue, QueueEntry};
 use rustix::fs::{AtFlags, FlockOperation, Gid, Mode, OFlags};
 use rustix::io::Errno;
 
-use crate::config::beside;
-use crate::error::{Fail, Result};
+use crate::config::with_suffix;
+use crate::error::{Failure, Result};
 use crate::schema::random_id;
 
 /// How far each sweep extends an expired anchored lease whose client is still alive.
-pub(crate) const HOLDS_ON: Duration = Duration::from_secs(2);
+pub(crate) const ANCHOR_EXTENSION: Duration = Duration::from_secs(2);
 /// The lowest number for an inheritable liveness descriptor, clear of the low numbers that child programs
 /// use.
-const LOWEST_COPY: i32 = 60;
+const MIN_INHERITED_FD: i32 = 60;
 /// Maximum number of other clients' FIFOs to keep open. Checking an uncached one costs three more system
 /// calls.
-const MOST_OPEN: usize = 64;
+const MAX_CACHED_FIFOS: usize = 64;
 
 /// A file that reserves disk space, so that locks can be released on a full disk.
-const RESERVE: &str = "reserve";
-const RESERVED: u64 = 256 << 10;
+const RESERVE_FILE: &str = "reserve";
+const RESERVE_SIZE: u64 = 256 << 10;
 
 /// The group that shares the files, if any.
 pub(crate) type Sharing = Option<Gid>;
@@ -49,18 +49,18 @@ pub(crate) struct RunDir {
 impl RunDir {
     /// Opens the run directory of `file`, creating it if needed.
     pub(crate) fn open(file: &Path, sharing: Sharing) -> Result<Self> {
-        let path = beside(file, "-run");
-        let fail = |error| Fail::io(format_args!("cannot use {}", path.display()), error);
-        let made = match rustix::fs::mkdir(&path, Mode::RWXU) {
+        let path = with_suffix(file, "-run");
+        let failure = |error| Failure::io(format_args!("cannot use {}", path.display()), error);
+        let created = match rustix::fs::mkdir(&path, Mode::RWXU) {
             Ok(()) => true,
             Err(Errno::EXIST) => false,
-            Err(error) => return Err(fail(error)),
+            Err(error) => return Err(failure(error)),
         };
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let fd = rustix::fs::open(&path, flags, Mode::empty()).map_err(fail)?;
-        if made && let Some(group) = sharing {
-            rustix::fs::fchown(&fd, None, Some(group)).map_err(fail)?;
-            rustix::fs::fchmod(&fd, Mode::RWXU | Mode::RWXG).map_err(fail)?;
+        let fd = rustix::fs::open(&path, flags, Mode::empty()).map_err(failure)?;
+        if created && let Some(group) = sharing {
+            rustix::fs::fchown(&fd, None, Some(group)).map_err(failure)?;
+            rustix::fs::fchmod(&fd, Mode::RWXU | Mode::RWXG).map_err(failure)?;
         }
         Ok(Self { fd, path, sharing })
     }
@@ -80,45 +80,45 @@ impl RunDir {
     }
 
     /// Creates this client's FIFO and socket. The FIFO is locked before it gets its final name.
-    fn begin(&self) -> Result<Life> {
+    fn register(&self) -> Result<Registration> {
         let id = random_id()?;
-        let fail = |error| Fail::io(format_args!("cannot use {}", self.path.display()), error);
-        let (hidden, fifo) = (format!("{id}.new"), format!("{id}.life"));
+        let failure = |error| Failure::io(format_args!("cannot use {}", self.path.display()), error);
+        let (temporary, fifo) = (format!("{id}.new"), format!("{id}.life"));
         // POSIX leaves opening a FIFO read-write undefined, but both Linux and macOS allow it.
         #[cfg(target_os = "linux")]
-        rustix::fs::mknodat(&self.fd, &*hidden, rustix::fs::FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)
-            .map_err(fail)?;
+        rustix::fs::mknodat(&self.fd, &*temporary, rustix::fs::FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)
+            .map_err(failure)?;
         #[cfg(not(target_os = "linux"))]
-        rustix::fs::mkfifoat(&self.fd, &*hidden, Mode::RUSR | Mode::WUSR).map_err(fail)?;
-        let begun = (|| {
-            self.share(&hidden)?;
+        rustix::fs::mkfifoat(&self.fd, &*temporary, Mode::RUSR | Mode::WUSR).map_err(failure)?;
+        let locked = (|| {
+            self.set_permissions(&temporary)?;
             let flags = OFlags::RDWR | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-            let lock = rustix::fs::openat(&self.fd, &*hidden, flags, Mode::empty())?;
+            let lock = rustix::fs::openat(&self.fd, &*temporary, flags, Mode::empty())?;
             rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive)?;
-            rustix::fs::renameat(&self.fd, &*hidden, &self.fd, &*fifo)?;
+            rustix::fs::renameat(&self.fd, &*temporary, &self.fd, &*fifo)?;
             Ok(lock)
         })();
-        let lock = begun.map_err(|error| {
-            let _ = rustix::fs::unlinkat(&self.fd, &*hidden, AtFlags::empty());
-            fail(error)
+        let lock = locked.map_err(|error| {
+            let _ = rustix::fs::unlinkat(&self.fd, &*temporary, AtFlags::empty());
+            failure(error)
         })?;
         let socket = self.bind(&id).map_err(|error| {
             let _ = rustix::fs::unlinkat(&self.fd, &*fifo, AtFlags::empty());
-            fail(Errno::from_io_error(&error).unwrap_or(Errno::IO))
+            failure(Errno::from_io_error(&error).unwrap_or(Errno::IO))
         })?;
-        Ok(Life { id: id.into(), lock, socket: Arc::new(socket) })
+        Ok(Registration { id: id.into(), lock, socket: Arc::new(socket) })
     }
 
     fn bind(&self, id: &str) -> std::io::Result<UnixDatagram> {
         let file = format!("{id}.sock");
         let socket = UnixDatagram::bind(self.socket_path(&file))?;
         socket.set_nonblocking(true)?;
-        self.share(&file)?;
+        self.set_permissions(&file)?;
         Ok(socket)
     }
 
     /// Sets the group and mode of a new file in this directory.
-    fn share(&self, file: &str) -> rustix::io::Result<()> {
+    fn set_permissions(&self, file: &str) -> rustix::io::Result<()> {
         let Some(group) = self.sharing else {
             // The umask may have left a socket too permissive.
             return rustix::fs::chmodat(&self.fd, file, Mode::RUSR | Mode::WUSR, AtFlags::empty());
@@ -129,18 +129,20 @@ impl RunDir {
     }
 
     /// Reserves disk space so that locks can be released when the disk is full.
-    pub(crate) fn save_room(&self) {
+    pub(crate) fn reserve_space(&self) {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let Ok(fd) = rustix::fs::openat(&self.fd, RESERVE, flags, Mode::RUSR | Mode::WUSR) else { return };
+        let Ok(fd) = rustix::fs::openat(&self.fd, RESERVE_FILE, flags, Mode::RUSR | Mode::WUSR) else {
+            return;
+        };
         // If there is no space now, the next cleanup tries again.
-        if self.share(RESERVE).and_then(|()| allocate(&fd)).is_err() {
-            self.spend_room();
+        if self.set_permissions(RESERVE_FILE).and_then(|()| allocate(&fd)).is_err() {
+            self.free_reserve();
         }
     }
 
     /// Frees the reserved space. Returns whether there was any.
-    pub(crate) fn spend_room(&self) -> bool {
-        rustix::fs::unlinkat(&self.fd, RESERVE, AtFlags::empty()).is_ok()
+    pub(crate) fn free_reserve(&self) -> bool {
+        rustix::fs::unlinkat(&self.fd, RESERVE_FILE, AtFlags::empty()).is_ok()
     }
 
     /// Opens a client's liveness FIFO for reading.
@@ -151,7 +153,7 @@ impl RunDir {
 
     /// Returns whether the client is known to be alive.
     pub(crate) fn is_alive(&self, life: &str) -> bool {
-        self.watch(life).is_ok_and(|fd| !is_over(&fd))
+        self.watch(life).is_ok_and(|fd| !is_dead(&fd))
     }
 
     /// Sends a datagram to a client's socket.
@@ -160,7 +162,7 @@ impl RunDir {
     }
 
     /// Removes the FIFO and socket of a dead client.
-    pub(crate) fn bury(&self, life: &str) {
+    pub(crate) fn remove_client(&self, life: &str) {
         for suffix in ["life", "sock"] {
             // Best effort: another client may have removed it already, or may do so later.
             let _ = rustix::fs::unlinkat(&self.fd, format!("{life}.{suffix}"), AtFlags::empty());
@@ -169,22 +171,22 @@ impl RunDir {
 
     /// Scans the directory for dead clients. This is the only way to find one that died before it claimed
     /// anything.
-    fn over(&self) -> Vec<Arc<str>> {
+    fn dead_clients(&self) -> Vec<Arc<str>> {
         let Ok(listing) = rustix::fs::Dir::read_from(&self.fd) else { return Vec::new() };
-        let lives = listing.flatten().filter_map(|entry| {
+        let ids = listing.flatten().filter_map(|entry| {
             let name = entry.file_name().to_string_lossy();
             let life = name.strip_suffix(".life")?;
-            self.watch(life).is_ok_and(|fd| is_over(&fd)).then(|| life.into())
+            self.watch(life).is_ok_and(|fd| is_dead(&fd)).then(|| life.into())
         });
-        lives.collect()
+        ids.collect()
     }
 
     /// Takes the lock that serializes creation of the database. Dropping the descriptor releases it.
     pub(crate) fn lock(&self) -> Result<OwnedFd> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let fail = |error| Fail::io(format_args!("cannot use {}", self.path.display()), error);
-        let fd = rustix::fs::open(&self.path, flags, Mode::empty()).map_err(fail)?;
-        rustix::fs::flock(&fd, FlockOperation::LockExclusive).map_err(fail)?;
+        let failure = |error| Failure::io(format_args!("cannot use {}", self.path.display()), error);
+        let fd = rustix::fs::open(&self.path, flags, Mode::empty()).map_err(failure)?;
+        rustix::fs::flock(&fd, FlockOperation::LockExclusive).map_err(failure)?;
         Ok(fd)
     }
 
@@ -195,16 +197,16 @@ impl RunDir {
 
 #[cfg(target_os = "linux")]
 fn allocate(fd: &OwnedFd) -> rustix::io::Result<()> {
-    rustix::fs::fallocate(fd, rustix::fs::FallocateFlags::empty(), 0, RESERVED)
+    rustix::fs::fallocate(fd, rustix::fs::FallocateFlags::empty(), 0, RESERVE_SIZE)
 }
 
 #[cfg(not(target_os = "linux"))]
 fn allocate(fd: &OwnedFd) -> rustix::io::Result<()> {
-    rustix::io::write(fd, &[0; RESERVED as usize]).map(drop)
+    rustix::io::write(fd, &[0; RESERVE_SIZE as usize]).map(drop)
 }
 
 /// Returns whether the owner of this FIFO is dead, that is, whether its `flock` is free.
-pub(crate) fn is_over(fd: &impl AsFd) -> bool {
+pub(crate) fn is_dead(fd: &impl AsFd) -> bool {
     if leasehold_core::fault!("sqlite_ignores_life") {
         return false;
     }
@@ -220,15 +222,15 @@ pub(crate) fn is_over(fd: &impl AsFd) -> bool {
 
 /// A client's liveness status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Pulse {
-    Lives,
-    Over,
+enum Status {
+    Alive,
+    Dead,
     Unknown,
 }
 
 /// This client's liveness FIFO and notification socket.
 #[derive(Debug)]
-struct Life {
+struct Registration {
     id: Arc<str>,
     lock: OwnedFd,
     socket: Arc<UnixDatagram>,
@@ -236,16 +238,16 @@ struct Life {
 
 /// This client's liveness handle, and cached state about other clients.
 #[derive(Debug)]
-pub(crate) struct Lives {
+pub(crate) struct Liveness {
     dir: Arc<RunDir>,
-    mine: Option<Life>,
+    mine: Option<Registration>,
     open: RefCell<HashMap<Arc<str>, OwnedFd>>,
-    over: RefCell<HashSet<Arc<str>>>,
+    dead: RefCell<HashSet<Arc<str>>>,
 }
 
-impl Lives {
+impl Liveness {
     pub(crate) fn new(dir: Arc<RunDir>) -> Self {
-        Self { dir, mine: None, open: RefCell::default(), over: RefCell::default() }
+        Self { dir, mine: None, open: RefCell::default(), dead: RefCell::default() }
     }
 
     pub(crate) fn dir(&self) -> &Arc<RunDir> {
@@ -253,10 +255,10 @@ impl Lives {
     }
 
     /// Returns this client's liveness id, creating the FIFO on first use. Read-only clients need none.
-    pub(crate) fn mine(&mut self) -> Result<Arc<str>> {
+    pub(crate) fn register(&mut self) -> Result<Arc<str>> {
         let life = match self.mine.take() {
             Some(life) => life,
-            None => self.dir.begin()?,
+            None => self.dir.register()?,
         };
         Ok(self.mine.insert(life).id.clone())
     }
@@ -269,12 +271,12 @@ impl Lives {
     /// Switches to the run directory of a replacement database. Keeps the current FIFO only if that directory
     /// has it.
     pub(crate) fn move_to(&mut self, dir: Arc<RunDir>, now: BootTime) {
-        self.forget();
+        self.clear_cache();
         let same = self.mine.as_ref().is_none_or(|mine| dir.is_alive(&mine.id));
         if !same {
             // Keep the old FIFO locked. Nothing was released, so users of the old file must not consider us
             // dead.
-            self.end(Some(BootTime::from_nanos(u64::MAX)), now);
+            self.unregister(Some(BootTime::from_nanos(u64::MAX)), now);
         }
         self.dir = dir;
     }
@@ -289,37 +291,37 @@ impl Lives {
     }
 
     /// Returns whether the client is known to be dead.
-    pub(crate) fn is_over(&self, life: &Arc<str>) -> bool {
-        self.pulse(life) == Pulse::Over
+    pub(crate) fn is_dead(&self, life: &Arc<str>) -> bool {
+        self.status(life) == Status::Dead
     }
 
     /// Checks a client's liveness. A missing FIFO does not mean dead, because it may have been deleted by
     /// mistake. The TTL still ends that client's leases.
-    fn pulse(&self, life: &Arc<str>) -> Pulse {
+    fn status(&self, life: &Arc<str>) -> Status {
         if self.is_mine(life) {
-            return Pulse::Lives;
+            return Status::Alive;
         }
         let mut open = self.open.borrow_mut();
-        let over = match open.get(life) {
-            Some(fd) => is_over(fd),
+        let dead = match open.get(life) {
+            Some(fd) => is_dead(fd),
             None => match self.dir.watch(life) {
                 Ok(fd) => {
-                    let over = is_over(&fd);
-                    if open.len() >= MOST_OPEN {
+                    let dead = is_dead(&fd);
+                    if open.len() >= MAX_CACHED_FIFOS {
                         open.clear();
                     }
                     open.insert(life.clone(), fd);
-                    over
+                    dead
                 }
-                Err(_) => return Pulse::Unknown,
+                Err(_) => return Status::Unknown,
             },
         };
-        if !over {
-            return Pulse::Lives;
+        if !dead {
+            return Status::Alive;
         }
         open.remove(life);
-        self.over.borrow_mut().insert(life.clone());
-        Pulse::Over
+        self.dead.borrow_mut().insert(life.clone());
+        Status::Dead
     }
 
     /// Removes expired entries and those of dead clients from a queue. An expired anchored lease is extended
@@ -330,71 +332,71 @@ impl Lives {
     /// on every operation.
     ///
     /// Returns whether a death started a cooldown. Such a cooldown counts from when it is stored.
-    pub(crate) fn sweep(&self, line: &mut Queue, now: BootTime) -> bool {
-        let mut head_lives = false;
+    pub(crate) fn sweep(&self, queue: &mut Queue, now: BootTime) -> bool {
+        let mut found_live_waiter = false;
         let mut dead = Vec::new();
-        for member in &mut line.members {
-            let holds = member.held.is_some();
-            let (out, anchored) = (member.until <= now, holds && member.anchored);
-            if (out && !anchored) || (!holds && head_lives) {
+        for entry in &mut queue.members {
+            let holds = entry.held.is_some();
+            let (expired, anchored) = (entry.until <= now, holds && entry.anchored);
+            if (expired && !anchored) || (!holds && found_live_waiter) {
                 continue;
             }
-            match member.life.as_ref().map_or(Pulse::Unknown, |life| self.pulse(life)) {
-                Pulse::Over => dead.push(member.id),
+            match entry.life.as_ref().map_or(Status::Unknown, |life| self.status(life)) {
+                Status::Dead => dead.push(entry.id),
                 // Check again when the client dies or this extension ends.
-                Pulse::Lives if out => member.until = now.after(HOLDS_ON),
+                Status::Alive if expired => entry.until = now.after(ANCHOR_EXTENSION),
                 // The anchor may have been alive until now, so treat the lease as ending now.
-                Pulse::Unknown if out => dead.push(member.id),
-                Pulse::Lives | Pulse::Unknown => head_lives |= !holds,
+                Status::Unknown if expired => dead.push(entry.id),
+                Status::Alive | Status::Unknown => found_live_waiter |= !holds,
             }
         }
-        let begins = |member: &QueueEntry| {
-            let early = member.until > now || member.anchored;
-            early && member.held.is_some() && member.aftermath != LockDelay::NONE && dead.contains(&member.id)
+        let starts_cooldown = |entry: &QueueEntry| {
+            let early = entry.until > now || entry.anchored;
+            early && entry.held.is_some() && entry.aftermath != LockDelay::NONE && dead.contains(&entry.id)
         };
-        let begins = line.members.iter().any(begins);
-        line.sweep(now, |member| dead.contains(&member.id));
-        begins
+        let starts_cooldown = queue.members.iter().any(starts_cooldown);
+        queue.sweep(now, |entry| dead.contains(&entry.id));
+        starts_cooldown
     }
 
     /// Returns a duplicate of the liveness descriptor, creating the FIFO if needed.
     pub(crate) fn anchor(&mut self) -> Result<OwnedFd> {
         let life = match self.mine.take() {
             Some(life) => life,
-            None => self.dir.begin()?,
+            None => self.dir.register()?,
         };
-        let copy = rustix::io::fcntl_dupfd_cloexec(&life.lock, LOWEST_COPY);
+        let copy = rustix::io::fcntl_dupfd_cloexec(&life.lock, MIN_INHERITED_FD);
         self.mine = Some(life);
-        copy.map_err(|error| Fail::io("cannot duplicate this process's liveness descriptor", error))
+        copy.map_err(|error| Failure::io("cannot duplicate this process's liveness descriptor", error))
     }
 
     /// Drains the clients found dead since the last call.
-    pub(crate) fn take_over(&self) -> Vec<Arc<str>> {
-        self.over.borrow_mut().drain().collect()
+    pub(crate) fn take_dead(&self) -> Vec<Arc<str>> {
+        self.dead.borrow_mut().drain().collect()
     }
 
     /// Scans for all dead clients, including those that no queue refers to.
-    pub(crate) fn find_over(&self) {
-        self.over.borrow_mut().extend(self.dir.over());
+    pub(crate) fn find_dead(&self) {
+        self.dead.borrow_mut().extend(self.dir.dead_clients());
     }
 
     /// Closes the cached descriptors of other clients' FIFOs.
-    pub(crate) fn forget(&self) {
+    pub(crate) fn clear_cache(&self) {
         self.open.borrow_mut().clear();
     }
 
     /// Ends this client's liveness. If `holds` gives the expiry of a lease that is still held, the FIFO stays
     /// locked until at least then, or until the process exits. Closing a store releases nothing, and the
     /// protected work may still be running.
-    pub(crate) fn end(&mut self, holds: Option<BootTime>, now: BootTime) {
-        let Some(Life { id, lock, socket }) = self.mine.take() else { return };
+    pub(crate) fn unregister(&mut self, holds: Option<BootTime>, now: BootTime) {
+        let Some(Registration { id, lock, socket }) = self.mine.take() else { return };
         drop(socket);
-        let mut left = LEFT.lock().unwrap_or_else(PoisonError::into_inner);
-        left.retain(|(_, until)| *until > now);
+        let mut kept = KEPT_OPEN.lock().unwrap_or_else(PoisonError::into_inner);
+        kept.retain(|(_, until)| *until > now);
         match holds {
-            Some(until) => left.push((lock, until)),
+            Some(until) => kept.push((lock, until)),
             None => {
-                self.dir.bury(&id);
+                self.dir.remove_client(&id);
                 return;
             }
         }
@@ -403,4 +405,4 @@ impl Lives {
 }
 
 /// The liveness descriptors of closed stores that still hold leases.
-static LEFT: Mutex<Vec<(OwnedFd, BootTime)>> = Mutex::new(Vec::new());
+static KEPT_OPEN: Mutex<Vec<(OwnedFd, BootTime)>> = Mutex::new(Vec::new());

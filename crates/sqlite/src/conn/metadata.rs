@@ -3,10 +3,10 @@
 use leasehold_core::Code;
 use rusqlite::{Connection, OptionalExtension, params};
 
-use crate::conn::file::Identity;
+use crate::conn::file::FileId;
 use crate::conn::liveness::RunDir;
 use crate::conn::recovery::{after_copy, after_reboot};
-use crate::error::{Fail, Result};
+use crate::error::{Failure, Result};
 use crate::schema::time::{HostTime, boot_id, machine_id, to_sql};
 use crate::schema::{APPLICATION_ID, HIGH_WATER_AHEAD, Schema, random_id};
 
@@ -15,12 +15,12 @@ pub(crate) fn initialize(
     connection: &Connection,
     schema: Schema,
     time: &HostTime,
-    identity: Identity,
+    file_id: FileId,
 ) -> Result<()> {
     connection.pragma_update(None, "application_id", APPLICATION_ID)?;
-    schema.climb(connection)?;
-    let compatible = schema.0.last().map_or(0, |step| step.compatible);
-    let Identity { device, inode } = identity;
+    schema.migrate(connection)?;
+    let compatible = schema.0.last().map_or(0, |migration| migration.compatible);
+    let FileId { device, inode } = file_id;
     let high_water = to_sql(time.wall_micros().saturating_add(HIGH_WATER_AHEAD));
     connection.execute(
         "INSERT INTO state (one, id, compatible, machine, boot, device, inode, last, high_water)
@@ -38,7 +38,7 @@ pub(crate) struct Metadata {
     compatible: i64,
     machine: String,
     pub(crate) boot: String,
-    identity: Identity,
+    file_id: FileId,
 }
 
 impl Metadata {
@@ -48,58 +48,58 @@ impl Metadata {
             "SELECT id, compatible, machine, boot, device, inode FROM state",
             [],
             |row| {
-                let identity = Identity { device: row.get(4)?, inode: row.get(5)? };
+                let file_id = FileId { device: row.get(4)?, inode: row.get(5)? };
                 let (id, compatible) = (row.get(0)?, row.get(1)?);
-                Ok(Self { id, schema, compatible, machine: row.get(2)?, boot: row.get(3)?, identity })
+                Ok(Self { id, schema, compatible, machine: row.get(2)?, boot: row.get(3)?, file_id })
             },
         );
         match read.optional() {
             Ok(Some(metadata)) => Ok(metadata),
-            Ok(None) => Err(Fail::damaged("the file's metadata row is missing")),
+            Ok(None) => Err(Failure::damaged("the file's metadata row is missing")),
             Err(error) if is_missing_table(&error) => {
-                Err(Fail::foreign("the tables in the file are not Leasehold's").because(error))
+                Err(Failure::foreign("the tables in the file are not Leasehold's").because(error))
             }
             Err(error) => Err(error.into()),
         }
     }
 
     /// Returns whether the file is usable without migration or recovery.
-    pub(crate) fn is_current(&self, schema: Schema, boot: &str, identity: Identity) -> Result<bool> {
+    pub(crate) fn is_current(&self, schema: Schema, boot: &str, file_id: FileId) -> Result<bool> {
         schema.check(self.compatible)?;
-        Ok(self.schema >= schema.number() && self.boot == boot && self.identity == identity)
+        Ok(self.schema >= schema.version() && self.boot == boot && self.file_id == file_id)
     }
 
     /// Migrates an older schema, and recovers from a reboot or a file copy. The caller must hold the write
     /// lock and commit durably.
-    pub(crate) fn bring_up(
+    pub(crate) fn migrate_and_recover(
         self,
         connection: &Connection,
         schema: Schema,
         time: &HostTime,
-        identity: Identity,
-        lives: &RunDir,
+        file_id: FileId,
+        run_dir: &RunDir,
     ) -> Result<()> {
         schema.check(self.compatible)?;
         let (boot, machine) = (boot_id()?, machine_id());
-        let told_apart = !machine.is_empty() && !self.machine.is_empty() && self.machine != machine;
-        if self.boot != boot && told_apart {
-            return Err(Fail::protocol(Code::OTHER_MACHINE, "the file belongs to another machine").help(
+        let other_machine = !machine.is_empty() && !self.machine.is_empty() && self.machine != machine;
+        if self.boot != boot && other_machine {
+            return Err(Failure::protocol(Code::OTHER_MACHINE, "the file belongs to another machine").help(
                 "a SQLite store works on one machine only: use a separate file for this machine; if the file was \
                  moved here permanently, remove it (this deletes its markers and history)",
             ));
         }
-        if self.schema < schema.number() {
-            schema.climb(connection)?;
+        if self.schema < schema.version() {
+            schema.migrate(connection)?;
         }
         if self.boot != boot {
             after_reboot(connection, time)?;
             raise_tokens(connection, time)?;
-        } else if self.identity != identity {
-            after_copy(connection, lives, time)?;
+        } else if self.file_id != file_id {
+            after_copy(connection, run_dir, time)?;
         }
         connection.execute(
             "UPDATE state SET machine = ?, boot = ?, device = ?, inode = ?",
-            params![machine, boot, identity.device, identity.inode],
+            params![machine, boot, file_id.device, file_id.inode],
         )?;
         Ok(())
     }

@@ -6,15 +6,15 @@ use std::time::Duration;
 use leasehold_core::{BootTime, LockName, Note, Queue, QueueEntry, StoredCooldown};
 use rusqlite::Connection;
 
-use crate::conn::liveness::{HOLDS_ON, RunDir};
+use crate::conn::liveness::{ANCHOR_EXTENSION, RunDir};
 use crate::error::Result;
-use crate::schema::rows::{self, is_absent, parse_name, unsigned};
+use crate::schema::rows::{self, has_no_rows, parse_name, unsigned};
 use crate::schema::time::{HostTime, to_sql};
 
 /// Removes all leases and waiters after a reboot. Markers and cooldowns continue by the wall clock, capped at
 /// their original duration because a machine without a battery-backed clock may boot in 1970.
 pub(crate) fn after_reboot(connection: &Connection, time: &HostTime) -> Result<()> {
-    let left = left_by_reboot(connection, time)?;
+    let left = cooldowns_after_reboot(connection, time)?;
     let (now, wall) = (to_sql(time.now().as_nanos()), to_sql(time.wall_micros()));
     connection.execute_batch("DELETE FROM member; DELETE FROM tombstone;")?;
     for table in ["closure", "mark"] {
@@ -27,10 +27,10 @@ pub(crate) fn after_reboot(connection: &Connection, time: &HostTime) -> Result<(
         connection.execute(&sql, [now, wall])?;
     }
     for (name, shut) in left {
-        let before = line(connection, &name, time.now())?;
-        let closures = before.shut.clone().into_iter().chain([shut]);
+        let before = load_queue(connection, &name, time.now())?;
+        let cooldowns = before.shut.clone().into_iter().chain([shut]);
         let after = Queue {
-            shut: closures.reduce(StoredCooldown::longer),
+            shut: cooldowns.reduce(StoredCooldown::longer),
             version: before.version + 1,
             ..before.clone()
         };
@@ -40,7 +40,10 @@ pub(crate) fn after_reboot(connection: &Connection, time: &HostTime) -> Result<(
 }
 
 /// Returns the cooldowns that leases from the previous boot leave, in this boot's clock.
-fn left_by_reboot(connection: &Connection, time: &HostTime) -> Result<BTreeMap<LockName, StoredCooldown>> {
+fn cooldowns_after_reboot(
+    connection: &Connection,
+    time: &HostTime,
+) -> Result<BTreeMap<LockName, StoredCooldown>> {
     let mut left: BTreeMap<LockName, StoredCooldown> = BTreeMap::new();
     let mut query = connection.prepare(
         "SELECT name, place, wall FROM member WHERE token IS NOT NULL AND (delay > 0 OR at_least > 0)",
@@ -50,12 +53,11 @@ fn left_by_reboot(connection: &Connection, time: &HostTime) -> Result<BTreeMap<L
         let name: String = row.get(0)?;
         let (place, wall) = (unsigned(row.get(1)?), unsigned(row.get(2)?));
         let name = parse_name(&name)?;
-        let line = rows::load(connection, &name, None)?;
-        let Some(member) = line.members.into_iter().find(|member| member.place == place) else { continue };
-        let lasting = lasting(&member, wall, time.wall_micros());
+        let queue = rows::load(connection, &name, None)?;
+        let Some(entry) = queue.members.into_iter().find(|entry| entry.place == place) else { continue };
+        let lasting = remaining_cooldown(&entry, wall, time.wall_micros());
         if !lasting.is_zero() {
-            let shut =
-                StoredCooldown { until: time.now().after(lasting), by: member.owner, note: Note::NONE };
+            let shut = StoredCooldown { until: time.now().after(lasting), by: entry.owner, note: Note::NONE };
             let shut = left.remove(&name).into_iter().chain([shut]).reduce(StoredCooldown::longer);
             left.extend(shut.map(|shut| (name, shut)));
         }
@@ -65,12 +67,12 @@ fn left_by_reboot(connection: &Connection, time: &HostTime) -> Result<BTreeMap<L
 
 /// Returns the remaining cooldown for a lease from an earlier boot. `renewed` is the wall-clock time of its
 /// last renewal, needed because its boot-clock timestamps mean nothing in this boot.
-fn lasting(member: &QueueEntry, renewed: u64, now: u64) -> Duration {
-    let Some(held) = &member.held else { return Duration::ZERO };
-    let (delay, at_least) = (member.aftermath.delay, member.aftermath.at_least);
+fn remaining_cooldown(entry: &QueueEntry, renewed: u64, now: u64) -> Duration {
+    let Some(held) = &entry.held else { return Duration::ZERO };
+    let (delay, at_least) = (entry.aftermath.delay, entry.aftermath.at_least);
     // The lease ended at an unknown time, so assume the latest possible one.
-    let end = renewed.saturating_add(micros(member.until.since(member.renewed))).min(now);
-    let granted = renewed.saturating_sub(micros(member.renewed.since(held.since)));
+    let end = renewed.saturating_add(micros(entry.until.since(entry.renewed))).min(now);
+    let granted = renewed.saturating_sub(micros(entry.renewed.since(held.since)));
     let left = |from: u64, lasting: Duration| {
         let until = from.saturating_add(micros(lasting));
         Duration::from_micros(until.saturating_sub(now)).min(lasting)
@@ -84,34 +86,34 @@ fn micros(duration: Duration) -> u64 {
 
 /// Cleans up a file that was copied or restored during this boot: keeps the entries of live clients and ends
 /// the rest. Only here does a missing liveness FIFO count as death. Elsewhere it may just have been deleted.
-pub(crate) fn after_copy(connection: &Connection, lives: &RunDir, time: &HostTime) -> Result<()> {
+pub(crate) fn after_copy(connection: &Connection, run_dir: &RunDir, time: &HostTime) -> Result<()> {
     let now = time.now();
     let mut query = connection.prepare("SELECT DISTINCT name, life FROM member")?;
     let known = query.query_map([], |row| Ok((row.get(0)?, row.get::<_, Option<String>>(1)?)))?;
     let known: Vec<(String, Option<String>)> = known.collect::<rusqlite::Result<_>>()?;
-    let lives: BTreeSet<&str> =
-        known.iter().filter_map(|(_, life)| life.as_deref()).filter(|life| lives.is_alive(life)).collect();
-    let is_alive = |member: &QueueEntry| member.life.as_deref().is_some_and(|life| lives.contains(life));
+    let alive: BTreeSet<&str> =
+        known.iter().filter_map(|(_, life)| life.as_deref()).filter(|life| run_dir.is_alive(life)).collect();
+    let is_alive = |entry: &QueueEntry| entry.life.as_deref().is_some_and(|life| alive.contains(life));
     let names: BTreeSet<&str> = known.iter().map(|(name, _)| name.as_str()).collect();
     for name in names {
         let name = parse_name(name)?;
-        let before = line(connection, &name, now)?;
+        let before = load_queue(connection, &name, now)?;
         let mut after = before.clone();
-        for member in &mut after.members {
-            if member.until <= now && member.anchored && member.held.is_some() && is_alive(member) {
-                member.until = now.after(HOLDS_ON);
+        for entry in &mut after.members {
+            if entry.until <= now && entry.anchored && entry.held.is_some() && is_alive(entry) {
+                entry.until = now.after(ANCHOR_EXTENSION);
             }
         }
-        after.sweep(now, |member| !is_alive(member));
+        after.sweep(now, |entry| !is_alive(entry));
         rows::save(connection, &name, &before, &after, time)?;
     }
     Ok(())
 }
 
-fn line(connection: &Connection, name: &LockName, now: BootTime) -> Result<Queue> {
-    let mut line = rows::load(connection, name, None)?;
-    if is_absent(&line) {
-        line.version = now.as_nanos();
+fn load_queue(connection: &Connection, name: &LockName, now: BootTime) -> Result<Queue> {
+    let mut queue = rows::load(connection, name, None)?;
+    if has_no_rows(&queue) {
+        queue.version = now.as_nanos();
     }
-    Ok(line)
+    Ok(queue)
 }

@@ -10,25 +10,25 @@ use leasehold_core::Backoff;
 use crate::error::Result;
 
 /// The total time to spend in backoff.
-const LONGEST: Duration = Duration::from_secs(5);
+const MAX_TOTAL_DELAY: Duration = Duration::from_secs(5);
 /// The first delay is about the duration of one transaction.
 const BACKOFF: Backoff = Backoff::new(Duration::from_micros(100), Duration::from_millis(10)).with_jitter(0.5);
 
 /// Returns whether the caller has stopped waiting for the result.
-pub(crate) type Gone<'a> = &'a dyn Fn() -> bool;
+pub(crate) type Cancelled<'a> = &'a dyn Fn() -> bool;
 
-/// Retries `step` while the database is busy. Gives up after 5 s, or when the caller stops waiting.
-pub(crate) fn patiently<T>(gone: Gone<'_>, mut step: impl FnMut() -> Result<T>) -> Result<T> {
+/// Retries `attempt` while the database is busy. Gives up after 5 s, or when the caller stops waiting.
+pub(crate) fn while_busy<T>(cancelled: Cancelled<'_>, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let (mut slept, mut backoff) = (Duration::ZERO, BACKOFF);
     loop {
-        match step() {
-            Err(fail) if fail.busy && slept < LONGEST && !gone() => {
+        match attempt() {
+            Err(failure) if failure.busy && slept < MAX_TOTAL_DELAY && !cancelled() => {
                 // Sum the delays instead of reading a clock, because a test may have paused the clock.
-                let pause = backoff.next_delay();
-                std::thread::sleep(pause);
-                slept += pause;
+                let delay = backoff.next_delay();
+                std::thread::sleep(delay);
+                slept += delay;
             }
-            done => return done,
+            result => return result,
         }
     }
 }

@@ -7,80 +7,81 @@ use leasehold_core::{
 };
 
 use crate::state::Client;
-use crate::state::db::How;
-use crate::state::group_commit::Step;
-use crate::state::transaction::Round;
+use crate::state::db::WriteOptions;
+use crate::state::group_commit::Operation;
+use crate::state::transaction::Transaction;
 
 /// Whether a client's leases end with its process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ties {
+pub(crate) enum Lifetime {
     /// Leases end when the process exits or the TTL expires.
-    Life,
+    Process,
     /// Leases outlive the process.
-    None,
+    Detached,
 }
 
-pub(crate) async fn claim(client: &Client, claim: &Claim, ties: Ties) -> Result<ClaimStatus> {
-    let asked = claim.clone();
-    let work = move |round: &mut Round<'_>| {
-        let life = round.life()?;
-        round.step(&asked.name, Some(asked.id), |line, at, counter| {
-            let state = line.claim(at, &asked, counter, Some(life.clone()))?;
-            tie(line, asked.id, &life, ties);
-            Ok(standing(line, asked.id, state, at))
+pub(crate) async fn claim(client: &Client, claim: &Claim, lifetime: Lifetime) -> Result<ClaimStatus> {
+    let request = claim.clone();
+    let work = move |tx: &mut Transaction<'_>| {
+        let life = tx.life()?;
+        tx.update(&request.name, Some(request.id), |queue, at, counter| {
+            let state = queue.claim(at, &request, counter, Some(life.clone()))?;
+            set_liveness(queue, request.id, &life, lifetime);
+            Ok(claim_status(queue, request.id, state, at))
         })
     };
-    let how = How::claiming([claim]);
-    let step = Step { name: claim.name.clone(), how, lives: true, work: Box::new(work) };
-    let standing = client.share(Op::Claim, step).await?;
-    standing.map_err(|overruled: Rejection| overruled.into_error(&client.label, claim))
+    let options = WriteOptions::for_claims([claim]);
+    let operation =
+        Operation { name: claim.name.clone(), options, needs_liveness: true, work: Box::new(work) };
+    let status = client.run_batched(Op::Claim, operation).await?;
+    status.map_err(|rejection: Rejection| rejection.into_error(&client.label, claim))
 }
 
-pub(crate) async fn claim_all(client: &Client, claims: &[Claim], ties: Ties) -> Result<BatchResult> {
-    let asked = claims.to_vec();
-    let together = client
-        .ask(Op::Claim, None, move |db, gone| {
-            let life = db.lives.mine()?;
-            let done = db.write(How::claiming(&asked), gone, |round| {
-                round.step_all(&asked, |pairs, at, counter| {
+pub(crate) async fn claim_all(client: &Client, claims: &[Claim], lifetime: Lifetime) -> Result<BatchResult> {
+    let request = claims.to_vec();
+    let result = client
+        .run(Op::Claim, None, move |db, cancelled| {
+            let life = db.liveness.register()?;
+            let done = db.write(WriteOptions::for_claims(&request), cancelled, |tx| {
+                tx.update_all(&request, |pairs, at, counter| {
                     Ok(match Queue::claim_all(at, pairs, counter, Some(&life))? {
                         BatchState::All(states) => BatchResult::All(
                             pairs
                                 .iter_mut()
                                 .zip(states)
-                                .map(|((line, claim), state)| {
-                                    tie(line, claim.id, &life, ties);
-                                    standing(line, claim.id, state, at)
+                                .map(|((queue, claim), state)| {
+                                    set_liveness(queue, claim.id, &life, lifetime);
+                                    claim_status(queue, claim.id, state, at)
                                 })
                                 .collect(),
                         ),
                         BatchState::None { index, state } => {
-                            let (line, claim) = &pairs[index];
-                            BatchResult::None { index, standing: standing(line, claim.id, state, at) }
+                            let (queue, claim) = &pairs[index];
+                            BatchResult::None { index, standing: claim_status(queue, claim.id, state, at) }
                         }
                     })
                 })
             });
-            db.tidy_seldom();
+            db.cleanup_if_due();
             done
         })
         .await?;
-    together
-        .map_err(|(index, overruled): (usize, Rejection)| overruled.into_error(&client.label, &claims[index]))
+    result
+        .map_err(|(index, rejection): (usize, Rejection)| rejection.into_error(&client.label, &claims[index]))
 }
 
 /// Builds the status of a claim after an operation.
-fn standing(line: &Queue, id: ClaimId, state: State, at: Moment) -> ClaimStatus {
-    ClaimStatus { cursor: line.watch(id, &state).cursor(), state, server_time: Some(at.wall) }
+fn claim_status(queue: &Queue, id: ClaimId, state: State, at: Moment) -> ClaimStatus {
+    ClaimStatus { cursor: queue.watch(id, &state).cursor(), state, server_time: Some(at.wall) }
 }
 
 /// Ties a claim to the liveness of the client that last sent it. A detached claim is tied only while it
 /// waits, because notifications are addressed by liveness id.
-fn tie(line: &mut Queue, id: ClaimId, life: &Arc<str>, ties: Ties) {
-    if let Some(member) = line.members.iter_mut().find(|member| member.id == id) {
-        let life = (ties == Ties::Life || member.held.is_none()).then_some(life);
-        if member.life.as_ref() != life {
-            member.life = life.cloned();
+fn set_liveness(queue: &mut Queue, id: ClaimId, life: &Arc<str>, lifetime: Lifetime) {
+    if let Some(entry) = queue.members.iter_mut().find(|entry| entry.id == id) {
+        let life = (lifetime == Lifetime::Process || entry.held.is_none()).then_some(life);
+        if entry.life.as_ref() != life {
+            entry.life = life.cloned();
         }
     }
 }

@@ -9,35 +9,35 @@ use crate::state::Client;
 use crate::state::db::Db;
 
 /// The page size of `list`.
-const PAGE: usize = 1000;
+const PAGE_SIZE: usize = 1000;
 
 /// Lists the locks that are held, waited for or in cooldown.
 pub(crate) async fn list(client: &Client, prefix: &str, after: Option<&LockName>) -> Result<Vec<LockName>> {
     let (prefix, after) = (prefix.to_owned(), after.cloned());
     client
-        .ask(Op::List, None, move |db, gone| {
-            db.read(gone, |db, at| db.names(&prefix, after.as_ref(), at, PAGE))
+        .run(Op::List, None, move |db, cancelled| {
+            db.read(cancelled, |db, at| db.names(&prefix, after.as_ref(), at, PAGE_SIZE))
         })
         .await
 }
 
 pub(crate) async fn inspect(client: &Client, name: &LockName) -> Result<Snapshot> {
-    let asked = name.clone();
+    let request = name.clone();
     client
-        .ask(Op::Inspect, Some(name), move |db, gone| {
-            db.read(gone, |db, at| Ok(db.line(&asked, at)?.snapshot(at, &asked)))
+        .run(Op::Inspect, Some(name), move |db, cancelled| {
+            db.read(cancelled, |db, at| Ok(db.read_queue(&request, at)?.snapshot(at, &request)))
         })
         .await
 }
 
 impl Db {
-    /// Returns up to `most` names in use that start with `prefix` and sort after `after`, in byte order.
+    /// Returns up to `max` names in use that start with `prefix` and sort after `after`, in byte order.
     fn names(
         &self,
         prefix: &str,
         after: Option<&LockName>,
         at: Moment,
-        most: usize,
+        max: usize,
     ) -> error::Result<Vec<LockName>> {
         // An expired lease may imply a cooldown that has not been stored yet.
         let mut query = self.connection.prepare_cached(
@@ -54,17 +54,17 @@ impl Db {
         let mut names: Vec<LockName> = Vec::new();
         while let Some(row) = rows.next()? {
             let name = row.get_ref(0)?.as_str().unwrap_or("");
-            if !name.starts_with(prefix) || names.len() >= most {
+            if !name.starts_with(prefix) || names.len() >= max {
                 break;
             }
             if names.last().is_some_and(|last| last.as_str() == name) {
                 continue;
             }
             let name = parse_name(name)?;
-            let (life, stands, leaves): (Option<String>, bool, bool) =
+            let (life, unexpired, has_cooldown): (Option<String>, bool, bool) =
                 (row.get(1)?, row.get(2)?, row.get(3)?);
-            let lives = stands && !life.is_some_and(|life| self.lives.is_over(&life.into()));
-            if lives || (leaves && self.line(&name, at)?.shut.is_some()) {
+            let in_use = unexpired && !life.is_some_and(|life| self.liveness.is_dead(&life.into()));
+            if in_use || (has_cooldown && self.read_queue(&name, at)?.shut.is_some()) {
                 names.push(name);
             }
         }

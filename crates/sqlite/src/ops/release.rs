@@ -3,31 +3,36 @@
 use leasehold_core::{ClaimId, LockName, Op, Owner, Release, ReleaseMode, Result};
 
 use crate::state::Client;
-use crate::state::db::How;
-use crate::state::group_commit::Step;
-use crate::state::transaction::Round;
+use crate::state::db::WriteOptions;
+use crate::state::group_commit::Operation;
+use crate::state::transaction::Transaction;
 
 pub(crate) async fn release(
     client: &Client,
     name: &LockName,
     id: ClaimId,
-    leave: ReleaseMode,
+    mode: ReleaseMode,
 ) -> Result<Release> {
-    let asked = name.clone();
+    let request = name.clone();
     // A cooldown must survive a power cut. A plain release need not.
-    let how = How { durable: matches!(leave, ReleaseMode::Closed { .. }), gives: true };
-    let work = move |round: &mut Round<'_>| {
-        round.step(&asked, Some(id), |line, at, _| line.release(at.boot, id, leave.clone()))
+    let options = WriteOptions { durable: matches!(mode, ReleaseMode::Closed { .. }), releases: true };
+    let work = move |tx: &mut Transaction<'_>| {
+        tx.update(&request, Some(id), |queue, at, _| queue.release(at.boot, id, mode.clone()))
     };
-    client.share(Op::Release, Step { name: name.clone(), how, lives: false, work: Box::new(work) }).await
+    client
+        .run_batched(
+            Op::Release,
+            Operation { name: name.clone(), options, needs_liveness: false, work: Box::new(work) },
+        )
+        .await
 }
 
 pub(crate) async fn end_cooldown(client: &Client, name: &LockName, by: &Owner) -> Result<bool> {
-    let (asked, by) = (name.clone(), by.clone());
+    let (request, by) = (name.clone(), by.clone());
     client
-        .ask(Op::Release, Some(name), move |db, gone| {
-            db.write(How::DURABLE, gone, |round| {
-                round.step(&asked, None, |line, _, _| line.end_cooldown(&by))
+        .run(Op::Release, Some(name), move |db, cancelled| {
+            db.write(WriteOptions::DURABLE, cancelled, |tx| {
+                tx.update(&request, None, |queue, _, _| queue.end_cooldown(&by))
             })
         })
         .await

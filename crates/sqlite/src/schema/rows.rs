@@ -6,12 +6,12 @@ use leasehold_core::{
 };
 use rusqlite::{Connection, Row, params};
 
-use crate::error::{Fail, Result};
+use crate::error::{Failure, Result};
 use crate::schema::time::{HostTime, duration, from_sql, nanos, to_sql};
 
 /// Loads a lock's queue. Of its tombstones, which may number 100,000, loads only the one for `id`.
 pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>) -> Result<Queue> {
-    let mut line = Queue::default();
+    let mut queue = Queue::default();
     let mut query = connection.prepare_cached(
         "SELECT place, version, id, life, host, user, pid, program, tag, take, limits, turn, ttl, note,
                 since, until, renewed, token, first, run, held_since, renewals, tenure, anchored, wants, delay,
@@ -21,35 +21,35 @@ pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>
     let mut rows = query.query([name.as_str()])?;
     while let Some(row) = rows.next()? {
         let version: i64 = row.get(1)?;
-        line.version = line.version.max(unsigned(version));
-        line.members.push(member(row)?);
+        queue.version = queue.version.max(unsigned(version));
+        queue.members.push(decode_entry(row)?);
     }
     let mut query = connection.prepare_cached(
         "SELECT version, until, host, user, pid, program, tag, note FROM closure WHERE name = ?",
     )?;
     let mut rows = query.query([name.as_str()])?;
     if let Some(row) = rows.next()? {
-        line.version = line.version.max(unsigned(row.get(0)?));
+        queue.version = queue.version.max(unsigned(row.get(0)?));
         let (by, note) = (owner(row, 2)?, note(row, 7)?);
-        line.shut = Some(StoredCooldown { until: from_sql(row.get(1)?), by, note });
+        queue.shut = Some(StoredCooldown { until: from_sql(row.get(1)?), by, note });
     }
     if let Some(id) = id {
         let mut query = connection.prepare_cached("SELECT until FROM tombstone WHERE id = ? AND name = ?")?;
         let mut rows = query.query(params![id.to_bytes(), name.as_str()])?;
         if let Some(row) = rows.next()? {
-            line.tombstones.bury(id, from_sql(row.get(0)?));
+            queue.tombstones.bury(id, from_sql(row.get(0)?));
         }
     }
-    Ok(line)
+    Ok(queue)
 }
 
-fn member(row: &Row<'_>) -> Result<QueueEntry> {
+fn decode_entry(row: &Row<'_>) -> Result<QueueEntry> {
     let token: Option<i64> = row.get(17)?;
     let held = match token {
         None => None,
         Some(number) => Some(Held {
-            token: token_of(number)?,
-            first: token_of(row.get(18)?)?,
+            token: decode_token(number)?,
+            first: decode_token(row.get(18)?)?,
             run: row.get(19)?,
             since: from_sql(row.get(20)?),
             renewals: row.get(21)?,
@@ -66,7 +66,7 @@ fn member(row: &Row<'_>) -> Result<QueueEntry> {
         share: share(row.get(9)?)?,
         wanted: row.get::<_, Option<u32>>(24)?.map(share).transpose()?,
         reshape: row.get(27)?,
-        turn: turn_of(turn)?,
+        turn: decode_policy(turn)?,
         ttl: duration(row.get(12)?),
         aftermath: LockDelay { delay: duration(row.get(25)?), at_least: duration(row.get(26)?) },
         note: note(row, 13)?,
@@ -90,12 +90,12 @@ fn note(row: &Row<'_>, at: usize) -> Result<Note> {
     Note::parse(text).map_err(|_| damaged("note"))
 }
 
-fn token_of(number: i64) -> Result<Token> {
+fn decode_token(number: i64) -> Result<Token> {
     u64::try_from(number).ok().and_then(Token::new).ok_or_else(|| damaged("token"))
 }
 
 /// Returns the stored code of a queue policy. These codes must never be reassigned.
-const fn turn_number(turn: QueuePolicy) -> i64 {
+const fn encode_policy(turn: QueuePolicy) -> i64 {
     match turn {
         QueuePolicy::Now => 0,
         QueuePolicy::Any => 1,
@@ -103,13 +103,13 @@ const fn turn_number(turn: QueuePolicy) -> i64 {
     }
 }
 
-fn turn_of(number: i64) -> Result<QueuePolicy> {
+fn decode_policy(number: i64) -> Result<QueuePolicy> {
     let turns = [QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo];
-    turns.into_iter().find(|turn| turn_number(*turn) == number).ok_or_else(|| damaged("queue policy"))
+    turns.into_iter().find(|turn| encode_policy(*turn) == number).ok_or_else(|| damaged("queue policy"))
 }
 
-fn damaged(what: &str) -> Fail {
-    Fail::damaged(format!("the file contains an invalid {what}"))
+fn damaged(what: &str) -> Failure {
+    Failure::damaged(format!("the file contains an invalid {what}"))
 }
 
 pub(crate) fn unsigned(number: i64) -> u64 {
@@ -127,26 +127,26 @@ pub(crate) fn save(
     let Queue { members, shut, tombstones, version } = after;
     let version = to_sql(*version);
     // At least one row must store the queue's new version.
-    let mut carried = after.version == before.version;
+    let mut version_stored = after.version == before.version;
     // Queues may be long and are sorted by position, so use binary search.
-    let same = |line: &[QueueEntry], one: &QueueEntry| -> Option<usize> {
-        let found = line.binary_search_by_key(&one.place, |member| member.place).ok()?;
-        is_same(&line[found], one).then_some(found)
+    let same = |queue: &[QueueEntry], wanted: &QueueEntry| -> Option<usize> {
+        let found = queue.binary_search_by_key(&wanted.place, |entry| entry.place).ok()?;
+        is_same(&queue[found], wanted).then_some(found)
     };
-    for gone in before.members.iter().filter(|old| same(members, old).is_none()) {
+    for removed in before.members.iter().filter(|old| same(members, old).is_none()) {
         let mut delete = connection.prepare_cached("DELETE FROM member WHERE name = ? AND place = ?")?;
-        delete.execute(params![name.as_str(), to_sql(gone.place)])?;
+        delete.execute(params![name.as_str(), to_sql(removed.place)])?;
     }
-    for member in members {
-        match same(&before.members, member).map(|index| &before.members[index]) {
-            None => insert(connection, name, version, member, time)?,
-            Some(old) if old != member => update(connection, name, version, member, time)?,
+    for entry in members {
+        match same(&before.members, entry).map(|index| &before.members[index]) {
+            None => insert(connection, name, version, entry, time)?,
+            Some(old) if old != entry => update(connection, name, version, entry, time)?,
             Some(_) => continue,
         }
-        carried = true;
+        version_stored = true;
     }
     for (id, until) in tombstones.iter().filter(|(id, until)| before.tombstones.until(*id) != Some(*until)) {
-        bury(connection, name, id, until)?;
+        insert_tombstone(connection, name, id, until)?;
     }
     if *shut != before.shut {
         match shut {
@@ -154,19 +154,20 @@ pub(crate) fn save(
                 connection.prepare_cached("DELETE FROM closure WHERE name = ?")?.execute([name.as_str()])?;
             }
             Some(shut) => {
-                close(connection, name, version, shut, time)?;
-                carried = true;
+                insert_cooldown(connection, name, version, shut, time)?;
+                version_stored = true;
             }
         }
     }
-    if !carried {
-        let mut carry =
+    if !version_stored {
+        let mut store_version =
             connection.prepare_cached("UPDATE member SET version = ? WHERE name = ? AND place = ?")?;
         if let Some(first) = members.first() {
-            carry.execute(params![version, name.as_str(), to_sql(first.place)])?;
+            store_version.execute(params![version, name.as_str(), to_sql(first.place)])?;
         } else if shut.is_some() {
-            let mut carry = connection.prepare_cached("UPDATE closure SET version = ? WHERE name = ?")?;
-            carry.execute(params![version, name.as_str()])?;
+            let mut store_version =
+                connection.prepare_cached("UPDATE closure SET version = ? WHERE name = ?")?;
+            store_version.execute(params![version, name.as_str()])?;
         }
         // An empty queue stores no version. Readers substitute a value that differs from earlier ones.
     }
@@ -202,7 +203,7 @@ fn insert(
     connection: &Connection,
     name: &LockName,
     version: i64,
-    member: &QueueEntry,
+    entry: &QueueEntry,
     time: &HostTime,
 ) -> Result<()> {
     let QueueEntry {
@@ -222,10 +223,10 @@ fn insert(
         held,
         anchored,
         life,
-    } = member;
+    } = entry;
     let LockDelay { delay, at_least } = aftermath;
     let Owner { host, user, pid, program, tag } = owner;
-    let held = Columns::of(held.as_ref());
+    let held = HeldColumns::of(held.as_ref());
     let mut insert = connection.prepare_cached(
         "INSERT INTO member (name, place, version, id, life, host, user, pid, program, tag, take, limits, turn,
                              ttl, note, since, until, renewed, token, first, run, held_since, renewals, tenure,
@@ -245,12 +246,12 @@ fn insert(
         tag,
         share.take(),
         share.of(),
-        turn_number(*turn),
+        encode_policy(*turn),
         nanos(*ttl),
         note.text().unwrap_or(""),
-        moment(*since),
-        moment(*until),
-        moment(*renewed),
+        encode_time(*since),
+        encode_time(*until),
+        encode_time(*renewed),
         held.token,
         held.first,
         held.run,
@@ -271,7 +272,7 @@ fn update(
     connection: &Connection,
     name: &LockName,
     version: i64,
-    member: &QueueEntry,
+    entry: &QueueEntry,
     time: &HostTime,
 ) -> Result<()> {
     // The id, owner, queue policy, TTL, lock delay, position and creation time of an entry never change.
@@ -292,8 +293,8 @@ fn update(
         held,
         anchored: _,
         life,
-    } = member;
-    let held = Columns::of(held.as_ref());
+    } = entry;
+    let held = HeldColumns::of(held.as_ref());
     let mut update = connection.prepare_cached(
         "UPDATE member SET version = ?, life = ?, take = ?, wants = ?, reshape = ?, note = ?, until = ?, renewed = ?,
                            wall = ?, token = ?, first = ?, run = ?, held_since = ?, renewals = ?, tenure = ?
@@ -306,8 +307,8 @@ fn update(
         wanted.map(LockMode::take),
         reshape,
         note.text().unwrap_or(""),
-        moment(*until),
-        moment(*renewed),
+        encode_time(*until),
+        encode_time(*renewed),
         wall_at(time, *renewed),
         held.token,
         held.first,
@@ -323,7 +324,7 @@ fn update(
 
 /// The columns that describe a held lease. All are null for a waiter.
 #[derive(Default)]
-struct Columns {
+struct HeldColumns {
     token: Option<i64>,
     first: Option<i64>,
     run: Option<u32>,
@@ -332,30 +333,30 @@ struct Columns {
     tenure: Option<u32>,
 }
 
-impl Columns {
+impl HeldColumns {
     fn of(held: Option<&Held>) -> Self {
         let Some(Held { token, first, run, since, renewals, tenure }) = held else { return Self::default() };
         Self {
             token: Some(token.as_i64()),
             first: Some(first.as_i64()),
             run: Some(*run),
-            since: Some(moment(*since)),
+            since: Some(encode_time(*since)),
             renewals: Some(*renewals),
             tenure: Some(*tenure),
         }
     }
 }
 
-fn bury(connection: &Connection, name: &LockName, id: ClaimId, until: BootTime) -> Result<()> {
-    let mut bury = connection.prepare_cached(
+fn insert_tombstone(connection: &Connection, name: &LockName, id: ClaimId, until: BootTime) -> Result<()> {
+    let mut insert = connection.prepare_cached(
         "INSERT INTO tombstone (id, name, until) VALUES (?, ?, ?)
          ON CONFLICT DO UPDATE SET until = max(until, excluded.until)",
     )?;
-    bury.execute(params![id.to_bytes(), name.as_str(), moment(until)])?;
+    insert.execute(params![id.to_bytes(), name.as_str(), encode_time(until)])?;
     Ok(())
 }
 
-fn close(
+fn insert_cooldown(
     connection: &Connection,
     name: &LockName,
     version: i64,
@@ -365,15 +366,15 @@ fn close(
     let StoredCooldown { until, by, note } = shut;
     let Owner { host, user, pid, program, tag } = by;
     let lasting = until.since(time.now());
-    let mut close = connection.prepare_cached(
+    let mut insert = connection.prepare_cached(
         "INSERT OR REPLACE INTO closure (name, version, until, until_wall, lasting, host, user, pid, program,
                                          tag, note)
          VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
     )?;
-    close.execute(params![
+    insert.execute(params![
         name.as_str(),
         version,
-        moment(*until),
+        encode_time(*until),
         wall_after(time, lasting),
         nanos(lasting),
         host,
@@ -398,16 +399,16 @@ fn wall_at(time: &HostTime, at: BootTime) -> i64 {
     to_sql(time.wall_micros().saturating_sub(ago))
 }
 
-fn moment(at: BootTime) -> i64 {
+fn encode_time(at: BootTime) -> i64 {
     to_sql(at.as_nanos())
 }
 
 /// Parses a stored lock name.
 pub(crate) fn parse_name(text: &str) -> Result<LockName> {
-    LockName::parse(text).map_err(|error| Fail::damaged(error.to_string()))
+    LockName::parse(text).map_err(|error| Failure::damaged(error.to_string()))
 }
 
 /// Returns whether the queue has no rows, and so no stored version.
-pub(crate) fn is_absent(line: &Queue) -> bool {
-    line.members.is_empty() && line.shut.is_none()
+pub(crate) fn has_no_rows(queue: &Queue) -> bool {
+    queue.members.is_empty() && queue.shut.is_none()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_core::{BootTime, Clock, Code, Moment, ServerTime};
 use rustix::io::Errno;
 
-use crate::error::{Fail, Result};
+use crate::error::{Failure, Result};
 
 /// The boot clock with the time namespace offset removed, so that all processes on this kernel agree.
 #[derive(Debug, Clone)]
@@ -36,8 +36,8 @@ impl HostTime {
 
     /// Sleeps until the host-wide time `until`.
     pub(crate) async fn sleep_until(&self, until: BootTime) {
-        let here = until.as_nanos().saturating_add_signed(self.offset);
-        self.clock.sleep_until(BootTime::from_nanos(here)).await;
+        let local = until.as_nanos().saturating_add_signed(self.offset);
+        self.clock.sleep_until(BootTime::from_nanos(local)).await;
     }
 }
 
@@ -68,7 +68,7 @@ fn read(path: &str) -> Result<Option<String>> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => {
             let errno = Errno::from_io_error(&error).unwrap_or(Errno::IO);
-            Err(Fail::io(format_args!("cannot read {path}"), errno))
+            Err(Failure::io(format_args!("cannot read {path}"), errno))
         }
     }
 }
@@ -81,7 +81,7 @@ fn namespace_offset() -> Result<i64> {
     // between `unshare` and the following `fork` or `exec`.
     let link = |name: &str| std::fs::read_link(format!("/proc/self/ns/{name}")).ok();
     if link("time") != link("time_for_children") {
-        return Err(Fail::protocol(Code::FOREIGN, "this process is between two time namespaces")
+        return Err(Failure::protocol(Code::FOREIGN, "this process is between two time namespaces")
             .help("open the store after the fork that follows unshare(CLONE_NEWTIME)"));
     }
     let text = read("/proc/self/timens_offsets")?.unwrap_or_default();
@@ -106,16 +106,16 @@ fn parse_offset(text: &str) -> Option<i64> {
 #[cfg(target_os = "linux")]
 pub(crate) fn boot_id() -> Result<String> {
     let path = "/proc/sys/kernel/random/boot_id";
-    read(path)?.filter(|id| !id.is_empty()).ok_or_else(|| Fail::io(path, Errno::NOENT))
+    read(path)?.filter(|id| !id.is_empty()).ok_or_else(|| Failure::io(path, Errno::NOENT))
 }
 
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn boot_id() -> Result<String> {
-    let asked = std::process::Command::new("/usr/sbin/sysctl").args(["-n", "kern.bootsessionuuid"]).output();
-    let id = asked.ok().and_then(|output| String::from_utf8(output.stdout).ok()).unwrap_or_default();
+    let output = std::process::Command::new("/usr/sbin/sysctl").args(["-n", "kern.bootsessionuuid"]).output();
+    let id = output.ok().and_then(|output| String::from_utf8(output.stdout).ok()).unwrap_or_default();
     let id = id.trim();
     if id.is_empty() {
-        return Err(Fail::io("cannot read the boot id", Errno::NOENT));
+        return Err(Failure::io("cannot read the boot id", Errno::NOENT));
     }
     Ok(id.to_owned())
 }
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_offset_of_a_time_namespace_is_read_with_its_sign() {
+    fn time_namespace_offset_is_parsed_with_its_sign() {
         let text = "monotonic           0         0\nboottime       86400  250000000\n";
         assert_eq!(parse_offset(text), Some(86_400_250_000_000));
         assert_eq!(parse_offset("boottime -2 500000000"), Some(-1_500_000_000));

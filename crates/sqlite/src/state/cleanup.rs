@@ -7,78 +7,78 @@ use rusqlite::params;
 use crate::error::{Result, is_busy};
 use crate::schema::rows::parse_name;
 use crate::schema::time::to_sql;
-use crate::state::db::{Db, How};
+use crate::state::db::{Db, WriteOptions};
 
 /// A busy client cleans up after this many writes.
-const EVERY: u32 = 1024;
+const CLEANUP_EVERY: u32 = 1024;
 /// The minimum interval between those cleanups. Each reads all tombstones and rewrites most of their pages.
-const PAUSE: Duration = Duration::from_secs(5);
+const MIN_CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 /// A short-lived client cleans up on one write in this many, at random. A typical cron job writes only twice.
-const ONE_IN: u32 = 256;
+const CLEANUP_ONE_IN: u32 = 256;
 /// A client counts as short-lived until it has made this many writes.
-const FEW: u32 = 32;
+const SHORT_LIVED_OPS: u32 = 32;
 /// Maximum locks swept per cleanup.
-const MOST_NAMES: u32 = 200;
+const MAX_SWEPT_LOCKS: u32 = 200;
 /// How many records to keep across all locks. Records beyond this are kept until they are a day old.
-const MOST_RECORDS: i64 = 100_000;
+const MAX_RECORDS: i64 = 100_000;
 /// An idle worker truncates a WAL of more pages than this.
-const LONG_LOG: i64 = 4000;
+const MAX_IDLE_WAL_PAGES: i64 = 4000;
 /// A closing client truncates a WAL of more pages than this. The next sole client reads the whole WAL on
 /// open, which takes longer than acquiring its lock. Truncating costs two fsyncs, about once in fifty runs.
-const LOG_LEFT_BEHIND: i64 = 200;
+const MAX_CLOSED_WAL_PAGES: i64 = 200;
 const DAY_NANOS: i64 = 24 * 60 * 60 * 1_000_000_000;
 
 impl Db {
     /// Runs a cleanup if one is due.
-    pub(crate) fn tidy_seldom(&mut self) {
-        let rarely = self.writes < FEW && fastrand::u32(..ONE_IN) == 0;
-        let pause = || self.time.now().since(self.tidied) < PAUSE;
-        if rarely || (self.writes >= EVERY && !pause()) {
-            self.tidy(false);
+    pub(crate) fn cleanup_if_due(&mut self) {
+        let by_chance = self.writes < SHORT_LIVED_OPS && fastrand::u32(..CLEANUP_ONE_IN) == 0;
+        let too_soon = || self.time.now().since(self.last_cleanup) < MIN_CLEANUP_INTERVAL;
+        if by_chance || (self.writes >= CLEANUP_EVERY && !too_soon()) {
+            self.cleanup(false);
         }
     }
 
     /// Runs a cleanup. Errors are ignored, because a later cleanup retries.
-    pub(crate) fn tidy(&mut self, idle: bool) {
-        let _ = self.try_tidy(idle);
-        (self.writes, self.tidied) = (0, self.time.now());
+    pub(crate) fn cleanup(&mut self, idle: bool) {
+        let _ = self.try_cleanup(idle);
+        (self.writes, self.last_cleanup) = (0, self.time.now());
     }
 
-    fn try_tidy(&mut self, idle: bool) -> Result<()> {
+    fn try_cleanup(&mut self, idle: bool) -> Result<()> {
         let names = self.read(&|| false, |db, at| {
             let mut query = db.connection.prepare_cached(
                 "SELECT name FROM member WHERE until <= ?1 UNION SELECT name FROM closure WHERE until <= ?1 LIMIT ?2",
             )?;
-            let names = query.query_map(params![to_sql(at.boot.as_nanos()), MOST_NAMES], |row| row.get(0))?;
+            let names = query.query_map(params![to_sql(at.boot.as_nanos()), MAX_SWEPT_LOCKS], |row| row.get(0))?;
             Ok(names.collect::<rusqlite::Result<Vec<String>>>()?)
         })?;
         for name in names {
             self.sweep(&parse_name(&name)?)?;
         }
-        self.write(How::LEASE, &|| false, |round| {
-            let now = to_sql(round.at.boot.as_nanos());
-            let connection = round.connection;
+        self.write(WriteOptions::LEASE, &|| false, |tx| {
+            let now = to_sql(tx.at.boot.as_nanos());
+            let connection = tx.connection;
             connection.prepare_cached("DELETE FROM tombstone WHERE until <= ?")?.execute([now])?;
             connection.prepare_cached("DELETE FROM mark WHERE until <= ?")?.execute([now])?;
             let mut trim = connection.prepare_cached(
                 "DELETE FROM record WHERE id <= (SELECT max(id) FROM record) - ? AND made < ?",
             )?;
-            trim.execute([MOST_RECORDS, now.saturating_sub(DAY_NANOS)])?;
+            trim.execute([MAX_RECORDS, now.saturating_sub(DAY_NANOS)])?;
             Ok(())
         })?;
-        self.lives.dir().save_room();
-        self.lives.find_over();
-        self.bury();
+        self.liveness.dir().reserve_space();
+        self.liveness.find_dead();
+        self.remove_dead_clients();
         if idle {
-            self.lives.forget();
-            self.cut_log("PASSIVE", LONG_LOG)?;
+            self.liveness.clear_cache();
+            self.truncate_wal_above("PASSIVE", MAX_IDLE_WAL_PAGES)?;
         }
         Ok(())
     }
 
     /// Checkpoints the WAL in the given mode.
-    pub(crate) fn checkpoint(&self, how: &str) -> Result<()> {
-        let sql = format!("PRAGMA wal_checkpoint({how})");
+    pub(crate) fn checkpoint(&self, mode: &str) -> Result<()> {
+        let sql = format!("PRAGMA wal_checkpoint({mode})");
         // If the database is busy, a later checkpoint copies the rest.
         match self.connection.query_row(&sql, [], |_| Ok(())) {
             Err(error) if is_busy(&error) => Ok(()),
@@ -87,14 +87,14 @@ impl Db {
     }
 
     /// Truncates a long WAL so that the next client opens quickly. Ignores errors.
-    pub(crate) fn shorten_log(&self) {
-        let _ = self.cut_log("NOOP", LOG_LEFT_BEHIND);
+    pub(crate) fn shorten_wal(&self) {
+        let _ = self.truncate_wal_above("NOOP", MAX_CLOSED_WAL_PAGES);
     }
 
-    /// Gets the WAL size from a checkpoint in mode `how`, and truncates the WAL if it exceeds `most` pages.
-    fn cut_log(&self, how: &str, most: i64) -> Result<()> {
-        let sql = format!("PRAGMA wal_checkpoint({how})");
+    /// Gets the WAL size from a checkpoint in mode `mode`, and truncates the WAL if it exceeds `max` pages.
+    fn truncate_wal_above(&self, mode: &str, max: i64) -> Result<()> {
+        let sql = format!("PRAGMA wal_checkpoint({mode})");
         let pages: i64 = self.connection.query_row(&sql, [], |row| row.get(1))?;
-        if pages > most { self.checkpoint("TRUNCATE") } else { Ok(()) }
+        if pages > max { self.checkpoint("TRUNCATE") } else { Ok(()) }
     }
 }

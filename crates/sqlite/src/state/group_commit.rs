@@ -4,101 +4,102 @@
 use leasehold_core::LockName;
 use tokio::sync::oneshot;
 
-use crate::error::{Fail, Result};
-use crate::state::db::{Db, How};
-use crate::state::transaction::Round;
+use crate::error::{Failure, Result};
+use crate::state::db::{Db, WriteOptions};
+use crate::state::transaction::Transaction;
 
 /// The body of an operation. It may run again after a rollback.
-type Work<T> = Box<dyn FnMut(&mut Round<'_>) -> Result<T> + Send>;
+type Work<T> = Box<dyn FnMut(&mut Transaction<'_>) -> Result<T> + Send>;
 
 /// An operation on one lock's queue.
-pub(crate) struct Step<T> {
+pub(crate) struct Operation<T> {
     pub(crate) name: LockName,
-    pub(crate) how: How,
+    pub(crate) options: WriteOptions,
     /// Whether the operation needs this client's liveness FIFO, which is then created if missing.
-    pub(crate) lives: bool,
+    pub(crate) needs_liveness: bool,
     pub(crate) work: Work<T>,
 }
 
-impl<T: Send + 'static> Step<T> {
+impl<T: Send + 'static> Operation<T> {
     /// Pairs the operation with the channel for its result.
-    pub(crate) fn answering(self, answer: oneshot::Sender<Result<T>>) -> impl Part {
-        Asked { step: self, made: None, answer }
+    pub(crate) fn with_reply(self, reply: oneshot::Sender<Result<T>>) -> impl BatchItem {
+        Pending { operation: self, output: None, reply }
     }
 }
 
-struct Asked<T> {
-    step: Step<T>,
-    made: Option<T>,
-    answer: oneshot::Sender<Result<T>>,
+struct Pending<T> {
+    operation: Operation<T>,
+    output: Option<T>,
+    reply: oneshot::Sender<Result<T>>,
 }
 
 /// An operation with its result type erased.
-pub(crate) trait Part: Send {
+pub(crate) trait BatchItem: Send {
     fn name(&self) -> &LockName;
-    fn how(&self) -> How;
-    fn lives(&self) -> bool;
+    fn options(&self) -> WriteOptions;
+    fn needs_liveness(&self) -> bool;
     /// Returns whether the operation can be abandoned: its caller is gone and it is not a release.
-    fn is_gone(&self) -> bool;
-    fn work(&mut self, round: &mut Round<'_>) -> Result<()>;
+    fn is_cancelled(&self) -> bool;
+    fn work(&mut self, tx: &mut Transaction<'_>) -> Result<()>;
     /// Sends the result to the caller.
-    fn tell(self: Box<Self>, done: Result<()>);
+    fn respond(self: Box<Self>, done: Result<()>);
 }
 
-impl<T: Send + 'static> Part for Asked<T> {
+impl<T: Send + 'static> BatchItem for Pending<T> {
     fn name(&self) -> &LockName {
-        &self.step.name
+        &self.operation.name
     }
 
-    fn how(&self) -> How {
-        self.step.how
+    fn options(&self) -> WriteOptions {
+        self.operation.options
     }
 
-    fn lives(&self) -> bool {
-        self.step.lives
+    fn needs_liveness(&self) -> bool {
+        self.operation.needs_liveness
     }
 
-    fn is_gone(&self) -> bool {
-        !self.step.how.gives && self.answer.is_closed()
+    fn is_cancelled(&self) -> bool {
+        !self.operation.options.releases && self.reply.is_closed()
     }
 
-    fn work(&mut self, round: &mut Round<'_>) -> Result<()> {
-        self.made = Some((self.step.work)(round)?);
+    fn work(&mut self, tx: &mut Transaction<'_>) -> Result<()> {
+        self.output = Some((self.operation.work)(tx)?);
         Ok(())
     }
 
-    fn tell(self: Box<Self>, done: Result<()>) {
-        let Self { step: _, made, answer } = *self;
-        let nothing =
-            || Fail::new(leasehold_core::StoreErrorKind::Unexpected, "a batched request was not executed");
+    fn respond(self: Box<Self>, done: Result<()>) {
+        let Self { operation: _, output, reply } = *self;
+        let not_executed =
+            || Failure::new(leasehold_core::StoreErrorKind::Unexpected, "a batched request was not executed");
         // If the caller is gone, it treats the outcome as unknown.
-        let _ = answer.send(done.and_then(|()| made.ok_or_else(nothing)));
+        let _ = reply.send(done.and_then(|()| output.ok_or_else(not_executed)));
     }
 }
 
 impl Db {
     /// Runs all operations in one transaction. If one of them makes it fail, runs each separately.
-    pub(crate) fn share(&mut self, mut parts: Vec<Box<dyn Part>>) {
-        let done = self.try_share(&mut parts);
-        let own = |fail: &Fail| !fail.busy && !fail.is_unknown();
-        let alone = parts.len() > 1 && done.as_ref().is_err_and(own);
-        for mut part in parts {
-            let done = if alone { self.try_share(std::slice::from_mut(&mut part)) } else { done.clone() };
-            part.tell(done);
+    pub(crate) fn run_batched(&mut self, mut items: Vec<Box<dyn BatchItem>>) {
+        let done = self.try_batch(&mut items);
+        let caused_by_one = |failure: &Failure| !failure.busy && !failure.is_unknown();
+        let run_separately = items.len() > 1 && done.as_ref().is_err_and(caused_by_one);
+        for mut item in items {
+            let done =
+                if run_separately { self.try_batch(std::slice::from_mut(&mut item)) } else { done.clone() };
+            item.respond(done);
         }
-        self.tidy_seldom();
+        self.cleanup_if_due();
     }
 
-    fn try_share(&mut self, parts: &mut [Box<dyn Part>]) -> Result<()> {
-        if parts.iter().any(|part| part.lives()) {
-            self.lives.mine()?;
+    fn try_batch(&mut self, items: &mut [Box<dyn BatchItem>]) -> Result<()> {
+        if items.iter().any(|item| item.needs_liveness()) {
+            self.liveness.register()?;
         }
-        let how = How {
-            durable: parts.iter().any(|part| part.how().durable),
-            gives: parts.iter().any(|part| part.how().gives),
+        let options = WriteOptions {
+            durable: items.iter().any(|item| item.options().durable),
+            releases: items.iter().any(|item| item.options().releases),
         };
-        let parts = std::cell::RefCell::new(parts);
-        let gone = || parts.try_borrow().is_ok_and(|parts| parts.iter().all(|part| part.is_gone()));
-        self.write(how, &gone, |round| parts.borrow_mut().iter_mut().try_for_each(|part| part.work(round)))
+        let items = std::cell::RefCell::new(items);
+        let cancelled = || items.try_borrow().is_ok_and(|items| items.iter().all(|item| item.is_cancelled()));
+        self.write(options, &cancelled, |tx| items.borrow_mut().iter_mut().try_for_each(|item| item.work(tx)))
     }
 }

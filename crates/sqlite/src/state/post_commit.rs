@@ -4,31 +4,31 @@ use std::time::Duration;
 
 use leasehold_core::LockName;
 
-use crate::conn::socket::Letter;
+use crate::conn::socket::Message;
 use crate::error::Result;
 use crate::schema::rows::parse_name;
-use crate::state::db::{Db, How};
+use crate::state::db::{Db, WriteOptions};
 
 /// Maximum number of retries for a notification to a full socket.
-const MOST_TRIES: u32 = 250;
+const MAX_RETRIES: u32 = 250;
 /// The delay between those retries.
-const TRY_AGAIN: Duration = Duration::from_millis(2);
+const RETRY_DELAY: Duration = Duration::from_millis(2);
 
 impl Db {
     /// Delivers notifications: in memory to local waiters, and by socket to other clients.
-    pub(crate) fn deliver(&mut self, letters: Vec<Letter>) {
+    pub(crate) fn deliver(&mut self, messages: Vec<Message>) {
         let mut dead = Vec::new();
-        for letter in letters {
-            if self.lives.is_mine(&letter.to) {
-                self.waits.tell(letter.called, letter.word);
+        for message in messages {
+            if self.liveness.is_mine(&message.to) {
+                self.registry.tell(message.tag, message.kind);
                 continue;
             }
-            match self.lives.dir().send(&self.sender, &letter.to, &letter.to_bytes()) {
+            match self.liveness.dir().send(&self.sender, &message.to, &message.to_bytes()) {
                 Ok(()) => {}
                 Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
-                    self.pending.push((letter, 0))
+                    self.pending.push((message, 0))
                 }
-                Err(_) if self.lives.is_over(&letter.to) => dead.push(letter.name),
+                Err(_) if self.liveness.is_dead(&message.to) => dead.push(message.name),
                 // The waiter is unreachable. It finds out when it next refreshes its queue entry.
                 Err(_) => {}
             }
@@ -41,26 +41,26 @@ impl Db {
 
     /// Removes expired and dead entries from a queue and notifies the next waiters.
     pub(crate) fn sweep(&mut self, name: &LockName) -> Result<()> {
-        self.write(How::LEASE, &|| false, |round| round.step(name, None, |_, _, _| ()))
+        self.write(WriteOptions::LEASE, &|| false, |tx| tx.update(name, None, |_, _, _| ()))
     }
 
     /// Removes the clients that were found dead, and notifies the waiters that they blocked. Deletes a
     /// client's rows before its FIFO, because a client with a missing FIFO is not treated as dead.
-    pub(crate) fn bury(&mut self) {
-        if std::mem::replace(&mut self.burying, true) {
+    pub(crate) fn remove_dead_clients(&mut self) {
+        if std::mem::replace(&mut self.removing_dead, true) {
             return;
         }
-        for life in self.lives.take_over() {
-            if self.sweep_life(&life).is_ok_and(|()| !self.lives.is_mine(&life)) {
-                self.lives.dir().bury(&life);
+        for life in self.liveness.take_dead() {
+            if self.sweep_client(&life).is_ok_and(|()| !self.liveness.is_mine(&life)) {
+                self.liveness.dir().remove_client(&life);
             }
         }
         // Discard the clients that the sweeps above detected again.
-        self.lives.take_over();
-        self.burying = false;
+        self.liveness.take_dead();
+        self.removing_dead = false;
     }
 
-    fn sweep_life(&mut self, life: &str) -> Result<()> {
+    fn sweep_client(&mut self, life: &str) -> Result<()> {
         let names = self.read(&|| false, |db, _| {
             let mut query =
                 db.connection.prepare_cached("SELECT DISTINCT name FROM member WHERE life = ?")?;
@@ -71,13 +71,13 @@ impl Db {
     }
 
     /// Retries notifications to full sockets. Returns the delay until the next retry, if any remain.
-    pub(crate) fn retry_letters(&mut self) -> Option<Duration> {
-        let dir = self.lives.dir().clone();
-        self.pending.retain_mut(|(letter, tries)| {
+    pub(crate) fn retry_messages(&mut self) -> Option<Duration> {
+        let dir = self.liveness.dir().clone();
+        self.pending.retain_mut(|(message, tries)| {
             *tries += 1;
-            let sent = dir.send(&self.sender, &letter.to, &letter.to_bytes());
-            *tries < MOST_TRIES && sent.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
+            let sent = dir.send(&self.sender, &message.to, &message.to_bytes());
+            *tries < MAX_RETRIES && sent.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
         });
-        (!self.pending.is_empty()).then_some(TRY_AGAIN)
+        (!self.pending.is_empty()).then_some(RETRY_DELAY)
     }
 }

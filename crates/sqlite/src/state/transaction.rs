@@ -5,85 +5,86 @@ use std::sync::Arc;
 use leasehold_core::{Claim, ClaimId, Counter, LockName, Moment, Notification, Queue, QueueEntry, WaiterTag};
 use rusqlite::Connection;
 
-use crate::conn::liveness::Lives;
-use crate::conn::socket::Letter;
-use crate::error::{Fail, Result};
-use crate::schema::rows::{self, is_absent};
+use crate::conn::liveness::Liveness;
+use crate::conn::socket::Message;
+use crate::error::{Failure, Result};
+use crate::schema::rows::{self, has_no_rows};
 use crate::schema::time::HostTime;
 
 /// The state of one write transaction.
-pub(crate) struct Round<'a> {
+pub(crate) struct Transaction<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) time: &'a HostTime,
     pub(crate) at: Moment,
-    pub(crate) lives: &'a Lives,
+    pub(crate) liveness: &'a Liveness,
     pub(crate) counter: Counter,
-    pub(crate) letters: Vec<Letter>,
+    pub(crate) messages: Vec<Message>,
 }
 
-impl Round<'_> {
+impl Transaction<'_> {
     /// Returns this client's liveness id, which must already exist.
     pub(crate) fn life(&self) -> Result<Arc<str>> {
-        let none = || Fail::new(leasehold_core::StoreErrorKind::Unexpected, "this client has no liveness id");
-        self.lives.id().ok_or_else(none)
+        let none =
+            || Failure::new(leasehold_core::StoreErrorKind::Unexpected, "this client has no liveness id");
+        self.liveness.id().ok_or_else(none)
     }
 
-    /// Sweeps a lock's queue, applies `rule` and saves the result. Waiters are notified after the commit.
-    pub(crate) fn step<T>(
+    /// Sweeps a lock's queue, runs `apply` on it and saves the result. Waiters are notified after the commit.
+    pub(crate) fn update<T>(
         &mut self,
         name: &LockName,
         id: Option<ClaimId>,
-        rule: impl FnOnce(&mut Queue, Moment, &mut Counter) -> T,
+        apply: impl FnOnce(&mut Queue, Moment, &mut Counter) -> T,
     ) -> Result<T> {
         let before = self.load(name, id)?;
-        let mut line = before.clone();
-        self.lives.sweep(&mut line, self.at.boot);
-        let answer = rule(&mut line, self.at, &mut self.counter);
-        self.save(name, &before, &line)?;
-        Ok(answer)
+        let mut queue = before.clone();
+        self.liveness.sweep(&mut queue, self.at.boot);
+        let result = apply(&mut queue, self.at, &mut self.counter);
+        self.save(name, &before, &queue)?;
+        Ok(result)
     }
 
-    /// Like `step`, for the queues of several locks.
-    pub(crate) fn step_all<T>(
+    /// Like `update`, for the queues of several locks.
+    pub(crate) fn update_all<T>(
         &mut self,
         claims: &[Claim],
-        rule: impl FnOnce(&mut [(Queue, &Claim)], Moment, &mut Counter) -> T,
+        apply: impl FnOnce(&mut [(Queue, &Claim)], Moment, &mut Counter) -> T,
     ) -> Result<T> {
-        let mut befores = Vec::with_capacity(claims.len());
+        let mut originals = Vec::with_capacity(claims.len());
         let mut pairs = Vec::with_capacity(claims.len());
         for claim in claims {
             let before = self.load(&claim.name, Some(claim.id))?;
-            let mut line = before.clone();
-            self.lives.sweep(&mut line, self.at.boot);
-            befores.push(before);
-            pairs.push((line, claim));
+            let mut queue = before.clone();
+            self.liveness.sweep(&mut queue, self.at.boot);
+            originals.push(before);
+            pairs.push((queue, claim));
         }
-        let answer = rule(&mut pairs, self.at, &mut self.counter);
-        for (before, (line, claim)) in befores.iter().zip(&pairs) {
-            self.save(&claim.name, before, line)?;
+        let result = apply(&mut pairs, self.at, &mut self.counter);
+        for (before, (queue, claim)) in originals.iter().zip(&pairs) {
+            self.save(&claim.name, before, queue)?;
         }
-        Ok(answer)
+        Ok(result)
     }
 
     fn load(&self, name: &LockName, id: Option<ClaimId>) -> Result<Queue> {
-        let mut line = rows::load(self.connection, name, id)?;
-        if is_absent(&line) {
-            line.version = self.at.boot.as_nanos();
+        let mut queue = rows::load(self.connection, name, id)?;
+        if has_no_rows(&queue) {
+            queue.version = self.at.boot.as_nanos();
         }
-        Ok(line)
+        Ok(queue)
     }
 
-    fn save(&mut self, name: &LockName, before: &Queue, line: &Queue) -> Result<()> {
-        rows::save(self.connection, name, before, line, self.time)?;
-        self.address(name, before, line);
+    fn save(&mut self, name: &LockName, before: &Queue, queue: &Queue) -> Result<()> {
+        rows::save(self.connection, name, before, queue, self.time)?;
+        self.collect_messages(name, before, queue);
         Ok(())
     }
 
-    fn address(&mut self, name: &LockName, before: &Queue, after: &Queue) {
-        let letter = |(member, word): (&QueueEntry, Notification)| {
-            let (to, called) = (member.life.clone()?, WaiterTag::of(member.id));
-            Some(Letter { to, called, word, name: name.clone() })
+    fn collect_messages(&mut self, name: &LockName, before: &Queue, after: &Queue) {
+        let message = |(entry, kind): (&QueueEntry, Notification)| {
+            let (to, tag) = (entry.life.clone()?, WaiterTag::of(entry.id));
+            Some(Message { to, tag, kind, name: name.clone() })
         };
-        self.letters.extend(after.concerns(before).filter_map(letter));
+        self.messages.extend(after.concerns(before).filter_map(message));
     }
 }

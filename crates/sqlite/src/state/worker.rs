@@ -10,23 +10,23 @@ use leasehold_core::Clock;
 use tokio::sync::oneshot;
 
 use crate::conn::file::Files;
-use crate::conn::retry::Gone;
-use crate::error::{Fail, Result};
+use crate::conn::retry::Cancelled;
+use crate::error::{Failure, Result};
 use crate::state::db::Db;
-use crate::state::group_commit::{Part, Step};
+use crate::state::group_commit::{BatchItem, Operation};
 
 /// The idle time after which the thread runs a cleanup.
 const IDLE: Duration = Duration::from_secs(1);
 /// Maximum operations per transaction. More would block other processes for too long.
-const MOST_AT_ONCE: usize = 64;
+const MAX_BATCH: usize = 64;
 /// The minimum number of writes that justifies waking up for an idle cleanup.
-const WORTH_IT: u32 = 64;
+const MIN_WRITES_FOR_CLEANUP: u32 = 64;
 
 type Job = Box<dyn FnOnce(&mut Db) + Send>;
 
-enum Order {
+enum Request {
     Run(Job),
-    Share(Box<dyn Part>),
+    Batch(Box<dyn BatchItem>),
     /// Requests the identities of the files at the database's path. Does not count as activity.
     Files(oneshot::Sender<Result<Option<Files>>>),
     Close(oneshot::Sender<Result<()>>),
@@ -35,7 +35,7 @@ enum Order {
 /// A handle to the worker thread. The thread exits when this is dropped or closed.
 #[derive(Debug)]
 pub(crate) struct Worker {
-    orders: mpsc::Sender<Order>,
+    requests: mpsc::Sender<Request>,
     /// Whether the worker was closed. Jobs that are still queued then, or sent later, never start.
     closed: Arc<AtomicBool>,
     /// Never joined: `close` waits for a message instead.
@@ -45,109 +45,109 @@ pub(crate) struct Worker {
 impl Worker {
     /// Starts the thread.
     pub(crate) fn start(db: Db) -> Result<Self> {
-        let (orders, inbox) = mpsc::channel();
+        let (requests, inbox) = mpsc::channel();
         let thread = std::thread::Builder::new().name("leasehold-sqlite".to_owned());
         let closed = Arc::new(AtomicBool::new(false));
-        let told = closed.clone();
-        let thread = thread.spawn(move || work(db, &inbox, &told)).map_err(|error| {
-            Fail::new(leasehold_core::StoreErrorKind::Full, format!("cannot start a thread: {error}"))
+        let closed_flag = closed.clone();
+        let thread = thread.spawn(move || run_worker(db, &inbox, &closed_flag)).map_err(|error| {
+            Failure::new(leasehold_core::StoreErrorKind::Full, format!("cannot start a thread: {error}"))
         })?;
-        Ok(Self { orders, closed, _thread: Arc::new(thread) })
+        Ok(Self { requests, closed, _thread: Arc::new(thread) })
     }
 
     /// Runs a job on the worker thread. The job still runs if the caller goes away, but then does not retry
     /// on a busy database.
-    pub(crate) async fn ask<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
-        job: impl FnOnce(&mut Db, Gone<'_>) -> Result<T> + Send + 'static,
+        job: impl FnOnce(&mut Db, Cancelled<'_>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (answer, answered) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let job = move |db: &mut Db| {
-            let done = job(db, &|| answer.is_closed());
+            let done = job(db, &|| reply.is_closed());
             // If the caller is gone, it treats the outcome as unknown.
-            let _ = answer.send(done);
+            let _ = reply.send(done);
         };
-        self.orders.send(Order::Run(Box::new(job))).map_err(|_| closed())?;
-        self.answer(answered).await
+        self.requests.send(Request::Run(Box::new(job))).map_err(|_| closed())?;
+        self.reply(response).await
     }
 
     /// Runs an operation on one queue, in a transaction shared with concurrent operations.
-    pub(crate) async fn share<T: Send + 'static>(&self, step: Step<T>) -> Result<T> {
-        let (answer, answered) = oneshot::channel();
-        self.orders.send(Order::Share(Box::new(step.answering(answer)))).map_err(|_| closed())?;
-        self.answer(answered).await
+    pub(crate) async fn run_batched<T: Send + 'static>(&self, operation: Operation<T>) -> Result<T> {
+        let (reply, response) = oneshot::channel();
+        self.requests.send(Request::Batch(Box::new(operation.with_reply(reply)))).map_err(|_| closed())?;
+        self.reply(response).await
     }
 
     /// Returns the identities of the files at the database's path, or `None` if they cannot be determined.
     pub(crate) async fn files(&self) -> Result<Option<Files>> {
-        let (answer, answered) = oneshot::channel();
-        self.orders.send(Order::Files(answer)).map_err(|_| closed())?;
-        self.answer(answered).await
+        let (reply, response) = oneshot::channel();
+        self.requests.send(Request::Files(reply)).map_err(|_| closed())?;
+        self.reply(response).await
     }
 
-    async fn answer<T>(&self, answered: oneshot::Receiver<Result<T>>) -> Result<T> {
-        answered.await.map_err(|_| {
+    async fn reply<T>(&self, response: oneshot::Receiver<Result<T>>) -> Result<T> {
+        response.await.map_err(|_| {
             if self.closed.load(Ordering::Acquire) {
                 return closed();
             }
-            Fail::new(leasehold_core::StoreErrorKind::Unexpected, "the store's worker thread has stopped")
+            Failure::new(leasehold_core::StoreErrorKind::Unexpected, "the store's worker thread has stopped")
                 .unknown()
         })?
     }
 
     /// Closes the database and stops the thread.
     pub(crate) async fn close(&self) -> Result<()> {
-        let (answer, answered) = oneshot::channel();
-        if self.orders.send(Order::Close(answer)).is_err() {
+        let (reply, response) = oneshot::channel();
+        if self.requests.send(Request::Close(reply)).is_err() {
             return Ok(());
         }
         // No response means that another caller closed it first.
-        answered.await.unwrap_or(Ok(()))
+        response.await.unwrap_or(Ok(()))
     }
 }
 
-fn closed() -> Fail {
-    Fail::new(leasehold_core::StoreErrorKind::Unavailable, "the store was closed")
+fn closed() -> Failure {
+    Failure::new(leasehold_core::StoreErrorKind::Unavailable, "the store was closed")
 }
 
-fn work(mut db: Db, inbox: &mpsc::Receiver<Order>, closed: &AtomicBool) {
+fn run_worker(mut db: Db, inbox: &mpsc::Receiver<Request>, closed: &AtomicBool) {
     let (mut retry, mut next) = (None, None);
     let clock = Clock::system();
     let mut active = clock.now();
     loop {
         let idle_in = || active.after(IDLE).since(clock.now());
-        let busy = retry.or((db.writes >= WORTH_IT).then(idle_in));
-        let order = match (next.take(), busy) {
+        let timeout = retry.or((db.writes >= MIN_WRITES_FOR_CLEANUP).then(idle_in));
+        let request = match (next.take(), timeout) {
             (Some(next), _) => Ok(next),
             (None, Some(limit)) => inbox.recv_timeout(limit),
             (None, None) => inbox.recv().map_err(|_| RecvTimeoutError::Disconnected),
         };
-        if !matches!(order, Ok(Order::Files(_))) {
+        if !matches!(request, Ok(Request::Files(_))) {
             active = clock.now();
         }
-        match order {
-            Ok(Order::Files(answer)) => drop(answer.send(Ok(Files::at(&db.settings.path).ok()))),
-            Ok(Order::Run(job)) => job(&mut db),
-            Ok(Order::Share(first)) => {
-                let mut parts = vec![first];
-                while parts.len() < MOST_AT_ONCE && next.is_none() {
+        match request {
+            Ok(Request::Files(reply)) => drop(reply.send(Ok(Files::at(&db.settings.path).ok()))),
+            Ok(Request::Run(job)) => job(&mut db),
+            Ok(Request::Batch(first)) => {
+                let mut items = vec![first];
+                while items.len() < MAX_BATCH && next.is_none() {
                     match inbox.try_recv() {
                         // Two operations on one lock get separate transactions, so observers can see each.
-                        Ok(Order::Share(part)) if parts.iter().all(|other| other.name() != part.name()) => {
-                            parts.push(part);
+                        Ok(Request::Batch(item)) if items.iter().all(|other| other.name() != item.name()) => {
+                            items.push(item);
                         }
                         Ok(other) => next = Some(other),
                         Err(_) => break,
                     }
                 }
-                db.share(parts);
+                db.run_batched(items);
             }
-            Ok(Order::Close(answer)) => {
+            Ok(Request::Close(reply)) => {
                 closed.store(true, Ordering::Release);
-                let _ = answer.send(db.close());
+                let _ = reply.send(db.close());
                 return;
             }
-            Err(RecvTimeoutError::Timeout) if retry.is_none() => db.tidy(true),
+            Err(RecvTimeoutError::Timeout) if retry.is_none() => db.cleanup(true),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => {
                 // Dropped without `close`, so there is no caller to report an error to.
@@ -155,6 +155,6 @@ fn work(mut db: Db, inbox: &mpsc::Receiver<Order>, closed: &AtomicBool) {
                 return;
             }
         }
-        retry = db.retry_letters();
+        retry = db.retry_messages();
     }
 }

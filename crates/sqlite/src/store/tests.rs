@@ -9,24 +9,24 @@ use leasehold_core::{
 };
 
 use super::SqliteStore;
-use crate::schema::{Schema, Step};
+use crate::schema::{Migration, Schema};
 
-const FIRST: Step = Step { sql: include_str!("../schema.sql"), compatible: 1 };
+const FIRST: Migration = Migration { sql: include_str!("../schema.sql"), compatible: 1 };
 /// A compatible migration: it adds a column that older clients ignore.
 const ADDITIVE: Schema = Schema(&[
     FIRST,
-    Step { sql: "ALTER TABLE member ADD COLUMN colour TEXT NOT NULL DEFAULT 'red'", compatible: 1 },
+    Migration { sql: "ALTER TABLE member ADD COLUMN colour TEXT NOT NULL DEFAULT 'red'", compatible: 1 },
 ]);
 /// A migration that older clients would misread.
 const BREAKING: Schema =
-    Schema(&[FIRST, Step { sql: "ALTER TABLE member RENAME COLUMN until TO till", compatible: 2 }]);
+    Schema(&[FIRST, Migration { sql: "ALTER TABLE member RENAME COLUMN until TO till", compatible: 2 }]);
 
 fn url(home: &tempfile::TempDir) -> StoreUrl {
     format!("sqlite:{}", home.path().join("locks.db").display()).parse().unwrap()
 }
 
 fn open(url: &StoreUrl, schema: Schema) -> leasehold_core::Result<SqliteStore> {
-    SqliteStore::open_as(url, Clock::system(), schema)
+    SqliteStore::open_with_schema(url, Clock::system(), schema)
 }
 
 fn claim() -> Claim {
@@ -54,39 +54,39 @@ async fn holds(store: &SqliteStore, claim: &Claim) -> bool {
 }
 
 #[tokio::test]
-async fn two_versions_that_understand_each_other_exclude_each_other() {
+async fn compatible_versions_exclude_each_other() {
     let home = tempfile::tempdir().unwrap();
     let url = url(&home);
     // Simulate a rolling upgrade: the old version is running and holds a lock.
-    let old = open(&url, Schema::PRESENT).unwrap();
+    let old = open(&url, Schema::CURRENT).unwrap();
     let mine = claim();
     assert!(holds(&old, &mine).await);
     let new = open(&url, ADDITIVE).unwrap();
     let theirs = claim();
-    assert!(!holds(&new, &theirs).await, "the old one holds it");
+    assert!(!holds(&new, &theirs).await, "the old version holds the lock");
     let renew = Renew::first(&mine, leasehold_core::Token::new(1).unwrap());
     assert!(matches!(old.renew(&[renew]).await[0], Ok(Renewal::Kept { .. })));
     old.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
     assert!(holds(&new, &theirs).await);
-    assert!(!holds(&old, &claim()).await, "the new one holds it");
+    assert!(!holds(&old, &claim()).await, "the new version holds the lock");
     // An old-version client that starts after the migration is excluded too.
-    let late = open(&url, Schema::PRESENT).unwrap();
+    let late = open(&url, Schema::CURRENT).unwrap();
     assert!(!holds(&late, &claim()).await);
     new.release(&theirs.name, theirs.id, ReleaseMode::Open).await.unwrap();
     assert!(holds(&late, &claim()).await);
 }
 
 #[tokio::test]
-async fn a_version_that_would_misread_the_file_is_told_so_even_while_it_runs() {
+async fn incompatible_migration_stops_a_running_client() {
     let home = tempfile::tempdir().unwrap();
     let url = url(&home);
-    let old = open(&url, Schema::PRESENT).unwrap();
+    let old = open(&url, Schema::CURRENT).unwrap();
     assert!(holds(&old, &claim()).await);
     // Run only the migration. The new version's behaviour is not under test.
     drop(open(&url, BREAKING).unwrap());
     let error = old.claim(&claim()).await.unwrap_err();
     assert_eq!(error.code(), Code::NEWER_SCHEMA, "{error}");
-    let error = open(&url, Schema::PRESENT).unwrap_err();
+    let error = open(&url, Schema::CURRENT).unwrap_err();
     assert_eq!(error.code(), Code::NEWER_SCHEMA, "{error}");
     assert!(error.help().unwrap().contains("update"), "{error}");
 }

@@ -7,7 +7,7 @@ use leasehold_core::{Claim, Clock, LockDelay, LockMode, QueuePolicy, Release, Re
 use leasehold_sqlite::SqliteStore;
 
 use crate::faults::{REBOOT, copy};
-use crate::support::{LONG, Player, acquire, claim, granted, name, open, sql, url};
+use crate::support::{ChildProcess, LONG, acquire, claim, granted, name, open, sql, url};
 
 fn delayed(delay: Duration) -> LockDelay {
     LockDelay { delay, at_least: Duration::ZERO }
@@ -18,35 +18,35 @@ async fn left(store: &SqliteStore, text: &str) -> Option<Duration> {
 }
 
 #[tokio::test]
-async fn a_killed_holder_leaves_its_name_shut_at_once_and_for_its_time() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn killed_holder_starts_its_lock_delay_at_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let (store, delay) = (open(&path), Duration::from_millis(800));
-    let mut holder = Player::start("leaves", &[path.to_str().unwrap(), "800", "0"]);
-    holder.hear();
+    let mut holder = ChildProcess::start("lock-delay", &[path.to_str().unwrap(), "800", "0"]);
+    holder.recv();
     let mine = claim("a", QueuePolicy::Fifo);
-    let standing = store.claim(&mine).await.unwrap();
+    let status = store.claim(&mine).await.unwrap();
     let clock = Clock::system();
-    let (killed, wait) = (clock.now(), store.changed(&mine.name, &standing.cursor));
+    let (killed, wait) = (clock.now(), store.changed(&mine.name, &status.cursor));
     holder.kill();
     // The waiter is notified of the holder's death and records the cooldown itself.
-    tokio::time::timeout(Duration::from_secs(10), wait).await.expect("a death is heard of").unwrap();
+    tokio::time::timeout(Duration::from_secs(10), wait).await.expect("the death wakes the waiter").unwrap();
     let state = store.claim(&mine).await.unwrap().state;
     assert!(matches!(state, State::Closed(_)), "{state:?}");
     assert_eq!(store.list("", None).await.unwrap(), std::slice::from_ref(&mine.name));
     acquire(&store, &mine).await;
     let after = clock.now().since(killed);
-    assert!(after >= delay, "it opened after {after:?}");
-    assert!(after < delay + Duration::from_secs(5), "it began anew with each look: {after:?}");
+    assert!(after >= delay, "the cooldown ended after {after:?}");
+    assert!(after < delay + Duration::from_secs(5), "polling must not restart the cooldown: {after:?}");
 }
 
 #[tokio::test]
-async fn a_name_that_a_dead_holder_leaves_shut_is_shown_so_to_who_only_looks() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn observer_sees_the_lock_delay_of_a_dead_holder() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
-    let mut holder = Player::start("leaves", &[path.to_str().unwrap(), "3600000", "0"]);
-    holder.hear();
+    let mut holder = ChildProcess::start("lock-delay", &[path.to_str().unwrap(), "3600000", "0"]);
+    holder.recv();
     assert_eq!(left(&store, "a").await, None);
     holder.kill();
     assert!(left(&store, "a").await.is_some_and(|left| left > Duration::from_secs(3500)));
@@ -55,9 +55,9 @@ async fn a_name_that_a_dead_holder_leaves_shut_is_shown_so_to_who_only_looks() {
 }
 
 #[tokio::test]
-async fn an_anchored_lease_leaves_its_name_shut_from_when_the_anchor_lets_go() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn lock_delay_starts_when_the_anchor_closes() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let clock = Clock::frozen();
     let store = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
     let holder = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
@@ -74,8 +74,8 @@ async fn an_anchored_lease_leaves_its_name_shut_from_when_the_anchor_lets_go() {
         seen = left(&store, "a").await;
         tokio::task::yield_now().await;
     }
-    let shut = seen.expect("it is shut once its anchor has let go");
-    assert_eq!(shut, Duration::from_secs(60), "from now, not from the end of its ttl");
+    let cooldown = seen.expect("the cooldown starts when the anchor closes");
+    assert_eq!(cooldown, Duration::from_secs(60), "from now, not from the end of its ttl");
     let state = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap().state;
     assert!(matches!(state, State::Closed(_)), "{state:?}");
     clock.advance(Duration::from_secs(61));
@@ -83,7 +83,7 @@ async fn an_anchored_lease_leaves_its_name_shut_from_when_the_anchor_lets_go() {
 }
 
 /// Acquires leases, simulates a reboot after `up`, and reopens the file `off` seconds later.
-async fn over_a_reboot(path: &Path, claims: &[Claim], up: Duration, off: i64) -> SqliteStore {
+async fn reopen_after_reboot(path: &Path, claims: &[Claim], up: Duration, off: i64) -> SqliteStore {
     let clock = Clock::frozen();
     let store = SqliteStore::open_with(&url(path), clock.clone()).unwrap();
     for claim in claims {
@@ -97,24 +97,24 @@ async fn over_a_reboot(path: &Path, claims: &[Claim], up: Duration, off: i64) ->
     SqliteStore::open_with(&url(path), clock).unwrap()
 }
 
-fn about(left: Option<Duration>, seconds: u64) -> bool {
+fn is_about(left: Option<Duration>, seconds: u64) -> bool {
     left.is_some_and(|left| left.abs_diff(Duration::from_secs(seconds)) < Duration::from_secs(2))
 }
 
 #[tokio::test]
-async fn a_lease_that_a_reboot_ended_leaves_its_name_shut_by_the_wall_clock() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn cooldown_after_a_reboot_follows_the_wall_clock() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let lease = |text, delay, at_least| {
         let [delay, at_least] = [delay, at_least].map(Duration::from_secs);
         Claim { aftermath: LockDelay { delay, at_least }, ..claim(text, QueuePolicy::Now) }
     };
     let claims = [lease("delay", 600, 0), lease("least", 0, 600), lease("none", 0, 0), lease("over", 20, 90)];
     // The reboot comes 10 s into the 30 s TTL, and the machine is off for 100 s.
-    let store = over_a_reboot(&path, &claims, Duration::from_secs(10), 100).await;
+    let store = reopen_after_reboot(&path, &claims, Duration::from_secs(10), 100).await;
     // The lease ended at most 20 s after the shutdown.
-    assert!(about(left(&store, "delay").await, 600 - 80), "{:?}", left(&store, "delay").await);
-    assert!(about(left(&store, "least").await, 600 - 110), "{:?}", left(&store, "least").await);
+    assert!(is_about(left(&store, "delay").await, 600 - 80), "{:?}", left(&store, "delay").await);
+    assert!(is_about(left(&store, "least").await, 600 - 110), "{:?}", left(&store, "least").await);
     assert_eq!((left(&store, "none").await, left(&store, "over").await), (None, None));
     let names = [name("delay"), name("least")];
     assert_eq!(store.list("", None).await.unwrap(), names);
@@ -124,49 +124,49 @@ async fn a_lease_that_a_reboot_ended_leaves_its_name_shut_by_the_wall_clock() {
 }
 
 #[tokio::test]
-async fn a_reboot_into_1970_shuts_no_name_for_longer_than_was_asked_for() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn reboot_into_1970_extends_no_cooldown() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let aftermath = LockDelay { delay: Duration::from_secs(60), at_least: Duration::from_secs(600) };
     let lease = Claim { aftermath, ..claim("a", QueuePolicy::Now) };
-    let store = over_a_reboot(&path, &[lease], Duration::from_secs(10), -1_700_000_000).await;
+    let store = reopen_after_reboot(&path, &[lease], Duration::from_secs(10), -1_700_000_000).await;
     assert_eq!(left(&store, "a").await, Some(Duration::from_secs(600)));
 }
 
 #[tokio::test]
-async fn a_longer_closure_stands_over_a_reboot() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn longer_cooldown_wins_after_a_reboot() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let share = LockMode::SHARED;
-    let shut = Claim { share, ..claim("a", QueuePolicy::Now) };
+    let cooldown = Claim { share, ..claim("a", QueuePolicy::Now) };
     let dies = Claim { share, aftermath: delayed(Duration::from_secs(60)), ..claim("a", QueuePolicy::Now) };
     let store = open(&path);
-    granted(&store.claim(&shut).await.unwrap());
+    granted(&store.claim(&cooldown).await.unwrap());
     granted(&store.claim(&dies).await.unwrap());
-    let leave = ReleaseMode::Closed { lasting: Duration::from_secs(3600), note: leasehold_core::Note::NONE };
-    store.release(&shut.name, shut.id, leave).await.unwrap();
+    let mode = ReleaseMode::Closed { lasting: Duration::from_secs(3600), note: leasehold_core::Note::NONE };
+    store.release(&cooldown.name, cooldown.id, mode).await.unwrap();
     store.close().await.unwrap();
     sql(&path, REBOOT);
-    assert!(about(left(&open(&path), "a").await, 3600));
+    assert!(is_about(left(&open(&path), "a").await, 3600));
 }
 
 #[tokio::test]
-async fn a_restored_copy_leaves_the_names_of_the_dead_shut_and_those_of_the_living_held() {
-    let home = tempfile::tempdir().unwrap();
-    let (path, backup) = (home.path().join("locks.db"), home.path().join("backup.db"));
-    let mut dead = Player::start("leaves", &[path.to_str().unwrap(), "3600000", "0"]);
-    dead.hear();
+async fn restored_copy_ends_only_the_leases_of_dead_holders() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, backup) = (dir.path().join("locks.db"), dir.path().join("backup.db"));
+    let mut dead = ChildProcess::start("lock-delay", &[path.to_str().unwrap(), "3600000", "0"]);
+    dead.recv();
     let alive = open(&path);
     let mine = Claim { aftermath: delayed(Duration::from_secs(60)), ..claim("mine", QueuePolicy::Now) };
     granted(&alive.claim(&mine).await.unwrap());
     copy(&path, &backup);
     dead.kill();
     std::fs::remove_file(&path).unwrap();
-    let _ = std::fs::remove_file(home.path().join("locks.db-wal"));
-    let _ = std::fs::remove_file(home.path().join("locks.db-shm"));
+    let _ = std::fs::remove_file(dir.path().join("locks.db-wal"));
+    let _ = std::fs::remove_file(dir.path().join("locks.db-shm"));
     copy(&backup, &path);
     let store = open(&path);
-    assert!(about(left(&store, "a").await, 3600), "{:?}", left(&store, "a").await);
+    assert!(is_about(left(&store, "a").await, 3600), "{:?}", left(&store, "a").await);
     assert_eq!(left(&store, "mine").await, None);
     assert_eq!(store.inspect(&mine.name).await.unwrap().holders.len(), 1);
     assert_eq!(alive.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap(), Release::Released);

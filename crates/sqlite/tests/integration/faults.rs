@@ -10,7 +10,7 @@ use leasehold_core::{
 use leasehold_sqlite::SqliteStore;
 
 use crate::opening::Mount;
-use crate::support::{Player, claim, granted, name, open, sql, url};
+use crate::support::{ChildProcess, claim, granted, name, open, sql, url};
 
 pub(crate) async fn renewed(
     store: &SqliteStore,
@@ -36,17 +36,17 @@ fn mark() -> Marker {
 pub(crate) const REBOOT: &str = "UPDATE state SET boot = 'before'";
 
 #[tokio::test]
-async fn a_reboot_ends_leases_and_places_and_keeps_marks_and_closures() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn reboot_ends_claims_and_keeps_markers_and_cooldowns() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let clock = Clock::frozen();
     let store = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
-    let (held, shut) = (claim("held", QueuePolicy::Now), claim("shut", QueuePolicy::Now));
+    let (held, cooling) = (claim("held", QueuePolicy::Now), claim("shut", QueuePolicy::Now));
     let last = granted(&store.claim(&held).await.unwrap()).token;
     store.claim(&claim("held", QueuePolicy::Any)).await.unwrap();
-    granted(&store.claim(&shut).await.unwrap());
-    let leave = ReleaseMode::Closed { lasting: Duration::from_secs(3600), note: Note::NONE };
-    store.release(&shut.name, shut.id, leave).await.unwrap();
+    granted(&store.claim(&cooling).await.unwrap());
+    let mode = ReleaseMode::Closed { lasting: Duration::from_secs(3600), note: Note::NONE };
+    store.release(&cooling.name, cooling.id, mode).await.unwrap();
     let ledger = store.ledger().unwrap();
     assert_eq!(ledger.mark(&mark()).await.unwrap(), MarkerOutcome::Made);
     store.close().await.unwrap();
@@ -58,20 +58,20 @@ async fn a_reboot_ends_leases_and_places_and_keeps_marks_and_closures() {
     let store = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
     let names: Vec<_> = store.list("", None).await.unwrap();
     assert_eq!(names, [name("shut")]);
-    let closed = store.inspect(&shut.name).await.unwrap().closed.unwrap();
+    let closed = store.inspect(&cooling.name).await.unwrap().closed.unwrap();
     assert_eq!(closed.left.as_secs(), 1800);
-    let MarkerOutcome::Already(standing) = store.mark(&mark()).await.unwrap() else {
-        panic!("the mark is gone")
+    let MarkerOutcome::Already(status) = store.mark(&mark()).await.unwrap() else {
+        panic!("the marker is gone")
     };
-    assert_eq!((standing.lasting.as_secs(), standing.age.as_secs()), (1800, 1800));
+    assert_eq!((status.lasting.as_secs(), status.age.as_secs()), (1800, 1800));
     assert!(granted(&store.claim(&claim("held", QueuePolicy::Now)).await.unwrap()).token > last);
     assert_eq!(renewed(&store, &held, last).await.unwrap(), Renewal::Lost);
 }
 
 #[tokio::test]
-async fn a_reboot_into_1970_makes_no_mark_longer_than_it_was_made_for() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn reboot_into_1970_extends_no_marker() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = SqliteStore::open_with(&url(&path), Clock::frozen()).unwrap();
     store.mark(&mark()).await.unwrap();
     store.close().await.unwrap();
@@ -84,9 +84,9 @@ async fn a_reboot_into_1970_makes_no_mark_longer_than_it_was_made_for() {
 }
 
 #[tokio::test]
-async fn tokens_rise_over_a_power_cut_and_a_clock_that_went_back() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn tokens_increase_across_a_power_cut_and_a_clock_reset() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let clock = Clock::frozen();
     let store = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
     // Advance past the file's initial token high-water mark, so that it must be raised.
@@ -102,9 +102,9 @@ async fn tokens_rise_over_a_power_cut_and_a_clock_that_went_back() {
 }
 
 #[tokio::test]
-async fn another_kernel_on_the_same_file_is_told_of_and_nothing_works_after() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn use_by_another_kernel_fails_every_operation() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
     let mine = claim("a", QueuePolicy::Now);
     let token = granted(&store.claim(&mine).await.unwrap()).token;
@@ -120,16 +120,16 @@ async fn another_kernel_on_the_same_file_is_told_of_and_nothing_works_after() {
 }
 
 #[tokio::test]
-async fn a_replaced_file_is_noticed_and_leases_of_the_old_one_are_lost() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
-    let (store, elsewhere) = (open(&path), open(&home.path().join("other.db")));
+async fn replacing_the_file_loses_its_leases() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
+    let (store, elsewhere) = (open(&path), open(&dir.path().join("other.db")));
     let mine = claim("a", QueuePolicy::Now);
     let token = granted(&store.claim(&mine).await.unwrap()).token;
     elsewhere.close().await.unwrap();
-    std::fs::rename(home.path().join("other.db"), &path).unwrap();
+    std::fs::rename(dir.path().join("other.db"), &path).unwrap();
     for suffix in ["-wal", "-shm"] {
-        std::fs::remove_file(home.path().join(format!("locks.db{suffix}"))).unwrap();
+        std::fs::remove_file(dir.path().join(format!("locks.db{suffix}"))).unwrap();
     }
     assert_eq!(
         renewed(&store, &mine, token).await.unwrap(),
@@ -137,17 +137,17 @@ async fn a_replaced_file_is_noticed_and_leases_of_the_old_one_are_lost() {
         "a lease in the replaced file must be lost"
     );
     // A fresh process and this one see the same file.
-    let mut other = Player::start("hold", &[path.to_str().unwrap()]);
-    other.hear();
+    let mut other = ChildProcess::start("hold", &[path.to_str().unwrap()]);
+    other.recv();
     let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }));
     other.kill();
 }
 
 #[tokio::test]
-async fn a_removed_file_is_noticed_too() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn removing_the_file_loses_its_leases() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
     let mine = claim("a", QueuePolicy::Now);
     let token = granted(&store.claim(&mine).await.unwrap()).token;
@@ -164,11 +164,11 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn a_restored_copy_holds_no_leases_of_the_dead() {
-    let home = tempfile::tempdir().unwrap();
-    let (path, backup) = (home.path().join("locks.db"), home.path().join("backup.db"));
-    let mut holder = Player::start("hold", &[path.to_str().unwrap()]);
-    let last: u64 = holder.hear().parse().unwrap();
+async fn restored_copy_revives_no_dead_holder() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, backup) = (dir.path().join("locks.db"), dir.path().join("backup.db"));
+    let mut holder = ChildProcess::start("hold", &[path.to_str().unwrap()]);
+    let last: u64 = holder.recv().parse().unwrap();
     copy(&path, &backup);
     holder.kill();
     // The next client removes the dead holder's files. Restoring the copy then brings its rows back.
@@ -176,7 +176,7 @@ async fn a_restored_copy_holds_no_leases_of_the_dead() {
     granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
     store.close().await.unwrap();
     for suffix in ["-wal", "-shm"] {
-        std::fs::remove_file(home.path().join(format!("locks.db{suffix}"))).unwrap();
+        std::fs::remove_file(dir.path().join(format!("locks.db{suffix}"))).unwrap();
     }
     std::fs::rename(&backup, &path).unwrap();
     let store = open(&path);
@@ -184,22 +184,22 @@ async fn a_restored_copy_holds_no_leases_of_the_dead() {
 }
 
 #[tokio::test]
-async fn a_tidied_directory_of_lives_frees_no_lease() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
-    let mut holder = Player::start("hold", &[path.to_str().unwrap()]);
-    holder.hear();
-    std::fs::remove_dir_all(home.path().join("locks.db-run")).unwrap();
+async fn deleting_the_run_directory_frees_no_lease() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
+    let mut holder = ChildProcess::start("hold", &[path.to_str().unwrap()]);
+    holder.recv();
+    std::fs::remove_dir_all(dir.path().join("locks.db-run")).unwrap();
     let store = open(&path);
     let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
-    assert!(matches!(busy.state, State::Waiting { .. }), "its holder lives: {busy:?}");
+    assert!(matches!(busy.state, State::Waiting { .. }), "the holder is still alive: {busy:?}");
     holder.kill();
 }
 
 #[tokio::test]
 async fn a_closed_store_keeps_its_leases_while_the_process_lives() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let (store, other) = (open(&path), open(&path));
     granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
     store.close().await.unwrap();
@@ -210,19 +210,19 @@ async fn a_closed_store_keeps_its_leases_while_the_process_lives() {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_told_of_and_releases_still_work() {
-    let home = tempfile::tempdir().unwrap();
-    let Some(_mount) = Mount::run(&["-t", "tmpfs", "-o", "size=2m", "none"], home.path()) else {
+async fn full_disk_is_reported_and_releases_still_work() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(_mount) = Mount::run(&["-t", "tmpfs", "-o", "size=2m", "none"], dir.path()) else {
         println!("skipped: only root can mount a small tmpfs");
         return;
     };
-    let path = home.path().join("locks.db");
+    let path = dir.path().join("locks.db");
     let store = open(&path);
     let held: Vec<Claim> = (0..20).map(|index| claim(&format!("held-{index}"), QueuePolicy::Now)).collect();
     for mine in &held {
         granted(&store.claim(mine).await.unwrap());
     }
-    let filler = home.path().join("filler");
+    let filler = dir.path().join("filler");
     let fill = || {
         use std::io::Write;
         let mut file = std::fs::OpenOptions::new().create(true).append(true).open(&filler).unwrap();
@@ -255,8 +255,8 @@ async fn a_full_disk_is_told_of_and_releases_still_work() {
 
 #[tokio::test]
 async fn a_time_namespace_sees_the_same_leases() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let under = ["unshare", "--time", "--boottime", "86400"];
     let works = std::process::Command::new("unshare").args(["--time", "--boottime", "1", "true"]).status();
     if !works.is_ok_and(|status| status.success()) {
@@ -264,25 +264,25 @@ async fn a_time_namespace_sees_the_same_leases() {
         return;
     }
     let store = open(&path);
-    let mut holder = Player::start_under(&under, "hold", &[path.to_str().unwrap()]);
-    holder.hear();
+    let mut holder = ChildProcess::start_under(&under, "hold", &[path.to_str().unwrap()]);
+    holder.recv();
     let seen = store.inspect(&name("a")).await.unwrap();
     let left = seen.holders[0].left;
     assert!(left <= Duration::from_secs(30) && left > Duration::from_secs(20), "{left:?}");
     let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }));
-    holder.tell("");
-    assert_eq!(holder.hear(), "released");
+    holder.send("");
+    assert_eq!(holder.recv(), "released");
 }
 
 #[tokio::test]
-async fn a_dead_process_between_its_claim_and_its_commit_leaves_a_sound_file() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn kill_during_a_write_leaves_the_file_intact() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
     for round in 0..20 {
-        let mut worker = Player::start("work", &[path.to_str().unwrap()]);
-        worker.hear();
+        let mut worker = ChildProcess::start("work", &[path.to_str().unwrap()]);
+        worker.recv();
         std::thread::sleep(Duration::from_micros(fastrand::u64(..3000)));
         worker.kill();
         let mine = claim("a", QueuePolicy::Any);

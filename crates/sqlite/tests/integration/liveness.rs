@@ -4,60 +4,60 @@ use std::time::Duration;
 
 use leasehold_core::{ClaimId, Clock, QueuePolicy, Release, ReleaseMode, State, Store};
 
-use crate::support::{Player, claim, granted, name, open};
+use crate::support::{ChildProcess, claim, granted, name, open};
 
 #[tokio::test]
-async fn a_killed_holder_frees_its_lease_at_once() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn killed_holder_frees_its_lease_at_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
-    let mut holder = Player::start("hold", &[path.to_str().unwrap()]);
-    holder.hear();
+    let mut holder = ChildProcess::start("hold", &[path.to_str().unwrap()]);
+    holder.recv();
     let mine = claim("a", QueuePolicy::Any);
-    let standing = store.claim(&mine).await.unwrap();
-    assert!(matches!(standing.state, State::Waiting { .. }));
+    let status = store.claim(&mine).await.unwrap();
+    assert!(matches!(status.state, State::Waiting { .. }));
     holder.kill();
     // The timeout is well below the lease's 30 s TTL.
     let woken =
-        tokio::time::timeout(Duration::from_secs(10), store.changed(&mine.name, &standing.cursor)).await;
+        tokio::time::timeout(Duration::from_secs(10), store.changed(&mine.name, &status.cursor)).await;
     let state = store.claim(&mine).await.unwrap().state;
     assert!(matches!(state, State::Granted(_)), "a killed holder's lease must be free: {state:?}");
     woken.expect("the holder's death wakes the waiter").unwrap();
 }
 
 #[tokio::test]
-async fn a_try_takes_the_lease_of_a_dead_holder() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn try_acquires_the_lock_of_a_dead_holder() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
-    let mut holder = Player::start("hold", &[path.to_str().unwrap()]);
-    let old: u64 = holder.hear().parse().unwrap();
+    let mut holder = ChildProcess::start("hold", &[path.to_str().unwrap()]);
+    let old: u64 = holder.recv().parse().unwrap();
     let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }));
     holder.kill();
-    assert!(store.list("", None).await.unwrap().is_empty(), "the dead hold nothing");
+    assert!(store.list("", None).await.unwrap().is_empty(), "a dead holder must not be listed");
     let grant = granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
     assert!(grant.token.get() > old);
 }
 
 #[tokio::test]
 async fn a_release_wakes_a_waiter_of_another_process() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
-    let mut other = Player::start("ping", &[path.to_str().unwrap()]);
+    let mut other = ChildProcess::start("ping", &[path.to_str().unwrap()]);
     let clock = Clock::system();
     let mut took = Vec::new();
     for _ in 0..200 {
-        assert_eq!(other.hear(), "held");
+        assert_eq!(other.recv(), "held");
         let mine = claim("a", QueuePolicy::Fifo);
-        let standing = store.claim(&mine).await.unwrap();
-        let wait = store.changed(&mine.name, &standing.cursor);
-        other.tell("go");
+        let status = store.claim(&mine).await.unwrap();
+        let wait = store.changed(&mine.name, &status.cursor);
+        other.send("go");
         tokio::time::timeout(Duration::from_secs(10), wait).await.expect("the release woke us").unwrap();
         granted(&store.claim(&mine).await.unwrap());
         let now = clock.now().as_nanos();
-        let released: u64 = other.hear().parse().unwrap();
+        let released: u64 = other.recv().parse().unwrap();
         took.push(Duration::from_nanos(now - released));
         store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
     }
@@ -67,28 +67,28 @@ async fn a_release_wakes_a_waiter_of_another_process() {
 }
 
 #[tokio::test]
-async fn a_detached_lease_outlives_its_process_and_ends_by_its_id() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
-    let mut other = Player::start("detach", &[path.to_str().unwrap()]);
-    let id = u128::from_str_radix(&other.hear(), 16).unwrap();
-    other.ends_well();
+async fn detached_lease_outlives_its_process_and_is_released_by_id() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
+    let mut other = ChildProcess::start("detach", &[path.to_str().unwrap()]);
+    let id = u128::from_str_radix(&other.recv(), 16).unwrap();
+    other.expect_success();
     let store = open(&path);
     let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
-    assert!(matches!(busy.state, State::Waiting { .. }), "nobody lives behind it, and still it holds");
+    assert!(matches!(busy.state, State::Waiting { .. }), "a detached lease must outlive its process");
     let id = ClaimId::from_bytes(id.to_be_bytes());
     assert_eq!(store.release(&name("a"), id, ReleaseMode::Open).await.unwrap(), Release::Released);
     granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
 }
 
 #[tokio::test]
-async fn a_frozen_waiter_with_a_full_mailbox_keeps_nobody_up_and_hears_of_its_turn() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn frozen_waiter_with_a_full_socket_blocks_nobody_and_is_woken() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
     let mine = claim("a", QueuePolicy::Now);
     granted(&store.claim(&mine).await.unwrap());
-    let mut other = Player::start("hold", &[path.to_str().unwrap()]);
+    let mut other = ChildProcess::start("hold", &[path.to_str().unwrap()]);
     let clock = Clock::system();
     while store.inspect(&mine.name).await.unwrap().waiters.is_empty() {
         tokio::task::yield_now().await;
@@ -110,6 +110,6 @@ async fn a_frozen_waiter_with_a_full_mailbox_keeps_nobody_up_and_hears_of_its_tu
     let took = clock.now().since(start);
     assert!(took < Duration::from_secs(20), "{took:?}");
     other.signal(rustix::process::Signal::CONT);
-    other.hear();
+    other.recv();
     other.kill();
 }

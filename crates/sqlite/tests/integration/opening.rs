@@ -6,43 +6,43 @@ use std::path::{Path, PathBuf};
 use leasehold_core::{Clock, Code, Error, QueuePolicy, ReleaseMode, Store, StoreErrorKind};
 use leasehold_sqlite::SqliteStore;
 
-use crate::support::{Player, acquire, claim, granted, open, sql, url};
+use crate::support::{ChildProcess, acquire, claim, granted, open, sql, url};
 
 /// A test case: what is at the path, and the expected error.
-struct Refused {
-    what: &'static str,
+struct BadFile {
+    description: &'static str,
     make: fn(&Path),
     code: Code,
     kind: StoreErrorKind,
 }
 
-const REFUSED: &[Refused] = &[
-    Refused {
-        what: "a text",
+const BAD_FILES: &[BadFile] = &[
+    BadFile {
+        description: "a text file",
         make: |path| std::fs::write(path, "remember the milk\n".repeat(100)).unwrap(),
         code: Code::FOREIGN,
         kind: StoreErrorKind::Protocol,
     },
-    Refused {
-        what: "nothing at all",
+    BadFile {
+        description: "an empty file",
         make: |path| std::fs::write(path, "").unwrap(),
         code: Code::FOREIGN,
         kind: StoreErrorKind::Protocol,
     },
-    Refused {
-        what: "a database of another program",
+    BadFile {
+        description: "a database of another program",
         make: |path| sql(path, "CREATE TABLE member (id); INSERT INTO member VALUES (1)"),
         code: Code::FOREIGN,
         kind: StoreErrorKind::Protocol,
     },
-    Refused {
-        what: "a database that only says that it is ours",
+    BadFile {
+        description: "a foreign database with our application id",
         make: |path| sql(path, "PRAGMA application_id = 0x4c484c44; CREATE TABLE cat (id)"),
         code: Code::FOREIGN,
         kind: StoreErrorKind::Protocol,
     },
-    Refused {
-        what: "ours, damaged",
+    BadFile {
+        description: "a corrupt database",
         make: |path| {
             make(path);
             sql(path, "PRAGMA wal_checkpoint(TRUNCATE)");
@@ -53,8 +53,8 @@ const REFUSED: &[Refused] = &[
         code: Code::CORRUPT,
         kind: StoreErrorKind::Protocol,
     },
-    Refused {
-        what: "another machine's",
+    BadFile {
+        description: "a database of another machine",
         make: |path| {
             make(path);
             sql(path, "UPDATE state SET boot = 'elsewhere', machine = 'another'");
@@ -62,8 +62,8 @@ const REFUSED: &[Refused] = &[
         code: Code::OTHER_MACHINE,
         kind: StoreErrorKind::Protocol,
     },
-    Refused {
-        what: "a newer version's",
+    BadFile {
+        description: "a database of a newer version",
         make: |path| {
             make(path);
             sql(path, "UPDATE state SET compatible = 99; PRAGMA user_version = 99");
@@ -71,8 +71,8 @@ const REFUSED: &[Refused] = &[
         code: Code::NEWER_SCHEMA,
         kind: StoreErrorKind::Protocol,
     },
-    Refused {
-        what: "a symbolic link",
+    BadFile {
+        description: "a symbolic link",
         make: |path| {
             make(&path.with_extension("real"));
             symlink(path.with_extension("real"), path).unwrap();
@@ -80,8 +80,8 @@ const REFUSED: &[Refused] = &[
         code: Code::DENIED,
         kind: StoreErrorKind::Denied,
     },
-    Refused {
-        what: "a file that everybody may write to",
+    BadFile {
+        description: "a world-writable file",
         make: |path| {
             make(path);
             std::fs::set_permissions(path, PermissionsExt::from_mode(0o666)).unwrap();
@@ -89,8 +89,8 @@ const REFUSED: &[Refused] = &[
         code: Code::DENIED,
         kind: StoreErrorKind::Denied,
     },
-    Refused {
-        what: "a directory",
+    BadFile {
+        description: "a directory",
         make: |path| std::fs::create_dir(path).unwrap(),
         code: Code::FOREIGN,
         kind: StoreErrorKind::Protocol,
@@ -107,43 +107,43 @@ fn contents(path: &Path) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn what_is_not_ours_is_refused_with_a_hint_and_left_as_it_is() {
-    for Refused { what, make, code, kind } in REFUSED {
-        let home = tempfile::tempdir().unwrap();
-        let path = home.path().join("locks.db");
+fn unusable_files_are_rejected_and_left_unchanged() {
+    for BadFile { description, make, code, kind } in BAD_FILES {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("locks.db");
         make(&path);
         let before = contents(&path);
-        let error = SqliteStore::open(&url(&path)).expect_err(what);
-        let Error::Store(shown) = &error else { panic!("{what}: {error:?}") };
-        assert_eq!((error.code(), shown.kind), (*code, *kind), "{what}: {error}");
-        assert!(error.to_string().contains(path.to_str().unwrap()), "{what}: {error}");
+        let error = SqliteStore::open(&url(&path)).expect_err(description);
+        let Error::Store(shown) = &error else { panic!("{description}: {error:?}") };
+        assert_eq!((error.code(), shown.kind), (*code, *kind), "{description}: {error}");
+        assert!(error.to_string().contains(path.to_str().unwrap()), "{description}: {error}");
         if path.is_file() {
-            assert!(error.help().is_some(), "{what}: {error}");
+            assert!(error.help().is_some(), "{description}: {error}");
         }
-        assert_eq!(contents(&path), before, "{what} was altered");
-        println!("{what}: {error}\n  hint: {}", error.help().unwrap_or_default());
+        assert_eq!(contents(&path), before, "{description} was altered");
+        println!("{description}: {error}\n  hint: {}", error.help().unwrap_or_default());
     }
 }
 
 #[test]
 fn a_missing_directory_is_an_error_with_a_hint() {
-    let home = tempfile::tempdir().unwrap();
-    let error = SqliteStore::open(&url(&home.path().join("no/such/locks.db"))).unwrap_err();
+    let dir = tempfile::tempdir().unwrap();
+    let error = SqliteStore::open(&url(&dir.path().join("no/such/locks.db"))).unwrap_err();
     assert!(error.is_retryable(), "it may be mounted later: {error}");
     assert!(error.help().unwrap().contains("mkdir -p"), "{error}");
 }
 
 #[test]
-fn a_file_is_made_for_its_owner_alone_and_only_once() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("a b?c#d%20é.db");
+fn file_is_created_once_and_private() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a b?c#d%20é.db");
     let text = path.to_str().unwrap().replace('%', "%25").replace('?', "%3f");
     let url = format!("sqlite:{text}").parse().unwrap();
     let store = SqliteStore::open(&url).unwrap();
     assert!(store.created());
     assert_eq!(store.path(), path);
     assert!(!SqliteStore::open(&url).unwrap().created());
-    for entry in std::fs::read_dir(home.path()).unwrap() {
+    for entry in std::fs::read_dir(dir.path()).unwrap() {
         let entry = entry.unwrap();
         assert_eq!(entry.metadata().unwrap().mode() & 0o077, 0, "{entry:?}");
         assert!(!entry.file_name().to_str().unwrap().ends_with(".new"), "{entry:?} was left behind");
@@ -152,10 +152,10 @@ fn a_file_is_made_for_its_owner_alone_and_only_once() {
 }
 
 #[tokio::test]
-async fn a_group_shares_everything() {
+async fn group_option_applies_to_all_files() {
     let gid = 54_321;
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let shared = format!("sqlite:{}?group={gid}", path.display()).parse().unwrap();
     let store = match SqliteStore::open(&shared) {
         Ok(store) => store,
@@ -165,16 +165,16 @@ async fn a_group_shares_everything() {
         }
     };
     granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
-    let mut waits = vec![home.path().to_owned()];
+    let mut pending = vec![dir.path().to_owned()];
     let mut seen = 0;
-    while let Some(directory) = waits.pop() {
+    while let Some(directory) = pending.pop() {
         for entry in std::fs::read_dir(&directory).unwrap() {
             let entry = entry.unwrap();
             let found = entry.metadata().unwrap();
             assert_eq!((found.gid(), found.mode() & 0o066), (gid, 0o060), "{entry:?}");
             seen += 1;
             if found.is_dir() {
-                waits.push(entry.path());
+                pending.push(entry.path());
             }
         }
     }
@@ -188,51 +188,55 @@ async fn a_group_shares_everything() {
 }
 
 #[test]
-fn of_fifty_that_race_to_make_the_file_one_does() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
-    let mut racers: Vec<_> = (0..50).map(|_| Player::start("race", &[path.to_str().unwrap()])).collect();
+fn one_of_fifty_processes_creates_the_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
+    let mut racers: Vec<_> =
+        (0..50).map(|_| ChildProcess::start("race", &[path.to_str().unwrap()])).collect();
     for racer in &mut racers {
-        assert_eq!(racer.hear(), "ready");
+        assert_eq!(racer.recv(), "ready");
     }
     for racer in &mut racers {
-        racer.tell("go");
+        racer.send("go");
     }
     let mut made = 0;
     let mut tokens = Vec::new();
     for racer in &mut racers {
-        let said = racer.hear();
-        let (created, token) = said.split_once(' ').unwrap();
+        let reply = racer.recv();
+        let (created, token) = reply.split_once(' ').unwrap();
         made += usize::from(created == "true");
         tokens.push(token.to_owned());
     }
     assert_eq!(made, 1);
     tokens.sort();
     tokens.dedup();
-    assert_eq!(tokens.len(), 50, "each held it once, with a token of its own");
-    racers.into_iter().for_each(Player::ends_well);
-    let left: Vec<_> = std::fs::read_dir(home.path().join("locks.db-run")).unwrap().flatten().collect();
-    assert!(left.len() == 1 && left[0].file_name() == "reserve", "lives that ended leave no files: {left:?}");
+    assert_eq!(tokens.len(), 50, "each process must get its own token");
+    racers.into_iter().for_each(ChildProcess::expect_success);
+    let left: Vec<_> = std::fs::read_dir(dir.path().join("locks.db-run")).unwrap().flatten().collect();
+    assert!(
+        left.len() == 1 && left[0].file_name() == "reserve",
+        "exited clients must leave no files: {left:?}"
+    );
 }
 
 #[tokio::test]
-async fn a_log_without_its_database_is_not_replayed_into_a_new_one() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn stale_wal_is_not_replayed_into_a_new_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
     granted(&store.claim(&claim("old", QueuePolicy::Now)).await.unwrap());
     store.close().await.unwrap();
     std::fs::remove_file(&path).unwrap();
-    assert!(std::fs::metadata(home.path().join("locks.db-wal")).unwrap().len() > 0);
+    assert!(std::fs::metadata(dir.path().join("locks.db-wal")).unwrap().len() > 0);
     let store = open(&path);
     assert!(store.created());
     assert!(store.list("", None).await.unwrap().is_empty());
 }
 
 #[tokio::test]
-async fn many_short_visits_leave_a_short_log() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn short_lived_clients_keep_the_wal_small() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let mut longest = 0;
     for _ in 0..200 {
         let store = open(&path);
@@ -240,15 +244,15 @@ async fn many_short_visits_leave_a_short_log() {
         granted(&store.claim(&mine).await.unwrap());
         store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
         store.close().await.unwrap();
-        longest = longest.max(std::fs::metadata(home.path().join("locks.db-wal")).unwrap().len());
+        longest = longest.max(std::fs::metadata(dir.path().join("locks.db-wal")).unwrap().len());
     }
-    assert!(longest < 1 << 20, "whoever opens the file reads {longest} bytes first");
+    assert!(longest < 1 << 20, "the WAL grew to {longest} bytes");
 }
 
 #[tokio::test]
-async fn a_read_only_directory_is_an_error_in_words() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("ro/locks.db");
+async fn read_only_directory_gives_a_clear_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("ro/locks.db");
     std::fs::create_dir(path.parent().unwrap()).unwrap();
     open(&path).close().await.unwrap();
     let Some(_mount) = Mount::read_only(path.parent().unwrap()) else {
@@ -286,23 +290,23 @@ impl Drop for Mount {
 }
 
 #[tokio::test]
-async fn a_writer_that_takes_its_time_is_waited_for() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn slow_writer_is_waited_for() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
-    let mut hog = Player::start("hog", &[path.to_str().unwrap()]);
-    assert_eq!(hog.hear(), "writing");
+    let mut hog = ChildProcess::start("hog", &[path.to_str().unwrap()]);
+    assert_eq!(hog.recv(), "writing");
     let (clock, mine) = (Clock::system(), claim("a", QueuePolicy::Now));
     let start = clock.now();
-    hog.tell("three seconds");
+    hog.send("three seconds");
     granted(&store.claim(&mine).await.unwrap());
     let took = clock.now().since(start);
     assert!(took.as_secs() < 5, "{took:?}");
     println!("a writer of 3 s was waited for {took:?}");
     // A writer that never finishes causes a clear error, and the request is not executed.
-    hog.tell("for ever");
-    assert_eq!(hog.hear(), "ended");
-    assert_eq!(hog.hear(), "writing");
+    hog.send("for ever");
+    assert_eq!(hog.recv(), "ended");
+    assert_eq!(hog.recv(), "writing");
     let error = store.claim(&claim("b", QueuePolicy::Now)).await.unwrap_err();
     assert!(error.is_retryable() && !error.outcome_unknown(), "{error}");
     assert!(!error.to_string().contains("database is locked"), "{error}");

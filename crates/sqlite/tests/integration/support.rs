@@ -29,8 +29,8 @@ pub(crate) fn claim(text: &str, turn: QueuePolicy) -> Claim {
     Claim { owner: owner.into(), turn, ..by_hand::claim(text) }
 }
 
-pub(crate) fn granted(standing: &ClaimStatus) -> Grant {
-    match &standing.state {
+pub(crate) fn granted(status: &ClaimStatus) -> Grant {
+    match &status.state {
         State::Granted(grant) => *grant,
         other => panic!("not granted but {other:?}"),
     }
@@ -40,26 +40,25 @@ pub(crate) fn granted(standing: &ClaimStatus) -> Grant {
 pub(crate) async fn acquire(store: &SqliteStore, claim: &Claim) -> Grant {
     let done = async {
         loop {
-            let standing = store.claim(claim).await.unwrap();
-            if let State::Granted(grant) = standing.state {
+            let status = store.claim(claim).await.unwrap();
+            if let State::Granted(grant) = status.state {
                 return grant;
             }
             let refresh = Duration::from_millis(700);
-            if let Ok(done) =
-                tokio::time::timeout(refresh, store.changed(&claim.name, &standing.cursor)).await
+            if let Ok(done) = tokio::time::timeout(refresh, store.changed(&claim.name, &status.cursor)).await
             {
                 done.unwrap();
             }
         }
     };
-    tokio::time::timeout(LONG, done).await.expect("nobody held it for ever")
+    tokio::time::timeout(LONG, done).await.expect("the lock becomes free")
 }
 
 /// Runs SQL against the file in a separate process, as a real third-party program would.
 pub(crate) fn sql(path: &Path, text: &str) {
-    let mut other = Player::start("sql", &[path.to_str().unwrap(), &text.replace('\n', "\t")]);
-    assert_eq!(other.hear(), "done");
-    other.ends_well();
+    let mut other = ChildProcess::start("sql", &[path.to_str().unwrap(), &text.replace('\n', "\t")]);
+    assert_eq!(other.recv(), "done");
+    other.expect_success();
 }
 
 /// Opens a plain SQLite connection, as another program would.
@@ -70,35 +69,35 @@ pub(crate) fn connection(path: &Path) -> rusqlite::Connection {
 }
 
 /// A child process that runs this test binary in a given role.
-pub(crate) struct Player {
+pub(crate) struct ChildProcess {
     pub(crate) child: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
 }
 
 /// Returns this process's role and its arguments, if it has one.
-pub(crate) fn part() -> Option<(String, Vec<String>)> {
-    let part = std::env::var("LEASEHOLD_TEST_PART").ok()?;
-    let mut words = part.split('\n').map(str::to_owned);
-    Some((words.next()?, words.collect()))
+pub(crate) fn role() -> Option<(String, Vec<String>)> {
+    let role = std::env::var("LEASEHOLD_TEST_PART").ok()?;
+    let mut args = role.split('\n').map(str::to_owned);
+    Some((args.next()?, args.collect()))
 }
 
-impl Player {
-    /// Starts a child process in the role `part`.
-    pub(crate) fn start(part: &str, words: &[&str]) -> Self {
-        Self::start_under(&[], part, words)
+impl ChildProcess {
+    /// Starts a child process in the role `role`.
+    pub(crate) fn start(role: &str, args: &[&str]) -> Self {
+        Self::start_under(&[], role, args)
     }
 
     /// Starts the child process under a wrapper command.
-    pub(crate) fn start_under(under: &[&str], part: &str, words: &[&str]) -> Self {
+    pub(crate) fn start_under(wrapper: &[&str], role: &str, args: &[&str]) -> Self {
         let program = std::env::current_exe().unwrap();
         let program = program.to_str().unwrap();
-        let mut line = under.to_vec();
+        let mut line = wrapper.to_vec();
         line.extend([program, "child::run_role", "--exact", "--ignored"]);
         line.extend(["--nocapture", "--test-threads=1", "--quiet"]);
         let mut child = Command::new(line[0])
             .args(&line[1..])
-            .env("LEASEHOLD_TEST_PART", [&[part], words].concat().join("\n"))
+            .env("LEASEHOLD_TEST_PART", [&[role], args].concat().join("\n"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -108,18 +107,18 @@ impl Player {
     }
 
     /// Returns the child's next message. A `> ` prefix distinguishes messages from the test harness's output.
-    pub(crate) fn hear(&mut self) -> String {
+    pub(crate) fn recv(&mut self) -> String {
         loop {
             let mut line = String::new();
             let read = self.output.read_line(&mut line).unwrap();
             assert!(read > 0, "the other process ended");
-            if let Some((_, said)) = line.trim_end().split_once("> ") {
-                return said.to_owned();
+            if let Some((_, message)) = line.trim_end().split_once("> ") {
+                return message.to_owned();
             }
         }
     }
 
-    pub(crate) fn tell(&mut self, line: &str) {
+    pub(crate) fn send(&mut self, line: &str) {
         writeln!(self.input, "{line}").unwrap();
     }
 
@@ -133,19 +132,19 @@ impl Player {
         self.child.wait().unwrap();
     }
 
-    pub(crate) fn ends_well(mut self) {
+    pub(crate) fn expect_success(mut self) {
         drop(self.input);
         assert!(self.child.wait().unwrap().success());
     }
 }
 
 /// Sends a message to the parent process.
-pub(crate) fn say(text: &str) {
+pub(crate) fn send_to_parent(text: &str) {
     println!("\n> {text}");
 }
 
 /// Returns the parent's next line, or an empty string if the parent is gone.
-pub(crate) fn listen() -> String {
+pub(crate) fn recv_from_parent() -> String {
     let mut line = String::new();
     std::io::stdin().lock().read_line(&mut line).unwrap();
     line.trim_end().to_owned()

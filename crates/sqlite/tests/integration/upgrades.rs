@@ -5,10 +5,10 @@ use std::time::Duration;
 use leasehold_core::{BatchResult, Claim, LockMode, QueuePolicy, ReleaseMode, Renewal, State, Store};
 
 use crate::faults::renewed;
-use crate::support::{LONG, Player, acquire, claim, granted, name, open};
+use crate::support::{ChildProcess, LONG, acquire, claim, granted, name, open};
 
 /// Long enough for a wait to finish its initial check, so that a later wake-up is not caused by that check.
-const LOOKS: Duration = Duration::from_millis(300);
+const SETTLE: Duration = Duration::from_millis(300);
 
 fn upgradeable() -> Claim {
     Claim { share: LockMode::UPGRADEABLE, ..claim("a", QueuePolicy::Any) }
@@ -19,21 +19,21 @@ fn writer(reader: &Claim) -> Claim {
 }
 
 #[tokio::test]
-async fn a_reader_of_another_process_that_ends_lets_an_upgrade_go() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn upgrade_proceeds_when_the_other_reader_ends() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
     for ends_by in ["release", "death"] {
-        let mut other = Player::start("read", &[path.to_str().unwrap()]);
-        other.hear();
+        let mut other = ChildProcess::start("read", &[path.to_str().unwrap()]);
+        other.recv();
         let mine = upgradeable();
         granted(&store.claim(&mine).await.unwrap());
-        let standing = store.claim(&writer(&mine)).await.unwrap();
-        assert!(matches!(standing.state, State::Waiting { .. }), "{standing:?}");
-        let mut wait = std::pin::pin!(store.changed(&mine.name, &standing.cursor));
-        assert!(tokio::time::timeout(LOOKS, &mut wait).await.is_err(), "nothing has changed yet");
+        let status = store.claim(&writer(&mine)).await.unwrap();
+        assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");
+        let mut wait = std::pin::pin!(store.changed(&mine.name, &status.cursor));
+        assert!(tokio::time::timeout(SETTLE, &mut wait).await.is_err(), "nothing has changed yet");
         if ends_by == "release" {
-            other.tell("go");
+            other.send("go");
         } else {
             other.kill();
         }
@@ -45,41 +45,44 @@ async fn a_reader_of_another_process_that_ends_lets_an_upgrade_go() {
 
 /// A detached lease has no live process to send a notification to.
 #[tokio::test]
-async fn a_detached_lease_is_told_of_its_turn_to_grow() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn detached_lease_is_woken_for_its_upgrade() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path).detached();
-    let mut other = Player::start("read", &[path.to_str().unwrap()]);
-    other.hear();
+    let mut other = ChildProcess::start("read", &[path.to_str().unwrap()]);
+    other.recv();
     let mine = upgradeable();
     granted(&store.claim(&mine).await.unwrap());
-    let standing = store.claim(&writer(&mine)).await.unwrap();
-    let mut wait = std::pin::pin!(store.changed(&mine.name, &standing.cursor));
-    assert!(tokio::time::timeout(LOOKS, &mut wait).await.is_err(), "nothing has changed yet");
-    other.tell("go");
-    tokio::time::timeout(Duration::from_secs(5), wait).await.expect("it is told").unwrap();
+    let status = store.claim(&writer(&mine)).await.unwrap();
+    let mut wait = std::pin::pin!(store.changed(&mine.name, &status.cursor));
+    assert!(tokio::time::timeout(SETTLE, &mut wait).await.is_err(), "nothing has changed yet");
+    other.send("go");
+    tokio::time::timeout(Duration::from_secs(5), wait).await.expect("the upgrade is woken").unwrap();
     granted(&store.claim(&writer(&mine)).await.unwrap());
 }
 
 #[tokio::test]
-async fn a_reader_of_another_process_goes_when_a_wish_is_given_up_or_its_owner_is_killed() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn reader_proceeds_when_a_pending_upgrade_ends() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
     let reader = Claim { share: LockMode::SHARED, ..claim("a", QueuePolicy::Any) };
     granted(&store.claim(&reader).await.unwrap());
     for ends_by in ["giving up", "death"] {
-        let mut other = Player::start("wish", &[path.to_str().unwrap()]);
-        other.hear();
+        let mut other = ChildProcess::start("upgrade", &[path.to_str().unwrap()]);
+        other.recv();
         let mine = Claim { share: LockMode::SHARED, ..claim("a", QueuePolicy::Fifo) };
-        let standing = store.claim(&mine).await.unwrap();
-        assert!(matches!(standing.state, State::Waiting { .. }), "a wish holds it back: {standing:?}");
-        let mut wait = std::pin::pin!(store.changed(&mine.name, &standing.cursor));
-        assert!(tokio::time::timeout(LOOKS, &mut wait).await.is_err(), "nothing has changed yet");
+        let status = store.claim(&mine).await.unwrap();
+        assert!(
+            matches!(status.state, State::Waiting { .. }),
+            "a pending upgrade must block readers: {status:?}"
+        );
+        let mut wait = std::pin::pin!(store.changed(&mine.name, &status.cursor));
+        assert!(tokio::time::timeout(SETTLE, &mut wait).await.is_err(), "nothing has changed yet");
         if ends_by == "death" {
             other.kill();
         } else {
-            other.tell("give up");
+            other.send("give up");
         }
         tokio::time::timeout(Duration::from_secs(10), wait).await.expect(ends_by).unwrap();
         granted(&store.claim(&mine).await.unwrap());
@@ -88,30 +91,31 @@ async fn a_reader_of_another_process_goes_when_a_wish_is_given_up_or_its_owner_i
 }
 
 #[tokio::test]
-async fn a_lease_outlives_the_process_that_handed_it_over() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn transferred_lease_outlives_its_first_process() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
-    let mut other = Player::start("detach", &[path.to_str().unwrap()]);
-    let id = u128::from_str_radix(&other.hear(), 16).unwrap();
+    let mut other = ChildProcess::start("detach", &[path.to_str().unwrap()]);
+    let id = u128::from_str_radix(&other.recv(), 16).unwrap();
     let old = leasehold_core::ClaimId::from_bytes(id.to_be_bytes());
-    let heir = Claim { succeeds: Some(old), ..claim("a", QueuePolicy::Now) };
-    let token = granted(&store.claim(&heir).await.unwrap()).token;
-    other.ends_well();
-    assert!(matches!(renewed(&store, &heir, token).await.unwrap(), Renewal::Kept { .. }));
+    let successor = Claim { succeeds: Some(old), ..claim("a", QueuePolicy::Now) };
+    let token = granted(&store.claim(&successor).await.unwrap()).token;
+    other.expect_success();
+    assert!(matches!(renewed(&store, &successor, token).await.unwrap(), Renewal::Kept { .. }));
     let busy = open(&path).claim(&claim("a", QueuePolicy::Now)).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }), "{busy:?}");
 }
 
 /// Two processes claim the same locks in opposite orders, and one is killed while doing so.
 #[tokio::test]
-async fn several_names_in_one_step_are_never_held_by_half() {
-    let home = tempfile::tempdir().unwrap();
-    let path = home.path().join("locks.db");
+async fn multi_lock_claim_is_atomic() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("locks.db");
     let store = open(&path);
     let names = ["b", "c", "a"];
-    let mut others = ["a b c", "c b a"].map(|order| Player::start("all", &[path.to_str().unwrap(), order]));
-    others.iter_mut().for_each(|other| assert_eq!(other.hear(), "working"));
+    let mut others =
+        ["a b c", "c b a"].map(|order| ChildProcess::start("all", &[path.to_str().unwrap(), order]));
+    others.iter_mut().for_each(|other| assert_eq!(other.recv(), "working"));
     let mut won = 0;
     let clock = leasehold_core::Clock::system();
     let until = clock.now().after(LONG);
@@ -120,8 +124,8 @@ async fn several_names_in_one_step_are_never_held_by_half() {
         assert!(clock.now() < until, "only {won} of 100 in {LONG:?}");
         let claims = names.map(|text| claim(text, QueuePolicy::Now));
         match store.claim_all(&claims).await.unwrap() {
-            BatchResult::All(standings) => {
-                assert_eq!(standings.len(), 3);
+            BatchResult::All(statuses) => {
+                assert_eq!(statuses.len(), 3);
                 won += 1;
             }
             BatchResult::None { .. } => tokio::task::yield_now().await,
@@ -132,7 +136,7 @@ async fn several_names_in_one_step_are_never_held_by_half() {
         if won == 50 && !killed {
             let [one, two] = others;
             one.kill();
-            others = [two, Player::start("all", &[path.to_str().unwrap(), "b a c"])];
+            others = [two, ChildProcess::start("all", &[path.to_str().unwrap(), "b a c"])];
             killed = true;
         }
     }
