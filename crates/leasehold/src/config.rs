@@ -17,6 +17,7 @@
 
 mod choice;
 mod duration;
+mod error;
 mod file;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
@@ -36,7 +37,8 @@ use std::time::Duration;
 
 pub use choice::{Descendants, OnBusy, OnFail, OnLost, OnPaused, OnceAfter, Scope, StoreDown, Wait};
 pub use duration::{exact, parse_duration};
-use file::File;
+use error::said_by;
+use file::{Contents, File};
 use leasehold_core::{Code, ConfigError};
 pub use lock::{DEFAULT_TTL, LockSettings};
 pub use log_to::LogTo;
@@ -134,46 +136,40 @@ impl Config {
     /// Returns the namespace, which is empty if none is set.
     #[must_use]
     pub fn namespace(&self) -> Setting<String> {
-        let by_file = |file: &File| file.contents.namespace.clone();
-        let found =
-            self.first(|flags| flags.namespace.clone(), ("--namespace", "LEASEHOLD_NAMESPACE"), by_file);
-        found("namespace").unwrap_or(Setting::default(String::new()))
+        self.overridden("--namespace", "LEASEHOLD_NAMESPACE", |flags| flags.namespace.clone())
+            .or_else(|| self.in_files("namespace", |file| file.namespace.clone()))
+            .unwrap_or(Setting::default(String::new()))
     }
 
     /// Returns the scope that the store must cover, if one is set.
     #[must_use]
     pub fn scope(&self) -> Option<Setting<Scope>> {
-        let found =
-            self.first(|flags| flags.scope, ("--scope", "LEASEHOLD_SCOPE"), |file| file.contents.scope);
-        found("scope")
+        self.overridden("--scope", "LEASEHOLD_SCOPE", |flags| flags.scope)
+            .or_else(|| self.in_files("scope", |file| file.scope))
     }
 
     /// Returns the log destination for the lock `name`, if one is set. A flag or environment variable applies
     /// to all locks; files can set it per lock.
     #[must_use]
     pub fn log(&self, name: Option<&str>) -> Option<Setting<LogTo>> {
-        let said = self.first(|flags| flags.log.clone(), ("--log", "LEASEHOLD_LOG"), |_| None)("log");
-        said.or_else(|| name.map_or_else(|| self.defaults(), |name| self.lock(name)).log)
+        self.overridden("--log", "LEASEHOLD_LOG", |flags| flags.log.clone())
+            .or_else(|| name.map_or_else(|| self.defaults(), |name| self.lock(name)).log)
     }
 
-    /// Returns a lookup for one setting that tries the flags, then the environment, then the files.
-    fn first<'a, T>(
-        &'a self,
-        of: impl Fn(&Overrides) -> Option<T> + 'a,
-        (flag, variable): (&'static str, &'static str),
-        in_file: impl Fn(&File) -> Option<T> + 'a,
-    ) -> impl Fn(&str) -> Option<Setting<T>> + 'a {
-        move |key| {
-            let by = |value: Option<T>, origin| value.map(|value| Setting { value, origin });
-            by(of(&self.flags), Origin::Flag(flag))
-                .or_else(|| by(of(&self.env), Origin::Env(variable)))
-                .or_else(|| {
-                    self.files.iter().find_map(|file| {
-                        let origin = Origin::File { path: file.path.clone(), key: key.to_owned() };
-                        by(in_file(file), origin)
-                    })
-                })
-        }
+    /// Returns a setting from its flag, or else from its environment variable.
+    fn overridden<T>(
+        &self,
+        flag: &'static str,
+        variable: &'static str,
+        get: impl Fn(&Overrides) -> Option<T>,
+    ) -> Option<Setting<T>> {
+        let sources = [(&self.flags, Origin::Flag(flag)), (&self.env, Origin::Env(variable))];
+        sources.into_iter().find_map(|(source, origin)| Some(Setting { value: get(source)?, origin }))
+    }
+
+    /// Returns a top-level key from the first file that sets it.
+    fn in_files<T>(&self, key: &str, get: impl Fn(&Contents) -> Option<T>) -> Option<Setting<T>> {
+        self.files.iter().find_map(|file| Some(file.setting(key, get(&file.contents)?)))
     }
 }
 
@@ -203,12 +199,6 @@ fn from_environment(lookup: Lookup<'_>) -> Result<Overrides, ConfigError> {
         config: lookup("LEASEHOLD_CONFIG").filter(|path| !path.is_empty()).map(PathBuf::from),
         log: log.map_err(named("LEASEHOLD_LOG"))?,
     })
-}
-
-/// Prefixes an error message with the source of the invalid setting.
-fn said_by(who: &dyn fmt::Display, mut error: ConfigError) -> ConfigError {
-    error.message = format!("{who}: {}", error.message);
-    error
 }
 
 #[cfg(test)]

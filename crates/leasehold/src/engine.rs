@@ -162,7 +162,7 @@ async fn live(
     mut at_exit: Option<exit::Registration>,
 ) {
     let engine = Rc::new_cyclic(|me| Engine::new(settings, store, me.clone()));
-    let watch = engine.spawn(engine.clone().watch());
+    let watch = engine.spawn(renew::watch(engine.clone()));
     let doubts = engine.spawn(renew::doubts(engine.clone()));
     let knots = engine.spawn(deadlock::watch(engine.clone()));
     let (mut closing, mut bound) = (None, engine.settings.timeout);
@@ -235,10 +235,6 @@ impl Engine {
             server: Cell::default(),
             settings,
         }
-    }
-
-    async fn watch(self: Rc<Self>) {
-        renew::watch(self).await;
     }
 
     fn obey(self: Rc<Self>, command: Command) {

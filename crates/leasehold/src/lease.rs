@@ -15,14 +15,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold_core::{
-    ConfigError, LockName, Lost, LostReason, Note, NoteError, ReleaseMode, Result, Token, fault,
-};
+use leasehold_core::{ConfigError, LockName, Lost, LostReason, ReleaseMode, Result, Token, fault};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tracing::Span;
 
 use crate::client::Client;
+use crate::engine::options::parse_note;
 use crate::engine::release;
 use crate::engine::state::Hold;
 use crate::engine::state::status::LeaseState;
@@ -115,11 +114,6 @@ impl Lease {
         if let Some(counted) = self.counted.take() {
             counted.forget(&self.hold);
         }
-    }
-
-    /// Returns the state shared with the engine, and the client.
-    pub(crate) fn parts(&self) -> (&Arc<Hold>, &Arc<Client>) {
-        (&self.hold, &self.client)
     }
 
     /// Returns the lock name, including its namespace.
@@ -281,10 +275,7 @@ impl Lease {
     ///
     /// Same as [`release`](Self::release).
     pub async fn release_closed(self, lasting: Duration, note: &str) -> Result<()> {
-        let bad = |error: NoteError| {
-            ConfigError::new(error.to_string()).help("write the note as one short line of plain text")
-        };
-        let note = Note::parse(note).map_err(bad)?;
+        let note = parse_note(note)?;
         let leave = if lasting.is_zero() { ReleaseMode::Open } else { ReleaseMode::Closed { lasting, note } };
         self.give_back(leave).await
     }

@@ -1,6 +1,7 @@
 //! Builds the default owner identity of a client.
 
 use std::path::Path;
+use std::sync::OnceLock;
 
 use leasehold_core::Owner;
 
@@ -22,16 +23,18 @@ pub(crate) fn this_process() -> Owner {
     }
 }
 
-/// Returns the effective user's name. Reads `/etc/passwd`, because under sudo and cron `$USER` may be wrong
-/// or unset.
+/// Returns the effective user's name from the user database, because under sudo and cron `$USER` may be wrong or
+/// unset.
 fn user() -> String {
-    let uid = rustix::process::geteuid().as_raw();
-    let named = |passwd: String| {
-        let wanted = uid.to_string();
-        let mut lines = passwd.lines().map(|line| line.split(':').collect::<Vec<_>>());
-        lines.find(|fields| fields.get(2) == Some(&wanted.as_str())).map(|fields| fields[0].to_owned())
+    // A lookup may reach a directory server, so it is repeated only if the process changes its user.
+    static FIRST: OnceLock<(u32, String)> = OnceLock::new();
+    let uid = uzers::get_effective_uid();
+    let look_up = || {
+        uzers::get_user_by_uid(uid)
+            .map_or_else(|| format!("uid {uid}"), |user| user.name().to_string_lossy().into_owned())
     };
-    std::fs::read_to_string("/etc/passwd").ok().and_then(named).unwrap_or_else(|| format!("uid {uid}"))
+    let (first_uid, name) = FIRST.get_or_init(|| (uid, look_up()));
+    if *first_uid == uid { name.clone() } else { look_up() }
 }
 
 /// Truncates the text and replaces control characters, because it is printed in other users' terminals.

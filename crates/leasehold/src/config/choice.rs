@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde::de::{self, Deserializer};
 
 use super::duration::{exact, parse_duration};
+use super::error::{invalid, one_line};
 
 macro_rules! choices {
     ($($(#[$doc:meta])+ $name:ident { $($(#[$word_doc:meta])+ $variant:ident = $word:literal),+ $(,)? })+) => { $(
@@ -179,21 +180,18 @@ impl<'de> Deserialize<'de> for Wait {
 }
 
 fn not_a_choice(text: &str, words: &[&str]) -> ConfigError {
-    ConfigError::new(format!("invalid value {text:?}")).code(Code::VALUE).help(match words {
+    let help = match words {
         [first, last] => format!("write {first} or {last}"),
         [most @ .., last] => format!("write {} or {last}", most.join(", ")),
         [] => String::new(),
-    })
+    };
+    invalid(format!("invalid value {text:?}"), help)
 }
 
 pub(super) fn from_text<'de, D: Deserializer<'de>, T: FromStr<Err = ConfigError>>(
     deserializer: D,
 ) -> Result<T, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    text.parse().map_err(|error: ConfigError| {
-        let help = error.help.map_or_else(String::new, |help| format!("; {help}"));
-        de::Error::custom(format!("{}{help}", error.message))
-    })
+    String::deserialize(deserializer)?.parse().map_err(|error| de::Error::custom(one_line(&error)))
 }
 
 #[cfg(test)]

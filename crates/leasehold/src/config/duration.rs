@@ -6,10 +6,12 @@ use leasehold_core::{Code, ConfigError};
 use serde::Deserialize;
 use serde::de::{self, Deserializer, Visitor};
 
+use super::error::one_line;
+
 /// Units and their length in milliseconds. A duration uses each at most once, in this order.
 const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 /// Maximum accepted duration.
-const MOST: Duration = Duration::from_secs(100 * 366 * 86_400);
+pub(super) const MOST: Duration = Duration::from_secs(100 * 366 * 86_400);
 
 /// Parses `250ms`, `90s`, `2m`, `1h30m`, `1d` or the ISO 8601 form `PT2M`. `0` needs no unit.
 ///
@@ -120,6 +122,12 @@ pub fn exact(duration: Duration) -> String {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Written(pub(super) Duration);
 
+impl From<Written> for Duration {
+    fn from(value: Written) -> Self {
+        value.0
+    }
+}
+
 impl<'de> Deserialize<'de> for Written {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(WrittenVisitor)
@@ -136,10 +144,9 @@ impl Visitor<'_> for WrittenVisitor {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Written, E> {
-        parse_duration(text).map(Written).map_err(|error| {
-            let help = error.help.map_or_else(String::new, |help| format!("; {help}"));
-            E::custom(format!("{text:?}: {}{help}", error.message))
-        })
+        parse_duration(text)
+            .map(Written)
+            .map_err(|error| E::custom(format!("{text:?}: {}", one_line(&error))))
     }
 
     fn visit_i64<E: de::Error>(self, number: i64) -> Result<Written, E> {

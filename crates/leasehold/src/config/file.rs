@@ -11,9 +11,10 @@ use serde::de::{self, Deserializer};
 
 use super::choice::{Descendants, OnBusy, OnFail, OnLost, OnPaused, OnceAfter, Scope, StoreDown, Wait};
 use super::duration::Written;
+use super::error::said_by;
 use super::log_to::LogTo;
 use super::pattern::Pattern;
-use super::said_by;
+use super::{Origin, Setting};
 
 /// Maximum size of a configuration file.
 const MOST_BYTES: u64 = 1 << 20;
@@ -58,127 +59,59 @@ impl std::fmt::Debug for StoreTable {
     }
 }
 
-/// The lock options of `[run]` and of each `[[lock]]` rule.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Terms {
-    pub(super) ttl: Option<Written>,
-    pub(super) wait: Option<Wait>,
-    pub(super) fair: Option<bool>,
-    pub(super) grace: Option<Written>,
-    pub(super) busy: Option<OnBusy>,
-    pub(super) paused: Option<OnPaused>,
-    pub(super) store_down: Option<StoreDown>,
-    pub(super) note: Option<String>,
-    pub(super) at_least: Option<Written>,
-    pub(super) once: Option<String>,
-    pub(super) once_key: Option<String>,
-    pub(super) once_after: Option<OnceAfter>,
-    pub(super) once_keep: Option<Written>,
-    pub(super) tz: Option<String>,
-    pub(super) overdue: Option<Written>,
-    pub(super) on_fail: Option<OnFail>,
-    pub(super) only_errors: Option<bool>,
-    pub(super) on_lost: Option<OnLost>,
-    pub(super) descendants: Option<Descendants>,
-    pub(super) at_most: Option<Written>,
-    pub(super) shared: Option<bool>,
-    pub(super) slots: Option<NonZeroU32>,
-    pub(super) also: Option<Vec<String>>,
-    pub(super) log: Option<LogTo>,
-}
-
-/// A `[[lock]]` rule, which applies to all matching names.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Rule {
-    #[serde(rename = "match")]
-    pub(super) pattern: Pattern,
-    pub(super) store: Option<String>,
-    // Repeated instead of flattening `Terms`, because serde cannot reject unknown keys through `flatten`.
-    ttl: Option<Written>,
-    wait: Option<Wait>,
-    fair: Option<bool>,
-    grace: Option<Written>,
-    busy: Option<OnBusy>,
-    paused: Option<OnPaused>,
-    store_down: Option<StoreDown>,
-    note: Option<String>,
-    at_least: Option<Written>,
-    once: Option<String>,
-    once_key: Option<String>,
-    once_after: Option<OnceAfter>,
-    once_keep: Option<Written>,
-    tz: Option<String>,
-    overdue: Option<Written>,
-    on_fail: Option<OnFail>,
-    only_errors: Option<bool>,
-    on_lost: Option<OnLost>,
-    descendants: Option<Descendants>,
-    at_most: Option<Written>,
-    shared: Option<bool>,
-    slots: Option<NonZeroU32>,
-    also: Option<Vec<String>>,
-    log: Option<LogTo>,
-}
-
-impl Rule {
-    pub(super) fn terms(&self) -> Terms {
-        let Self {
-            pattern: _,
-            store: _,
-            ttl,
-            wait,
-            fair,
-            grace,
-            busy,
-            paused,
-            store_down,
-            note,
-            at_least,
-            once,
-            once_key,
-            once_after,
-            once_keep,
-            tz,
-            overdue,
-            on_fail,
-            only_errors,
-            on_lost,
-            descendants,
-            at_most,
-            shared,
-            slots,
-            also,
-            log,
-        } = self.clone();
-        Terms {
-            ttl,
-            wait,
-            fair,
-            grace,
-            busy,
-            paused,
-            store_down,
-            note,
-            at_least,
-            once,
-            once_key,
-            once_after,
-            once_keep,
-            tz,
-            overdue,
-            on_fail,
-            only_errors,
-            on_lost,
-            descendants,
-            at_most,
-            shared,
-            slots,
-            also,
-            log,
+/// Defines both tables from one list of keys, because serde cannot reject unknown keys through `flatten`.
+macro_rules! lock_tables {
+    ($($key:ident: $type:ty,)+) => {
+        /// The lock options of `[run]` and of each `[[lock]]` rule.
+        #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+        #[serde(deny_unknown_fields)]
+        pub(super) struct Terms {
+            $(pub(super) $key: Option<$type>,)+
         }
-    }
+
+        /// A `[[lock]]` rule, which applies to all matching names.
+        #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+        #[serde(deny_unknown_fields)]
+        pub(super) struct Rule {
+            #[serde(rename = "match")]
+            pub(super) pattern: Pattern,
+            pub(super) store: Option<String>,
+            $($key: Option<$type>,)+
+        }
+
+        impl Rule {
+            pub(super) fn terms(&self) -> Terms {
+                Terms { $($key: self.$key.clone(),)+ }
+            }
+        }
+    };
+}
+
+lock_tables! {
+    ttl: Written,
+    wait: Wait,
+    fair: bool,
+    grace: Written,
+    busy: OnBusy,
+    paused: OnPaused,
+    store_down: StoreDown,
+    note: String,
+    at_least: Written,
+    once: String,
+    once_key: String,
+    once_after: OnceAfter,
+    once_keep: Written,
+    tz: String,
+    overdue: Written,
+    on_fail: OnFail,
+    only_errors: bool,
+    on_lost: OnLost,
+    descendants: Descendants,
+    at_most: Written,
+    shared: bool,
+    slots: NonZeroU32,
+    also: Vec<String>,
+    log: LogTo,
 }
 
 impl<'de> Deserialize<'de> for Pattern {
@@ -195,6 +128,15 @@ pub(super) struct File {
 }
 
 impl File {
+    /// Returns `value` as the setting `key` of this file.
+    pub(super) fn setting<T>(&self, key: impl Into<String>, value: T) -> Setting<T> {
+        Setting { value, origin: self.origin(key) }
+    }
+
+    pub(super) fn origin(&self, key: impl Into<String>) -> Origin {
+        Origin::File { path: self.path.clone(), key: key.into() }
+    }
+
     /// Reads a file, or returns `None` if it does not exist.
     ///
     /// An unreadable file is an error, because skipping it could silently select a different store.

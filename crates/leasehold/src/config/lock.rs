@@ -8,7 +8,7 @@ use leasehold_core::ConfigError;
 use super::choice::{Descendants, OnBusy, OnFail, OnLost, OnPaused, OnceAfter, StoreDown, Wait};
 use super::file::{File, Rule, Terms};
 use super::log_to::LogTo;
-use super::{Config, Origin, Pattern, Setting, StoreChoice};
+use super::{Config, Pattern, Setting, StoreChoice};
 
 /// The default TTL: how long a store keeps a lease that is not renewed.
 pub const DEFAULT_TTL: Duration = Duration::from_secs(30);
@@ -111,8 +111,7 @@ impl Config {
         layers.extend(self.files.iter().map(|file| (file.contents.run.clone(), file, "[run]".to_owned())));
         let mut settings = LockSettings::default();
         for (terms, file, table) in layers {
-            settings
-                .fill(terms, &|key| Origin::File { path: file.path.clone(), key: format!("{table} {key}") });
+            settings.fill(terms, file, &table);
         }
         settings
     }
@@ -127,63 +126,24 @@ impl Config {
 }
 
 impl LockSettings {
-    /// Fills unset options from a layer with lower precedence.
-    fn fill(&mut self, weaker: Terms, origin: &dyn Fn(&str) -> Origin) {
-        fn take<T>(slot: &mut Option<Setting<T>>, value: Option<T>, origin: impl FnOnce() -> Origin) {
-            if slot.is_none() {
-                *slot = value.map(|value| Setting { value, origin: origin() });
-            }
+    /// Fills unset options from `table` of `file`, which has lower precedence.
+    fn fill(&mut self, weaker: Terms, file: &File, table: &str) {
+        let key = |name: &str| format!("{table} {name}");
+        macro_rules! fill {
+            ($($key:ident)+) => {
+                // No `..`: a new key must be listed.
+                let Terms { once_key, $($key),+ } = weaker;
+                if self.once.is_none() && let Some(value) = once_key {
+                    (self.once, self.once_is_key) = (Some(file.setting(key("once_key"), value)), true);
+                }
+                $(if self.$key.is_none() {
+                    self.$key = $key.map(|value| file.setting(key(stringify!($key)), value.into()));
+                })+
+            };
         }
-        let Terms {
-            ttl,
-            wait,
-            fair,
-            grace,
-            busy,
-            paused,
-            store_down,
-            note,
-            at_least,
-            once,
-            once_key,
-            once_after,
-            once_keep,
-            tz,
-            overdue,
-            on_fail,
-            only_errors,
-            on_lost,
-            descendants,
-            at_most,
-            shared,
-            slots,
-            also,
-            log,
-        } = weaker;
-        take(&mut self.ttl, ttl.map(|ttl| ttl.0), || origin("ttl"));
-        take(&mut self.wait, wait, || origin("wait"));
-        take(&mut self.fair, fair, || origin("fair"));
-        take(&mut self.grace, grace.map(|grace| grace.0), || origin("grace"));
-        take(&mut self.busy, busy, || origin("busy"));
-        take(&mut self.paused, paused, || origin("paused"));
-        take(&mut self.store_down, store_down, || origin("store_down"));
-        take(&mut self.note, note, || origin("note"));
-        take(&mut self.at_least, at_least.map(|at_least| at_least.0), || origin("at_least"));
-        self.once_is_key |= self.once.is_none() && once_key.is_some();
-        take(&mut self.once, once_key, || origin("once_key"));
-        take(&mut self.once, once, || origin("once"));
-        take(&mut self.once_after, once_after, || origin("once_after"));
-        take(&mut self.once_keep, once_keep.map(|once_keep| once_keep.0), || origin("once_keep"));
-        take(&mut self.tz, tz, || origin("tz"));
-        take(&mut self.overdue, overdue.map(|overdue| overdue.0), || origin("overdue"));
-        take(&mut self.on_fail, on_fail, || origin("on_fail"));
-        take(&mut self.only_errors, only_errors, || origin("only_errors"));
-        take(&mut self.on_lost, on_lost, || origin("on_lost"));
-        take(&mut self.descendants, descendants, || origin("descendants"));
-        take(&mut self.at_most, at_most.map(|most| most.0), || origin("at_most"));
-        take(&mut self.shared, shared, || origin("shared"));
-        take(&mut self.slots, slots, || origin("slots"));
-        take(&mut self.also, also, || origin("also"));
-        take(&mut self.log, log, || origin("log"));
+        fill! {
+            ttl wait fair grace busy paused store_down note at_least once once_after once_keep tz overdue on_fail
+            only_errors on_lost descendants at_most shared slots also log
+        }
     }
 }

@@ -4,9 +4,11 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use leasehold_core::{Code, ConfigError};
+use leasehold_core::ConfigError;
 use serde::Deserialize;
 use serde::de::{self, Deserializer};
+
+use super::error::invalid;
 
 /// A destination for log messages.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -32,10 +34,10 @@ impl FromStr for LogTo {
             "syslog" => Ok(Self::Syslog),
             // Require `/` or `.` in a path, so that a typo such as `jornal` does not silently create a file.
             _ if !text.contains(['/', '.']) => {
-                Err(ConfigError::new(format!("invalid value {text:?}")).code(Code::VALUE).help(format!(
-                    "write stderr, journal, syslog or a file path; write a file in this directory as \
-                         ./{text}"
-                )))
+                let help = format!(
+                    "write stderr, journal, syslog or a file path; write a file in this directory as ./{text}"
+                );
+                Err(invalid(format!("invalid value {text:?}"), help))
             }
             _ => Ok(Self::File(PathBuf::from(text))),
         }

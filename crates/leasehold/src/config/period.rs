@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use leasehold_core::{Code, ConfigError};
+use leasehold_core::ConfigError;
 
-use crate::config::{exact, parse_duration};
+use super::error::invalid;
+use super::{exact, parse_duration};
 
 /// Default marker lifetime for a constant key, which has no period to derive one from.
 const KEEP_TEXT: Duration = Duration::from_secs(30 * DAY);
@@ -69,10 +70,6 @@ impl FromStr for Period {
     }
 }
 
-fn wrong(message: &str, help: &str) -> ConfigError {
-    ConfigError::new(message).code(Code::VALUE).help(help)
-}
-
 impl Period {
     /// Parses a period word or a duration. Any other text is a key, unless it is a likely typo.
     pub(crate) fn parse_plain(text: &str) -> Result<Self, ConfigError> {
@@ -85,7 +82,7 @@ impl Period {
         }
         if let Ok(length) = parse_duration(text) {
             if length < LEAST {
-                return Err(wrong("the period must be at least 1s", "write a duration such as 15m"));
+                return Err(invalid("the period must be at least 1s", "write a duration such as 15m"));
             }
             return Ok(Self::Every(length));
         }
@@ -97,7 +94,7 @@ impl Period {
             || (unit != text && MISSPELT.contains(&unit.to_ascii_lowercase().as_str()))
             || (letters && MISSPELT.contains(&text.to_ascii_lowercase().as_str()));
         if slip {
-            return Err(wrong(
+            return Err(invalid(
                 "invalid period",
                 "write hourly, daily, weekly, monthly, a duration such as 15m, or a custom key",
             ));
@@ -108,10 +105,13 @@ impl Period {
     /// Takes the text as a literal key.
     pub(crate) fn parse_key(text: &str) -> Result<Self, ConfigError> {
         if text.trim().is_empty() {
-            return Err(wrong("it is empty", "write a period or a key; check for an unset shell variable"));
+            return Err(invalid("it is empty", "write a period or a key; check for an unset shell variable"));
         }
         if text.len() > MOST_BYTES || text.chars().any(char::is_control) {
-            return Err(wrong("it must be one line of at most 200 bytes", "write a key such as order-10017"));
+            return Err(invalid(
+                "it must be one line of at most 200 bytes",
+                "write a key such as order-10017",
+            ));
         }
         Ok(Self::Text(text.to_owned()))
     }
@@ -248,9 +248,10 @@ impl FromStr for Zone {
             return Ok(Self::local());
         }
         let rules = TimeZone::get(name).map_err(|_| {
-            ConfigError::new(format!("unknown time zone {name:?}"))
-                .code(Code::VALUE)
-                .help("write a time zone such as UTC, Europe/Berlin or local")
+            invalid(
+                format!("unknown time zone {name:?}"),
+                "write a time zone such as UTC, Europe/Berlin or local",
+            )
         })?;
         Ok(Self { name: name.to_owned(), rules })
     }

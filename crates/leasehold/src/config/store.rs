@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use leasehold_core::{Code, ConfigError, Scheme, Secret, StoreUrl};
 
+use super::error::{invalid, said_by};
 use super::file::{File, StoreTable};
-use super::{Config, Origin, Setting, said_by};
+use super::{Config, Origin, Setting};
 
 /// The default time to wait for a store to respond.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -76,8 +77,7 @@ impl Config {
         let names = self.files.iter().flat_map(|file| file.contents.stores.keys());
         let choice = |name: &String| {
             let (file, table) = self.store_table(name)?;
-            let origin = Origin::File { path: file.path.clone(), key: format!("[stores.{name}]") };
-            self.choice_of(name, file, table, origin).ok()
+            self.choice_of(name, file, table, file.origin(format!("[stores.{name}]"))).ok()
         };
         names.filter_map(choice).collect()
     }
@@ -119,25 +119,19 @@ impl Config {
     }
 
     fn store_text(&self, name: Option<&str>) -> Setting<String> {
-        let found = self.first(|flags| flags.store.clone(), ("--store", "LEASEHOLD_STORE"), |_| None);
-        // A trailing space or CR would otherwise become part of a file name, which is another database.
-        if let Some(Setting { value, origin }) = found("store") {
-            return Setting { value: value.trim().to_owned(), origin };
-        }
-        let setting = |file: &File, key: &str, value: &str| Setting {
-            value: value.trim().to_owned(),
-            origin: Origin::File { path: file.path.clone(), key: key.to_owned() },
-        };
-        let by_rule = name.and_then(|name| {
-            self.rules_for(name).find_map(|(file, rule)| {
-                let value = rule.store.as_deref()?;
-                Some(setting(file, &format!("[[lock]] {:?} store", rule.pattern.as_str()), value))
+        let by_rule = || {
+            self.rules_for(name?).find_map(|(file, rule)| {
+                let value = rule.store.clone()?;
+                Some(file.setting(format!("[[lock]] {:?} store", rule.pattern.as_str()), value))
             })
-        });
-        let by_file = || {
-            self.files.iter().find_map(|file| Some(setting(file, "store", file.contents.store.as_deref()?)))
         };
-        by_rule.or_else(by_file).unwrap_or_else(|| Setting::default("sqlite:".to_owned()))
+        let Setting { value, origin } = self
+            .overridden("--store", "LEASEHOLD_STORE", |flags| flags.store.clone())
+            .or_else(by_rule)
+            .or_else(|| self.in_files("store", |file| file.store.clone()))
+            .unwrap_or_else(|| Setting::default("sqlite:".to_owned()));
+        // A trailing space or CR would otherwise become part of a file name, which is another database.
+        Setting { value: value.trim().to_owned(), origin }
     }
 
     fn store_table(&self, name: &str) -> Option<(&File, &StoreTable)> {
@@ -168,23 +162,18 @@ impl Config {
     }
 
     fn timeout(&self, table: Option<(&str, &File, &StoreTable)>) -> Result<Setting<Duration>, ConfigError> {
-        let pair = ("--timeout", "LEASEHOLD_TIMEOUT");
-        let by_hand = self.first(|flags| flags.timeout, pair, |_| None)("timeout");
         let by_table = || {
             let (name, file, table) = table?;
-            let key = format!("[stores.{name}] timeout");
-            Some(Setting { value: table.timeout?.0, origin: Origin::File { path: file.path.clone(), key } })
+            Some(file.setting(format!("[stores.{name}] timeout"), table.timeout?.0))
         };
-        let by_file =
-            || self.first(|_| None, pair, |file| file.contents.timeout.map(|timeout| timeout.0))("timeout");
-        let found = by_hand.or_else(by_table).or_else(by_file).unwrap_or(Setting::default(DEFAULT_TIMEOUT));
+        let found = self
+            .overridden("--timeout", "LEASEHOLD_TIMEOUT", |flags| flags.timeout)
+            .or_else(by_table)
+            .or_else(|| self.in_files("timeout", |file| Some(file.timeout?.0)))
+            .unwrap_or(Setting::default(DEFAULT_TIMEOUT));
         if found.value.is_zero() {
-            return Err(said_by(
-                &found.origin,
-                ConfigError::new("invalid timeout: expected more than 0")
-                    .code(Code::VALUE)
-                    .help("write a duration such as 5s"),
-            ));
+            let error = invalid("invalid timeout: expected more than 0", "write a duration such as 5s");
+            return Err(said_by(&found.origin, error));
         }
         Ok(found)
     }

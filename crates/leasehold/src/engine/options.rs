@@ -2,8 +2,14 @@
 
 use std::time::Duration;
 
-use leasehold_core::{ClaimId, LockDelay, LockMode, LockName, Note, QueuePolicy};
+use leasehold_core::{Backoff, ClaimId, ConfigError, LockDelay, LockMode, LockName, Note, QueuePolicy};
 pub(crate) use leasehold_core::{margin, valid_until};
+
+/// Delays vary by this fraction in either direction.
+pub(crate) const JITTER: f64 = 0.2;
+/// The delays between retries of a failed store request.
+pub(crate) const STORE_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(20), Duration::from_secs(1)).with_jitter(JITTER);
 
 /// The options of one acquire.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +70,7 @@ pub(crate) fn renew_after(ttl: Duration) -> Duration {
 pub(crate) fn retry_after(ttl: Duration, failures: u32) -> Duration {
     let first = (ttl / 60).clamp(Duration::from_millis(5), Duration::from_millis(500));
     let most = (ttl / 12).clamp(first, Duration::from_secs(8));
-    jitter(first.saturating_mul(1 << failures.min(10)).min(most))
+    Backoff::new(first, most).with_jitter(JITTER).delay(failures)
 }
 
 /// Returns the timeout for one renewal request.
@@ -75,7 +81,14 @@ pub(crate) fn renewal_deadline(ttl: Duration, timeout: Duration) -> Duration {
 /// Scales a duration by a random factor from 0.8 to 1.2, so that clients that failed together do not retry
 /// together.
 pub(crate) fn jitter(duration: Duration) -> Duration {
-    duration.mul_f64(0.8 + 0.4 * fastrand::f64())
+    Backoff::new(duration, duration).with_jitter(JITTER).delay(0)
+}
+
+/// Parses a note that the caller supplied.
+pub(crate) fn parse_note(text: &str) -> Result<Note, ConfigError> {
+    Note::parse(text).map_err(|error| {
+        ConfigError::new(error.to_string()).help("write the note as one short line of plain text")
+    })
 }
 
 #[cfg(test)]

@@ -12,17 +12,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use leasehold_core::{
-    BootTime, Claim, ClaimId, Error, Expiry, LockName, Op, Release, ReleaseMode, Result, fault,
+    Backoff, BootTime, Claim, ClaimId, Error, Expiry, LockName, Op, Release, ReleaseMode, Result, fault,
 };
 use tokio::sync::{Notify, oneshot};
 
 use crate::engine::Engine;
-use crate::engine::options;
+use crate::engine::options::JITTER;
 use crate::telemetry::event::Event;
 
-/// The initial backoff. It doubles up to [`MOST`].
-const FIRST: Duration = Duration::from_millis(20);
-const MOST: Duration = Duration::from_secs(2);
+/// The delays between attempts to release a claim.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2)).with_jitter(JITTER);
 /// The map capacity that is kept after a burst of releases.
 const SPARE: usize = 1024;
 
@@ -183,7 +182,7 @@ pub(crate) fn give_back_and(
                     }
                 }
             }
-            let pause = options::jitter(FIRST.saturating_mul(1 << tries.min(10)).min(MOST));
+            let pause = BACKOFF.delay(tries);
             tries += 1;
             Box::pin(engine.clock.sleep_until(engine.clock.now().after(pause))).await;
         }

@@ -1,4 +1,4 @@
-//! Exponential backoff with jitter, for a store that fails or wakes a waiter needlessly, and the decision to
+//! Retries store requests: backs off when the store fails or wakes a waiter needlessly, and decides when to
 //! give up.
 
 use std::time::Duration;
@@ -6,11 +6,7 @@ use std::time::Duration;
 use leasehold_core::{BootTime, Cursor, Error, LockName, Op, Result};
 
 use crate::engine::Engine;
-use crate::engine::options;
-
-/// The initial backoff. It doubles up to [`MOST_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const MOST_PAUSE: Duration = Duration::from_secs(1);
+use crate::engine::options::STORE_BACKOFF;
 
 /// A wait shorter than this counts as an immediate wake-up.
 const NO_WAIT: Duration = Duration::from_millis(1);
@@ -52,9 +48,9 @@ impl Patience {
 
     /// Returns the delay before the next attempt, and doubles it for the one after.
     pub(crate) fn next(&mut self) -> Duration {
-        let pause = FIRST_PAUSE.saturating_mul(1 << self.pauses.min(10)).min(MOST_PAUSE);
+        let delay = STORE_BACKOFF.delay(self.pauses);
         self.pauses += 1;
-        options::jitter(pause)
+        delay
     }
 
     /// Sleeps until the next attempt.

@@ -16,7 +16,7 @@ impl Lease {
     /// [`upgrade`](Self::upgrade) and [`downgrade`](Self::downgrade) change it.
     #[must_use]
     pub fn share(&self) -> LockMode {
-        self.parts().0.shape.share()
+        self.hold().shape.share()
     }
 
     /// Upgrades an [upgradeable](crate::RwLock::upgradeable) read lease to a write lease and returns its new
@@ -158,7 +158,7 @@ impl Lease {
     /// # Ok(()) });
     /// ```
     pub async fn downgrade(&mut self) -> Result<()> {
-        let (hold, client) = self.parts();
+        let (hold, client) = (self.hold(), self.client());
         hold.check()?;
         let (reply, answer) = oneshot::channel();
         let hold = hold.clone();
@@ -168,7 +168,7 @@ impl Lease {
     }
 
     async fn grow(&mut self, wait: Wait) -> Result<Token> {
-        let (hold, client) = self.parts();
+        let (hold, client) = (self.hold(), self.client());
         hold.check()?;
         let (reply, answer) = oneshot::channel();
         let hold = hold.clone();

@@ -1,18 +1,12 @@
 //! Writing and removing markers, with retries.
 
-use std::time::Duration;
-
 use futures_util::future::BoxFuture;
 use leasehold_core::{Error, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Result};
 
 use super::slot::{PeriodSlot, SlotMarker, is_alias, is_old};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
-use crate::engine::options;
-
-/// The delay before the first retry. It doubles up to [`MAX_BACKOFF`].
-const FIRST_BACKOFF: Duration = Duration::from_millis(20);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+use crate::engine::options::STORE_BACKOFF;
 
 /// The result of [`write()`].
 #[derive(Debug)]
@@ -141,16 +135,15 @@ async fn persist<T: Send + 'static>(
     request: impl AsyncLedger<T> + Clone,
     retry: &mut impl FnMut(&Error) -> bool,
 ) -> Result<T> {
-    let mut backoff = FIRST_BACKOFF;
+    let mut backoff = STORE_BACKOFF;
     loop {
         let error = match client.with_ledger(request.clone()).await {
             Err(error) if error.is_retryable() || error.outcome_unknown() => error,
             result => return result,
         };
-        if client.client.pause(options::jitter(backoff)).await.is_err() || !retry(&error) {
+        if client.client.pause(backoff.next_delay()).await.is_err() || !retry(&error) {
             return Err(error);
         }
-        backoff = backoff.saturating_mul(2).min(MAX_BACKOFF);
     }
 }
 

@@ -7,7 +7,7 @@ use leasehold_core::{Busy, Error, LockName, Result, StoreErrorKind, fault};
 
 use crate::lease::Lease;
 use crate::primitives::mutex::Lock;
-use crate::primitives::run::{self, Outcome};
+use crate::primitives::run::{Outcome, Proof, run_under};
 use crate::telemetry::event::Event;
 
 /// A fail-open lock: if the store is unreachable, the caller proceeds without a lease.
@@ -224,7 +224,7 @@ impl OpenLock {
     ///
     /// Same as [`Lock::run`].
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Held) -> T) -> Result<T> {
-        run_held(self.acquire().await?, work).await
+        run_under(self.acquire().await?, work).await
     }
 
     /// Like [`Lock::run_within`], but runs `work` without a lease if the store is unreachable.
@@ -237,7 +237,7 @@ impl OpenLock {
     ///
     /// Same as [`Lock::run`].
     pub async fn run_within<T>(&self, wait: Duration, work: impl AsyncFnOnce(&Held) -> T) -> Result<T> {
-        run_held(self.acquire_within(wait).await?, work).await
+        run_under(self.acquire_within(wait).await?, work).await
     }
 
     /// Like [`Lock::try_run`], but runs `work` without a lease if the store is unreachable.
@@ -251,7 +251,7 @@ impl OpenLock {
     /// Same as [`Lock::run`].
     pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&Held) -> T) -> Result<Outcome<T>> {
         match unless_busy(self.attempt().await)? {
-            Ok(held) => run_held(held, work).await.map(Outcome::Ran),
+            Ok(held) => run_under(held, work).await.map(Outcome::Ran),
             Err(busy) => Ok(Outcome::Skipped(busy)),
         }
     }
@@ -270,15 +270,14 @@ impl OpenLock {
     }
 }
 
-async fn run_held<T>(held: Held, work: impl AsyncFnOnce(&Held) -> T) -> Result<T> {
-    let value = match held.lease() {
-        Some(lease) => run::work_under(&[lease], work(&held)).await?,
-        None => work(&held).await,
-    };
-    if let Held::Lease(lease) = held {
-        run::give_back(lease).await?;
+impl Proof for Held {
+    fn leases(&self) -> Vec<&Lease> {
+        self.lease().into_iter().collect()
     }
-    Ok(value)
+
+    fn release(self) -> impl Future<Output = Result<()>> + Send {
+        Self::release(self)
+    }
 }
 
 impl BackedLock {
@@ -341,7 +340,7 @@ impl BackedLock {
     ///
     /// Same as [`Lock::run`].
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Backed) -> T) -> Result<T> {
-        run_backed(self.acquire().await?, work).await
+        run_under(self.acquire().await?, work).await
     }
 
     /// Like [`Lock::run_within`], with fallback to the second store.
@@ -355,7 +354,7 @@ impl BackedLock {
     ///
     /// Same as [`Lock::run`].
     pub async fn run_within<T>(&self, wait: Duration, work: impl AsyncFnOnce(&Backed) -> T) -> Result<T> {
-        run_backed(self.acquire_within(wait).await?, work).await
+        run_under(self.acquire_within(wait).await?, work).await
     }
 
     /// Like [`Lock::try_run`], with fallback to the second store.
@@ -370,7 +369,7 @@ impl BackedLock {
     /// Same as [`Lock::run`].
     pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&Backed) -> T) -> Result<Outcome<T>> {
         match unless_busy(self.attempt().await)? {
-            Ok(backed) => run_backed(backed, work).await.map(Outcome::Ran),
+            Ok(backed) => run_under(backed, work).await.map(Outcome::Ran),
             Err(busy) => Ok(Outcome::Skipped(busy)),
         }
     }
@@ -387,8 +386,12 @@ impl BackedLock {
     }
 }
 
-async fn run_backed<T>(backed: Backed, work: impl AsyncFnOnce(&Backed) -> T) -> Result<T> {
-    let value = run::work_under(&[backed.lease()], work(&backed)).await?;
-    run::give_back(backed.into_lease()).await?;
-    Ok(value)
+impl Proof for Backed {
+    fn leases(&self) -> Vec<&Lease> {
+        vec![self.lease()]
+    }
+
+    fn release(self) -> impl Future<Output = Result<()>> + Send {
+        self.into_lease().release()
+    }
 }

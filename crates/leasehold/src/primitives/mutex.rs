@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use leasehold_core::{
-    ConfigError, Error, LockDelay, LockMode, LockName, NameError, Note, NoteError, QueuePolicy, Result,
+    ConfigError, Error, LockDelay, LockMode, LockName, NameError, Note, QueuePolicy, Result,
 };
 
 use crate::client::{Client, Leasehold};
@@ -35,7 +35,7 @@ pub struct Lock {
     ttl: Duration,
     grace: Option<Duration>,
     max_hold: Option<Duration>,
-    note: Result<Note, NoteError>,
+    note: Result<Note, ConfigError>,
     share: Result<LockMode, ConfigError>,
     fair: bool,
     anchored: bool,
@@ -91,7 +91,7 @@ impl Lock {
         self.grace = settings.grace.map(|grace| grace.value);
         self.fair = settings.fair.is_some_and(|fair| fair.value);
         if let Some(note) = settings.note {
-            self.note = Note::parse(&note.value);
+            self.note = options::parse_note(&note.value);
         }
         // This runs for every lock, so avoid resolving stores and reading their passwords unless a rule needs
         // it.
@@ -134,7 +134,7 @@ impl Lock {
 
     /// Attaches a note that other clients can read: at most 1,000 bytes, with no control characters.
     pub fn note(mut self, note: impl AsRef<str>) -> Self {
-        self.note = Note::parse(note.as_ref());
+        self.note = options::parse_note(note.as_ref());
         self.changed()
     }
 
@@ -196,9 +196,6 @@ impl Lock {
     }
 
     pub(crate) fn terms(&self, now: bool) -> Result<Terms> {
-        let bad_note = |error: &NoteError| {
-            ConfigError::new(error.to_string()).help("write the note as one short line of plain text")
-        };
         if let Some(refused) = &self.refused {
             return Err(refused.clone().into());
         }
@@ -216,7 +213,7 @@ impl Lock {
             max_hold: self.max_hold,
             anchored: self.anchored,
             aftermath: self.aftermath,
-            note: self.note.as_ref().map_err(bad_note)?.clone(),
+            note: self.note.clone()?,
             succeeds: None,
         })
     }

@@ -14,9 +14,6 @@ use crate::engine::release;
 use crate::engine::retry;
 use crate::engine::{Command, Engine};
 
-/// Initial backoff after a store error. It doubles up to [`MOST_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const MOST_PAUSE: Duration = Duration::from_secs(1);
 /// Poll interval in the absence of notifications. A local handoff between two tasks of one process changes
 /// the leader without contacting the store.
 const LOOK_AGAIN: Duration = Duration::from_secs(30);
@@ -90,7 +87,7 @@ impl LeaderWatch {
 /// Publishes leader changes until all receivers are dropped.
 async fn follow(engine: Rc<Engine>, name: LockName, tell: watch::Sender<Seen>) {
     let follows = async {
-        let (mut told, mut failing, mut troubled, mut pauses) = (None, None, false, 0_u32);
+        let (mut told, mut failing, mut troubled, mut backoff) = (None, None, false, options::STORE_BACKOFF);
         loop {
             let look = engine.store.inspect(&name);
             let watched = match engine.call(Op::Inspect, Some(&name), engine.settings.timeout, look).await {
@@ -107,7 +104,7 @@ async fn follow(engine: Rc<Engine>, name: LockName, tell: watch::Sender<Seen>) {
                 Err(error) => Err(error),
             };
             let Err(error) = watched else {
-                pauses = 0;
+                backoff.reset();
                 continue;
             };
             let now = engine.clock.now();
@@ -117,9 +114,8 @@ async fn follow(engine: Rc<Engine>, name: LockName, tell: watch::Sender<Seen>) {
                 troubled = true;
                 tell.send_modify(|seen| seen.trouble = Some(error));
             }
-            let pause = FIRST_PAUSE.saturating_mul(1 << pauses.min(10)).min(MOST_PAUSE);
-            pauses += 1;
-            engine.clock.sleep_until(engine.clock.now().after(options::jitter(pause))).await;
+
+            engine.clock.sleep_until(engine.clock.now().after(backoff.next_delay())).await;
         }
     };
     tokio::select! {

@@ -106,7 +106,7 @@ impl Gathering<'_> {
     /// Activates the complete set: renewal no longer depends on the future being polled, and `max_hold`
     /// starts counting.
     fn begin(&self, leases: &[Lease]) -> Result<()> {
-        let holds = leases.iter().map(|lease| lease.parts().0);
+        let holds = leases.iter().map(|lease| lease.hold());
         let ids: Vec<u64> = holds
             .map(|hold| {
                 hold.begin();
@@ -137,7 +137,7 @@ impl Gathering<'_> {
             }
             for terms in &rest[..=last] {
                 let lease = self.one(terms, held).await?;
-                lease.parts().0.follow(self.pulse);
+                lease.hold().follow(self.pulse);
                 held.push(lease);
             }
         }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use leasehold_core::quorum::{Tally, Verdict, Vote, proposal};
 use leasehold_core::{
-    Claim, ClaimId, ClaimStatus, Cooldown, Cursor, Entry, Error, Grant, LockName, Op, QueuePolicy, Release,
-    ReleaseMode, Result, ServerTime, State, TOMBSTONE_TTL, Token, fault,
+    Backoff, Claim, ClaimId, ClaimStatus, Cooldown, Cursor, Entry, Error, Grant, LockName, Op, QueuePolicy,
+    Release, ReleaseMode, Result, ServerTime, State, TOMBSTONE_TTL, Token, fault,
 };
 use tokio::sync::mpsc;
 
@@ -20,13 +20,10 @@ use super::node::{Known, Node};
 pub(super) const ROUNDS: u32 = 4;
 /// How long a claim request stays valid. A node rejects one that arrives later.
 const UNDER_WAY: Duration = Duration::from_secs(5);
-/// Initial backoff before retrying a release on a node. It doubles with each retry.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-
-/// Base range of the random backoff after a conflict. It doubles with each conflict.
-const SPREAD: Duration = Duration::from_millis(10);
-/// Maximum number of times that `SPREAD` doubles.
-const MOST_DOUBLINGS: u32 = 6;
+/// The delays between attempts to release a claim on a node. The claim's expiry ends them.
+const RELEASE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::MAX);
+/// The upper bounds of the random delay after a conflict.
+const CONFLICT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(640));
 
 /// The state and result of one proposal.
 struct Round {
@@ -182,7 +179,7 @@ impl Quorum {
 
     /// Sleeps for a random time, whose range doubles with each conflict.
     pub(super) async fn back_off(&self, conflicts: u32) {
-        let spread = SPREAD * (1 << conflicts.min(MOST_DOUBLINGS));
+        let spread = CONFLICT_BACKOFF.delay(conflicts);
         self.0.clock.sleep_until(self.0.clock.now().after(spread.mul_f64(fastrand::f64()))).await;
     }
 
@@ -306,7 +303,7 @@ impl Quorum {
             let mut cleanup = Some(self.0.cleanup.subscribe());
             tokio::spawn(async move {
                 let (mut tell, _pending) = (Some(tell), pending);
-                let mut pause = FIRST_PAUSE;
+                let mut backoff = RELEASE_BACKOFF;
                 loop {
                     let sent = clock.now();
                     let ask = node.store.release(&name, id, leave.clone());
@@ -324,8 +321,7 @@ impl Quorum {
                     if done || now >= ends {
                         return;
                     }
-                    clock.sleep_until(now.after(pause).min(ends)).await;
-                    pause *= 2;
+                    clock.sleep_until(now.after(backoff.next_delay()).min(ends)).await;
                 }
             });
         }

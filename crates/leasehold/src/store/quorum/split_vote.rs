@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use leasehold_core::{
-    Claim, ClaimId, Code, Op, QueuePolicy, Result, Snapshot, State, StoreError, StoreErrorKind,
+    Backoff, Claim, ClaimId, Code, Op, QueuePolicy, Result, Snapshot, State, StoreError, StoreErrorKind,
 };
 
 use super::Quorum;
@@ -13,8 +13,8 @@ use super::inspect;
 
 /// Maximum consecutive split votes before a non-waiting acquire fails.
 const MAX_SPLITS: u32 = 12;
-/// Initial interval for polling a minority claim that may belong to a contender. It doubles with each poll.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
+/// The intervals for polling a minority claim that may belong to a contender.
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::MAX);
 
 /// The reason a claim lost its vote.
 enum Obstacle {
@@ -66,7 +66,7 @@ impl Quorum {
         let (clock, nodes, needed) = (&self.0.clock, self.0.nodes.len(), self.needed());
         // After this long, a contender has received every response and has withdrawn.
         let settled = self.limit(claim.ttl) * 2;
-        let (started, mut pause, mut before) = (clock.now(), FIRST_PAUSE, None);
+        let (started, mut backoff, mut before) = (clock.now(), POLL_BACKOFF, None);
         loop {
             let seen = self.snapshots(&claim.name, nodes - silent).await?;
             let claims = others(&seen, claim.id);
@@ -88,8 +88,7 @@ impl Quorum {
             if watched >= settled {
                 return Ok(Obstacle::Leftovers);
             }
-            clock.sleep_until(clock.now().after(pause.min(settled - watched))).await;
-            pause *= 2;
+            clock.sleep_until(clock.now().after(backoff.next_delay().min(settled - watched))).await;
         }
     }
 }
